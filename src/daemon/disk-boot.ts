@@ -60,7 +60,7 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
     disk: directoryDisk(directory),
     newSha256,
     grubConfig: fromUtf8(embeddedAsset('grub/disk.cfg')),
-    settle: async () => {
+    flushForGrub: async () => {
       await runCommand('systemctl', ['start', settleUnit], { timeoutMs: settleMsMax })
     },
   })

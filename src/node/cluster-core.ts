@@ -50,7 +50,7 @@ import { ListedKeys } from './enrol/listed-keys.ts'
 import type { Peer } from './enrol/messages.ts'
 import { RefusalLog } from './enrol/refusals.ts'
 import { encryptSecretsAgain } from './enrol/rotate-ca.ts'
-import { ClusterKeys, sealSecretsFor } from './enrol/secrets.ts'
+import { ClusterKeys, sealClusterKeysFor } from './enrol/secrets.ts'
 import { restrictWorkers } from './enrol/worker-calls.ts'
 import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
 import { type KnownMember, toKnownMember } from './replica/member-directory.ts'
@@ -686,7 +686,7 @@ export class ClusterCore {
       connections: () => this.connections,
       peerPort: listen.port,
       featureLevel: this.#options.featureLevel ?? binaryFeatureLevel,
-      sealSecretsFor: (machine) => this.#sealSecretsFor(machine),
+      sealClusterKeysFor: (machine) => this.#sealClusterKeysFor(machine),
       startRollbacks: startAutomaticRollbacks,
       startAutoscalers: (...args) => this.autoscaling.lead(...args),
       startAlerts: (...args) => void this.alerting.lead(...args),
@@ -751,8 +751,8 @@ export class ClusterCore {
     this.#leaderControllers = undefined
   }
 
-  async #sealSecretsFor(machine: MachineId): Promise<void> {
-    await decideAndCommit(this.store, () => sealSecretsFor(this.enrol, machine))
+  async #sealClusterKeysFor(machine: MachineId): Promise<void> {
+    await decideAndCommit(this.store, () => sealClusterKeysFor(this.enrol, machine))
   }
 
   #createListedKeys(): ListedKeys {

@@ -94,7 +94,7 @@ async function createDisk(directory: string): Promise<string> {
     disk: directoryDisk(path.join(content, 'boot')),
     newSha256,
     grubConfig: Buffer.from(embeddedAsset('grub/disk.cfg')).toString(),
-    settle: async () => undefined,
+    flushForGrub: async () => undefined,
   })
   const agent = utf8(testAgent)
   await slots.store(version, async (wanted) =>

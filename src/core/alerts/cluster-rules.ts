@@ -2,10 +2,10 @@
 import { statusOf } from '../../base/machine-status.ts'
 import { listNames } from '../../base/text.ts'
 import type { MachineRecord, UserRecord } from '../records/schemas.ts'
-import type { Problem, Rule } from './rule.ts'
+import type { Problem, AlertRule } from './rule.ts'
 
 /** A single voter can never lose one. That is the operator's choice and no incident, so a voter must be silent. */
-export const quorumAtRisk: Rule = {
+export const quorumAtRisk: AlertRule = {
   name: 'JangadaQuorumAtRisk',
   severity: 'critical',
   forMs: 30_000,
@@ -35,7 +35,7 @@ export const quorumLost = {
   name: 'JangadaQuorumLost',
   severity: 'critical',
   forMs: 30_000,
-} as const satisfies Partial<Rule>
+} as const satisfies Partial<AlertRule>
 
 export const quorumLostOn = (machine: Pick<MachineRecord, 'id' | 'name'>): Problem => ({
   subject: machine.id,
@@ -53,7 +53,7 @@ export const expiryWarningMs = 14 * dayMs
 /** A user's certificate with a shorter lifetime is meant to expire. */
 const longLivedMs = 30 * dayMs
 
-export const certificateExpiring: Rule = {
+export const certificateExpiring: AlertRule = {
   name: 'JangadaCertificateExpiring',
   severity: 'warning',
   // Longer than the leader needs to notice that its own clock is wrong.

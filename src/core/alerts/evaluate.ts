@@ -8,7 +8,7 @@
 import { forEachYielding } from '../../base/parts.ts'
 import { cutText } from '../../base/text.ts'
 import type { AlertRecord } from '../records/alert-schemas.ts'
-import type { Problem, Rule } from './rule.ts'
+import type { Problem, AlertRule } from './rule.ts'
 
 /** `keep_firing_for`: a problem must be gone for this long before its alert is resolved. */
 export const keepFiringMs = 60_000
@@ -31,7 +31,7 @@ export interface RuleTimers {
 }
 
 export interface EvaluationInput {
-  readonly rule: Rule
+  readonly rule: AlertRule
   readonly problems: Iterable<Problem | undefined>
   /** The alerts of the rule that fire, by subject. */
   readonly firing: ReadonlyMap<string, AlertRecord>
@@ -150,7 +150,7 @@ const updatedAlerts = (
   })
 
 export const alertOf = (
-  { name, severity }: Pick<Rule, 'name' | 'severity'>,
+  { name, severity }: Pick<AlertRule, 'name' | 'severity'>,
   { subject, summary, description, machine, unit = '' }: Problem,
   sinceMs: number,
 ): AlertRecord => ({
@@ -167,7 +167,7 @@ export const alertOf = (
 })
 
 /** The title of a notification about these alerts. `problems`: the number of problems that they stand for. */
-export function titleOf(rule: Rule, alerts: readonly AlertRecord[], problems: number): string {
+export function titleOf(rule: AlertRule, alerts: readonly AlertRecord[], problems: number): string {
   const [first] = alerts
   const overflow = alerts.find(({ subject }) => subject === overflowSubject)
   // A resolved overflow no longer knows how many problems it stood for.

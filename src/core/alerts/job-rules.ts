@@ -1,7 +1,7 @@
 /** The alert rules about jobs and schedules. The rules about units ignore instances, because single rows may fail or wait. */
 import { templateOfJob } from '../../base/jobs.ts'
 import { scheduledJobName } from '../../base/schedules.ts'
-import type { JobFacts, Problem, Rule } from './rule.ts'
+import type { JobFacts, Problem, AlertRule } from './rule.ts'
 
 const about = (job: string, state: string, details: string): Problem => ({
   subject: job,
@@ -11,7 +11,7 @@ const about = (job: string, state: string, details: string): Problem => ({
 })
 
 /** For a schedule, only its newest succeeded or failed job counts, so a later success resolves the alert. */
-export const jobFailed: Rule = {
+export const jobFailed: AlertRule = {
   name: 'JangadaJobFailed',
   severity: 'warning',
   forMs: 60_000,
@@ -35,7 +35,7 @@ export const jobFailed: Rule = {
   },
 }
 
-export const jobBlocked: Rule = {
+export const jobBlocked: AlertRule = {
   name: 'JangadaJobBlocked',
   severity: 'warning',
   forMs: 60_000,
@@ -51,7 +51,7 @@ export const jobBlocked: Rule = {
 }
 
 /** Fires only if no row of the job runs. It is normal for some instances to wait while others run. */
-export const jobNotPlaced: Rule = {
+export const jobNotPlaced: AlertRule = {
   name: 'JangadaJobNotPlaced',
   severity: 'warning',
   forMs: 300_000,
@@ -74,7 +74,7 @@ export const jobNotPlaced: Rule = {
 /** One or two skips do not raise the alert, because a job may just take a little longer than usual. */
 const skipsBeforeAlert = 3
 
-export const scheduleStalled: Rule = {
+export const scheduleStalled: AlertRule = {
   name: 'JangadaScheduleStalled',
   severity: 'warning',
   forMs: 60_000,

@@ -2,12 +2,12 @@
 import { machineArgument } from '../../base/machine-argument.ts'
 import { statusOf } from '../../base/machine-status.ts'
 import type { ConditionType, MachineRecord } from '../records/schemas.ts'
-import type { ClusterFacts, Problem, Rule } from './rule.ts'
+import type { ClusterFacts, Problem, AlertRule } from './rule.ts'
 
 /** An operator or an upgrade drains a machine in order to reboot it, and a server may need minutes to boot. */
 const maintenanceMs = 15 * 60_000
 
-export const machineLost: Rule = {
+export const machineLost: AlertRule = {
   name: 'JangadaMachineLost',
   severity: 'critical',
   forMs: 30_000,
@@ -56,7 +56,7 @@ function* conditionProblems(
   }
 }
 
-export const diskFillingUp: Rule = {
+export const diskFillingUp: AlertRule = {
   name: 'JangadaDiskFillingUp',
   severity: 'warning',
   forMs: 60_000,
@@ -77,7 +77,7 @@ export const diskFillingUp: Rule = {
   },
 }
 
-export const clockSkew: Rule = {
+export const clockSkew: AlertRule = {
   name: 'JangadaClockSkew',
   severity: 'warning',
   forMs: 60_000,
@@ -87,7 +87,7 @@ export const clockSkew: Rule = {
     conditionProblems(facts, ['ClockInSync'], (name) => `the clock of ${name} is wrong`),
 }
 
-export const foreignDhcpServer: Rule = {
+export const foreignDhcpServer: AlertRule = {
   name: 'JangadaForeignDhcpServer',
   severity: 'warning',
   forMs: 30_000,
@@ -105,7 +105,7 @@ const limitConditions = [
   'PIDPressure',
 ] as const
 
-export const nearLimit: Rule = {
+export const nearLimit: AlertRule = {
   name: 'JangadaNearLimit',
   severity: 'warning',
   forMs: 60_000,

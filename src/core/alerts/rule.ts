@@ -63,7 +63,7 @@ export interface Problem extends Pick<AlertRecord, 'subject' | 'summary' | 'desc
   readonly isOutdated?: boolean
 }
 
-export interface Rule {
+export interface AlertRule {
   /** The label `alertname`. A rule for Prometheus in `docs/monitoring` about the same problem has the same name. */
   readonly name: string
   readonly severity: AlertRecord['severity']

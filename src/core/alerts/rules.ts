@@ -8,10 +8,10 @@ import {
   machineLost,
   nearLimit,
 } from './machine-rules.ts'
-import type { Rule } from './rule.ts'
+import type { AlertRule } from './rule.ts'
 import { unitFailing, unitNotPlaced } from './unit-rules.ts'
 
-export const rules: readonly Rule[] = [
+export const rules: readonly AlertRule[] = [
   quorumAtRisk,
   machineLost,
   unitFailing,

@@ -1,6 +1,6 @@
 /** The alert rules about units. Their texts never quote the message of a state, which may have a unit's output. */
 import type { CrashRecord, UnitStateRecord } from '../records/schemas.ts'
-import type { Problem, Rule } from './rule.ts'
+import type { Problem, AlertRule } from './rule.ts'
 
 /**
  * A unit in a crash loop runs now and then. It counts as failing for this long after each restart, which is less than
@@ -26,7 +26,7 @@ function faultOf(state: UnitStateRecord): string | undefined {
 
 const restartsText = 'starts and ends again and again'
 
-export const unitFailing: Rule = {
+export const unitFailing: AlertRule = {
   name: 'JangadaUnitFailing',
   severity: 'warning',
   forMs: 120_000,
@@ -65,7 +65,7 @@ const failure = (unit: string, fault: string): Problem => ({
   description: `${unit} ${fault}. Next: run "jangada status ${unit}" and "jangada logs ${unit}"`,
 })
 
-export const unitNotPlaced: Rule = {
+export const unitNotPlaced: AlertRule = {
   name: 'JangadaUnitNotPlaced',
   severity: 'warning',
   forMs: 60_000,

@@ -17,7 +17,7 @@ export interface Bound {
   readonly reason: string
 }
 
-export interface Round {
+export interface ScalingRound {
   /** On a monotonic clock. */
   readonly nowMs: number
   /** Whether each instance is ready. Scaling down removes the last ones. */
@@ -50,7 +50,7 @@ export class Scaler {
     this.#rules = rules
   }
 
-  decide({ nowMs, readiness, readings, bounds }: Round): Scaling {
+  decide({ nowMs, readiness, readings, bounds }: ScalingRound): Scaling {
     const { min, max, downWindowMs } = this.#rules
     const from = readiness.length
     // A metric without data asks for the current number: the others may then add instances, but not remove any.

@@ -13,10 +13,10 @@ import {
 } from './finding.ts'
 
 /** Time between two checks while the rules exist. It is long because each check spawns a process. */
-export const rulesCheckEveryMs = 60_000
+export const firewallCheckEveryMs = 60_000
 
 /** The measured level is 1 while the rules are missing, and otherwise 0. */
-export const rulesThreshold: Threshold = {
+export const firewallThreshold: Threshold = {
   beginsAt: 1,
   endsBelow: 1,
   // The engine needs this time to create the rules: after it starts, and after firewalld reports a new set of
@@ -25,21 +25,26 @@ export const rulesThreshold: Threshold = {
   endsAfterMs: 0,
 }
 
-export interface RulesState {
+export interface FirewallState {
   readonly missing: LevelState
   readonly finding: Finding | undefined
 }
 
-export const initialRulesState: RulesState = { missing: initialLevel, finding: undefined }
+export const initialFirewallState: FirewallState = { missing: initialLevel, finding: undefined }
 
 /** `rulesExist`: undefined when the engine creates no rules. `name`: the machine's name in the message. */
 export function updateFirewallRules(
-  previous: RulesState,
+  previous: FirewallState,
   rulesExist: boolean | undefined,
   nowMs: number,
   name: string,
-): RulesState {
-  const missing = updateLevel(previous.missing, rulesExist === false ? 1 : 0, rulesThreshold, nowMs)
+): FirewallState {
+  const missing = updateLevel(
+    previous.missing,
+    rulesExist === false ? 1 : 0,
+    firewallThreshold,
+    nowMs,
+  )
   return { missing, finding: missing.isHigh ? (previous.finding ?? rulesMissing(name)) : undefined }
 }
 

@@ -21,7 +21,7 @@ export const hasRoomForUnit = (bytes: { readonly job: number; readonly all: numb
   bytes.job === 0 || (bytes.job < unitBytesMax.job && bytes.all < unitBytesMax.all)
 
 /** The number of new instances that `parallel` allows. */
-export function freeSlots(parallel: number, counts: InstanceCounts): number {
+export function newInstancesAllowed(parallel: number, counts: InstanceCounts): number {
   const { placed, unplaced, paused, ended } = counts
   // An instance that has ended frees its slot at once, unless results are stored more slowly than they arrive.
   const backlog = Math.max(0, ended - Math.max(parallel, unplacedMin))

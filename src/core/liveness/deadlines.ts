@@ -55,6 +55,6 @@ export const killAllowanceMs = (graceMs: number): number => killMs + graceMs
  * R: the time until a `Fencing=stop` unit may start elsewhere. It counts from the last heartbeat that a voter
  * received, or from the leader's election if that was later.
  */
-export function replacementMs(limits: Deadlines, graceMs: number): number {
+export function fencingWaitMs(limits: Deadlines, graceMs: number): number {
   return (limits.fenceMs * maxDrift + killAllowanceMs(graceMs)) * maxDrift + replacementSlackMs
 }

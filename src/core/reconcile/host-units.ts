@@ -21,7 +21,7 @@ import {
   reasonToWait,
 } from './dependencies.ts'
 import * as states from './host-unit-states.ts'
-import { finalAfterMs } from './restart.ts'
+import { finalStateDelayMs } from './restart.ts'
 import type { DesiredUnit, UnitRules, UnitState } from './types.ts'
 
 export interface HostUnitRules {
@@ -228,7 +228,7 @@ function updateHistory(name: string, input: HostReconcileInput): HostUnitHistory
     lastStartMs,
     downSinceMs: isDown ? (downSinceMs ?? nowMs) : undefined,
     wasEngineDown:
-      (input.localUnits === undefined && nowMs - (downSinceMs ?? nowMs) < finalAfterMs) ||
+      (input.localUnits === undefined && nowMs - (downSinceMs ?? nowMs) < finalStateDelayMs) ||
       (isDown && known?.placement === placement && known.wasEngineDown),
   }
 }
@@ -414,7 +414,7 @@ function decideAfterCompletion(
   const wasStopped = rules.remainsAfterExit && status.active === 'inactive'
   const hasExited = status.exitCode !== undefined && !states.isSetupFailure(status) && !wasStopped
   if (isActivated || !hasExited) return { unitState }
-  const reconcileAtMs = (history.downSinceMs ?? input.nowMs) + finalAfterMs
+  const reconcileAtMs = (history.downSinceMs ?? input.nowMs) + finalStateDelayMs
   return input.nowMs < reconcileAtMs
     ? { unitState, reconcileAtMs }
     : { unitState: { ...unitState, final: true } }

@@ -36,7 +36,7 @@ import {
 } from './history.ts'
 import { missingPermit, unmetCondition } from './start-conditions.ts'
 import { addressesOf, earlierContainer } from './start-first.ts'
-import { finalAfterMs, remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
+import { finalStateDelayMs, remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
 import { awaitsTurn, steadySinceMs, waitForTurn } from './rolling-update.ts'
 import type {
   Action,
@@ -83,7 +83,14 @@ export function reconcile(
     if (reconcileAtMs !== undefined)
       nextReconcileMs = Math.min(nextReconcileMs ?? Infinity, reconcileAtMs)
   }
-  return { actions, history, unitStates: statesByUnit, foreign, localUnits, nextReconcileMs }
+  return {
+    actions,
+    history,
+    unitStates: statesByUnit,
+    foreignContainerIds: foreign,
+    localUnits,
+    nextReconcileMs,
+  }
 }
 
 function withAddresses(unitState: UnitState, view: UnitView, { rules }: LocalUnits): UnitState {
@@ -116,7 +123,7 @@ function reconcileWithoutEngine(input: ReconcileInput): ReconcileResult {
     actions: [],
     history: new Map([...input.history].map(([name, history]) => [name, markEngineDown(history)])),
     unitStates: statesByUnit,
-    foreign: [],
+    foreignContainerIds: [],
     nextReconcileMs: undefined,
   }
 }
@@ -452,7 +459,7 @@ function decideAfterEnd(
   const unitState = unitStates.ended(view, rules)
   if (result.kind !== 'exited' || engineWasDown === true || rules.isJobInstance === true)
     return { unitState }
-  const finalAtMs = atMs + finalAfterMs
+  const finalAtMs = atMs + finalStateDelayMs
   if (nowMs < finalAtMs) return { unitState, reconcileAtMs: finalAtMs }
   return { unitState: { ...unitState, final: true } }
 }

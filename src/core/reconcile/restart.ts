@@ -21,7 +21,7 @@ const delayMsMax = 60_000
  * containers and the agent at the same time, while the engine is still running. Such an exit must not prevent the
  * unit from starting after the next boot.
  */
-export const finalAfterMs = 3000
+export const finalStateDelayMs = 3000
 
 type ResultClass = 'clean' | 'exit-code' | 'timeout'
 

@@ -301,7 +301,7 @@ export interface ReconcileResult {
    */
   readonly unitStates: ReadonlyMap<UnitName, UnitState>
   /** Ids of containers that no agent of this cluster has created. The agent does not touch them. */
-  readonly foreign: readonly string[]
+  readonly foreignContainerIds: readonly string[]
   /** When to reconcile again even if nothing else changes; undefined when that is not necessary. */
   readonly nextReconcileMs: number | undefined
 }

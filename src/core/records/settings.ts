@@ -49,7 +49,7 @@ export interface Setting {
 /**
  * The lowest ceiling that an operator may set. Below this disk usage, the agent never removes images.
  */
-export const ceilingPercentMin = 10
+export const imageGcCeilingPercentMin = 10
 const ceilingPercentMax = 99
 
 const oneOf = <const Word extends string>(words: readonly Word[], text: string): Word | undefined =>
@@ -168,12 +168,12 @@ export const settingsList: readonly Setting[] = [
   },
   {
     name: 'image-gc-ceiling-percent',
-    values: `${ceilingPercentMin} to ${ceilingPercentMax}, or off`,
+    values: `${imageGcCeilingPercentMin} to ${ceilingPercentMax}, or off`,
     description:
       'percent of the disk in use at which the agent starts to remove images that no unit needs',
     read: (settings) => String(ceilingOf(settings)),
     withValue: (settings, text) => {
-      const bounds = { min: ceilingPercentMin, max: ceilingPercentMax }
+      const bounds = { min: imageGcCeilingPercentMin, max: ceilingPercentMax }
       const ceiling =
         text === 'off' ? text : wholeNumber(text || String(defaults.imageGcCeilingPercent), bounds)
       return ceiling === undefined ? undefined : { ...settings, imageGcCeilingPercent: ceiling }

@@ -332,7 +332,7 @@ export function approve(
 }
 
 /** Whether the machine, or another key for its id, waits for an operator. */
-export const isWaiting = (admission: AdmissionRecord): boolean =>
+export const awaitsOperator = (admission: AdmissionRecord): boolean =>
   admission.state === 'pending' || admission.newKeyRequest !== undefined
 
 /**

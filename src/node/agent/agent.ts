@@ -625,7 +625,7 @@ export class Agent {
     const { jobInstances } = this.#resources
     if (containers) jobInstances.update(desired, containers, result.history, reported)
     if (hasChanged) this.#heartbeatLoop.sendSoon()
-    this.#foreignContainers.report(result.foreign)
+    this.#foreignContainers.report(result.foreignContainerIds)
     metrics.gauge('jangada_agent_units', unitStates.size)
     this.#reconcileTimer?.cancel()
     const nextMs = Math.min(

@@ -16,7 +16,7 @@ import {
 } from '../../core/image-gc/choose-images.ts'
 import { clusterSettings } from '../../core/records/keyspace.ts'
 import type { EventRecord } from '../../core/records/schemas.ts'
-import { ceilingPercentMin, imageGcBounds } from '../../core/records/settings.ts'
+import { imageGcCeilingPercentMin, imageGcBounds } from '../../core/records/settings.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { ContainerFacts, Containers } from '../../ports/containers.ts'
 import type { Disk } from '../../ports/disk.ts'
@@ -147,8 +147,8 @@ export class ImageGc {
 
   async #checkDisk(): Promise<void> {
     const disk = await this.#diskSpace()
-    // No ceiling can be lower than `ceilingPercentMin`, so the settings need not be read.
-    if (usedPercent(disk) <= ceilingPercentMin && this.#cleanup === undefined) return
+    // No ceiling can be lower than `imageGcCeilingPercentMin`, so the settings need not be read.
+    if (usedPercent(disk) <= imageGcCeilingPercentMin && this.#cleanup === undefined) return
     const bounds = await this.#readBounds()
     if (bounds === undefined) this.#cleanup = undefined
     else await this.#removeUnusedImages(disk, bounds)

@@ -15,7 +15,7 @@ import { isRunning } from '../../core/reconcile/history.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import {
   describeRunResult,
-  finalAfterMs,
+  finalStateDelayMs,
   isFailedPull,
   isFailedRun,
 } from '../../core/reconcile/restart.ts'
@@ -236,7 +236,7 @@ export class JobInstances {
     // A shutdown of the machine may have killed the container. So the report waits: in that case this process ends
     // before it sends the report, and the row runs again.
     const isKilled = result.kind === 'exited' && result.exitCode > 128
-    if (isKilled && !hasTimedOut(instance, container)) await sleep(clock, finalAfterMs, signal)
+    if (isKilled && !hasTimedOut(instance, container)) await sleep(clock, finalStateDelayMs, signal)
     for (let isFirst = true; !signal.aborted; isFirst = false) {
       let pauseMs = askEveryMs
       try {

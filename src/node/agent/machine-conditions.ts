@@ -30,8 +30,8 @@ import {
 } from '../../core/conditions/name-servers-outdated.ts'
 import {
   updateFirewallRules,
-  rulesCheckEveryMs,
-  initialRulesState,
+  firewallCheckEveryMs,
+  initialFirewallState,
 } from '../../core/conditions/network-unavailable.ts'
 import {
   diskTimeoutMs,
@@ -80,7 +80,7 @@ export class MachineConditions {
   readonly #filling = { engine: initialFillingState, state: initialFillingState }
   #memory = initialMemoryState
   #kernelTables = initialTablesState
-  #firewallRules = initialRulesState
+  #firewallRules = initialFirewallState
   #readonlyFinding: Finding | undefined
   #mountsFinding: Finding | undefined
   #nameServersFinding: Finding | undefined
@@ -233,7 +233,7 @@ export class MachineConditions {
     if (nowMs < this.#nextFirewallCheckMs) return
     const arePresent = await this.#options.host.hasEngineFirewallRules()
     // If the rules are missing, check again soon to confirm it.
-    if (arePresent !== false) this.#nextFirewallCheckMs = nowMs + rulesCheckEveryMs
+    if (arePresent !== false) this.#nextFirewallCheckMs = nowMs + firewallCheckEveryMs
     this.#firewallRules = updateFirewallRules(
       this.#firewallRules,
       arePresent,

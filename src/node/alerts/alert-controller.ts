@@ -5,7 +5,7 @@
  */
 import { describeError } from '../../base/errors.ts'
 import { evaluate, type RuleTimers, titleOf } from '../../core/alerts/evaluate.ts'
-import type { ClusterFacts, Rule } from '../../core/alerts/rule.ts'
+import type { ClusterFacts, AlertRule } from '../../core/alerts/rule.ts'
 import { rules } from '../../core/alerts/rules.ts'
 import { restoreTimers, saveTimers } from '../../core/alerts/timers.ts'
 import {
@@ -29,7 +29,7 @@ export const evaluateEveryMs = 5000
 type Status = NotificationRecord['status']
 
 interface RuleState {
-  readonly rule: Rule
+  readonly rule: AlertRule
   /** Undefined before the first evaluation of the term. */
   timers: RuleTimers | undefined
   readonly lastGroupMs: Record<Status, number>

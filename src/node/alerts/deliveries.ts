@@ -6,7 +6,7 @@
  */
 import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
-import { pauseAfter } from '../../core/alerts/retry.ts'
+import { retryPauseMs } from '../../core/alerts/retry.ts'
 import type {
   DeliveryRecord,
   NotificationRecord,
@@ -24,7 +24,7 @@ import { type ControllerContext, type LeaderTerm, viewOf } from '../leader/conte
 import type { Send } from './send.ts'
 
 /** The maximum number of notifications that wait. Beyond it, the oldest ones are dropped. */
-export const waitingMax = 200
+export const pendingNotificationsMax = 200
 /** The pause after an error of the store. */
 const storeRetryMs = 1000
 
@@ -32,7 +32,7 @@ type Receiver = Stored<ReceiverRecord>
 type Notification = Stored<NotificationRecord>
 
 /** The notifications that a receiver has yet to get, the oldest first. */
-export const waitingFor = <T extends { readonly createRevision: number }>(
+export const pendingNotificationsFor = <T extends { readonly createRevision: number }>(
   receiver: Receiver,
   delivery: DeliveryRecord | undefined,
   all: Iterable<T>,
@@ -88,7 +88,11 @@ export class Deliveries {
       const receiver = await readRecord(store, receivers, name)
       const delivery = await readRecord(store, deliveries, name)
       if (receiver === undefined || this.#leaderTerm.signal.aborted) return
-      const [next] = waitingFor(receiver, delivery?.value, this.#notifications.items.values())
+      const [next] = pendingNotificationsFor(
+        receiver,
+        delivery?.value,
+        this.#notifications.items.values(),
+      )
       if (next === undefined) return
       const result = await this.#send(receiver.value, next.value)
       const { then, pauseMs } = this.#outcomeOf(receiver, delivery?.value, next, result)
@@ -124,7 +128,7 @@ export class Deliveries {
       v: 1,
       failure: { reason, settingsMs: changedMs },
     } as const
-    const pauseMs = pauseAfter(attempts, result.kind === 'refused')
+    const pauseMs = retryPauseMs(attempts, result.kind === 'refused')
     this.#context.log.warn('cannot send a notification', { receiver: name, reason, attempts })
     if (pauseMs !== undefined)
       return { then: [deliveries.put({ ...failed, attempts }, name)], pauseMs }
@@ -147,7 +151,7 @@ export class Deliveries {
     this.#pauses.delete(name)
   }
 
-  /** Deletes the notifications for which no receiver waits, and the oldest ones beyond `waitingMax`. */
+  /** Deletes the notifications for which no receiver waits, and the oldest ones beyond `pendingNotificationsMax`. */
   async #deleteNotifications(): Promise<void> {
     const { store } = this.#context
     // The receivers are read after the notifications, so the list has every receiver that is older than one of them.
@@ -157,15 +161,18 @@ export class Deliveries {
     )
     const awaited = new Set(
       (await listRecords(store, receivers, 'local')).flatMap((receiver) =>
-        waitingFor(receiver, positions.get(deliveries.key(receiver.value.name)), all),
+        pendingNotificationsFor(receiver, positions.get(deliveries.key(receiver.value.name)), all),
       ),
     )
     const dropped = [...awaited]
       .toSorted((a, b) => b.createRevision - a.createRevision)
-      .slice(waitingMax)
-    const deleted = [...all.filter((each) => !awaited.has(each)), ...dropped].slice(0, waitingMax)
+      .slice(pendingNotificationsMax)
+    const deleted = [...all.filter((each) => !awaited.has(each)), ...dropped].slice(
+      0,
+      pendingNotificationsMax,
+    )
     if (deleted.length === 0) return
-    const message = `more than ${waitingMax} notifications wait for a receiver, so the oldest was dropped. Next: jangada alerts receivers ls`
+    const message = `more than ${pendingNotificationsMax} notifications wait for a receiver, so the oldest was dropped. Next: jangada alerts receivers ls`
     const events =
       dropped.length === 0
         ? []

@@ -7,7 +7,7 @@ import { toHex } from '../../base/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import { quorumLost, quorumLostOn } from '../../core/alerts/cluster-rules.ts'
 import { alertOf, keepFiringMs } from '../../core/alerts/evaluate.ts'
-import { pauseAfter } from '../../core/alerts/retry.ts'
+import { retryPauseMs } from '../../core/alerts/retry.ts'
 import type { AlertRecord, NotificationRecord } from '../../core/records/alert-schemas.ts'
 import { receivers } from '../../core/records/keyspace.ts'
 import { sleep } from '../../ports/clock.ts'
@@ -158,7 +158,7 @@ async function deliver(
     if (result?.kind === 'accepted') return true
     if (result)
       log.warn('cannot send a notification', { receiver: name, reason: result.reason, attempts })
-    const pauseMs = pauseAfter(attempts, result?.kind === 'refused')
+    const pauseMs = retryPauseMs(attempts, result?.kind === 'refused')
     if (pauseMs === undefined) return true
     await sleep(clock, pauseMs, signal)
   }

@@ -25,7 +25,7 @@ import type { EncryptionRecord } from '../../core/records/service-schemas.ts'
 import { capacityOf } from '../../core/units/capacity.ts'
 import { parseUnitName } from '../../core/units/names.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
-import { isOver, unitFileOf } from '../cluster-state/unit-files.ts'
+import { noLongerNeedsMachine, unitFileOf } from '../cluster-state/unit-files.ts'
 import type { MemberView } from '../replica/store-access.ts'
 import type {
   MachineConditionRow,
@@ -156,7 +156,7 @@ function remainingUnits(records: ClusterRecords): ReadonlyMap<string, RemainingU
   )
   for (const { unit: name, machine } of unitsOnMachines.values()) {
     const unit = records.units.get(name)
-    if (unit !== undefined && (unitFileOf(unit).isGlobal || isOver(unit))) continue
+    if (unit !== undefined && (unitFileOf(unit).isGlobal || noLongerNeedsMachine(unit))) continue
     // A lost machine cannot send the result of an instance any more.
     if (unit?.ended !== undefined && !isReady(records, machine)) continue
     const isInstance = unit !== undefined && unitFileOf(unit).job !== undefined
@@ -248,7 +248,7 @@ export const isTemplate = (name: string): boolean => {
   return parsed.ok && parsed.name.kind === 'template'
 }
 
-export interface Scheduled {
+export interface FleetCurrentState {
   readonly state: DesiredState
   readonly machine?: string
 }
@@ -259,7 +259,7 @@ export interface Scheduled {
  * begins to run it until the agent has stopped it, whatever happens to the container: a unit whose container
  * has failed or finished is still `launched`.
  */
-export function scheduleOf(records: ClusterRecords): (unit: string) => Scheduled {
+export function fleetCurrentStateOf(records: ClusterRecords): (unit: string) => FleetCurrentState {
   const latestPlacements = new Map<string, Stored<PlacementRecord>>()
   for (const placement of records.placements) {
     const { unit } = placement.value
@@ -274,7 +274,7 @@ export function scheduleOf(records: ClusterRecords): (unit: string) => Scheduled
 function scheduledState(
   { machines, states }: ClusterRecords,
   placement: Stored<PlacementRecord> | undefined,
-): Scheduled {
+): FleetCurrentState {
   if (placement === undefined) return { state: 'inactive' }
   const { machine, desired, unit } = placement.value
   const reportedState = states.get(`${machine}/${unit}`)

@@ -94,7 +94,7 @@ function parseFile(name: string, text: string): UnitFile {
  * Whether the unit has ended, and no longer needs its machine. An ended job instance still needs its machine, which
  * holds the result until the job stores the result and deletes the unit.
  */
-export const isOver = (unit: UnitRecord): boolean =>
+export const noLongerNeedsMachine = (unit: UnitRecord): boolean =>
   unit.ended !== undefined && unitFileOf(unit).job === undefined
 
 export function forgetUnitFile(name: string): void {

@@ -33,7 +33,7 @@ export interface BootSlotsOptions {
    * Resolves when all previous writes are visible to GRUB, and GRUB itself is installed on the disk. GRUB does
    * not read the journal of the file system, so the syncs of `Disk` are not enough.
    */
-  readonly settle: () => Promise<void>
+  readonly flushForGrub: () => Promise<void>
 }
 
 /** Writing a slot leaves this space free, because the state of the node is on the same disk. */
@@ -41,8 +41,8 @@ const reservedBytes = 256 * 1024 * 1024
 
 export class BootSlots {
   readonly #options: BootSlotsOptions
-  /** False until `settle` has succeeded once: an earlier process may have failed before GRUB was on the disk. */
-  #isSettled = false
+  /** False until `flushForGrub` has succeeded once: an earlier process may have failed before GRUB was on the disk. */
+  #isFlushedForGrub = false
 
   constructor(options: BootSlotsOptions) {
     this.#options = options
@@ -90,7 +90,7 @@ export class BootSlots {
       await this.#createFirstSlot(version, open)
       return true
     }
-    if (!this.#isSettled) await this.#settle()
+    if (!this.#isFlushedForGrub) await this.#flushForGrub()
     if (await this.#contains(state.slot, version)) return false
     const next = { ...state, slot: otherSlot(state.slot), other: state.slot, tries: 0 }
     const isStored = state.other !== undefined && (await this.#contains(state.other, version))
@@ -98,7 +98,7 @@ export class BootSlots {
     if (!isStored) {
       await this.#replaceState({ ...state, other: undefined })
       await this.#writeSlot(next.slot, version, open)
-      await this.#settle()
+      await this.#flushForGrub()
     }
     await this.#replaceState(next)
     return !isStored
@@ -115,12 +115,12 @@ export class BootSlots {
     await this.#writeFile(grubConfigFile, [utf8(grubConfig)])
     await this.#writeFile(stateFile, [encodeBootState(state)])
     await disk.syncDirectory('')
-    await this.#settle()
+    await this.#flushForGrub()
   }
 
-  async #settle(): Promise<void> {
-    await this.#options.settle()
-    this.#isSettled = true
+  async #flushForGrub(): Promise<void> {
+    await this.#options.flushForGrub()
+    this.#isFlushedForGrub = true
   }
 
   async #requireSpace(bytes: number): Promise<void> {

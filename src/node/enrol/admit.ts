@@ -5,7 +5,7 @@ import type { RoleCeiling } from '../../base/role-ceiling.ts'
 import { admissions, clusterSettings, machines } from '../../core/records/keyspace.ts'
 import { adviseOnDisks, eraseCommand, permissionFor } from '../../core/disks/decide-disk.ts'
 import type { AdmissionRecord, DiskPermission } from '../../core/records/schemas.ts'
-import { approve, isWaiting, permissionForNewKey } from '../../core/trust/admission.ts'
+import { approve, awaitsOperator, permissionForNewKey } from '../../core/trust/admission.ts'
 import { type Profile, profileInForce } from '../../core/netboot/profiles/profile.ts'
 import { hardwareOf, readProfileOf } from '../cluster-state/machine-profile.ts'
 import { putEvent } from '../cluster-state/events.ts'
@@ -26,7 +26,7 @@ export async function pendingMachines(store: RecordStore): Promise<AdmissionReco
   const found = await listRecords(store, admissions, 'linearizable')
   return found
     .map(({ value }) => value)
-    .filter(isWaiting)
+    .filter(awaitsOperator)
     .toSorted((a, b) => requestedMs(a) - requestedMs(b))
 }
 

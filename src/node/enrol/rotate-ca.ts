@@ -30,7 +30,7 @@ import {
 import { checker } from '../replica/wire-schemas.ts'
 import { createCa, readCa } from './ca.ts'
 import type { EnrolContext } from './context.ts'
-import { bootKeyBytes, caKeyBytes, recipientOf, sealFor, type SecretName } from './secrets.ts'
+import { bootKeyBytes, caKeyBytes, recipientOf, sealFor, type ClusterKeyName } from './secrets.ts'
 
 const nonceKeyBytes = 32
 
@@ -113,7 +113,7 @@ const outdatedSecretsError = (): JangadaError =>
  */
 async function sealForHolders(
   { store, crypto }: RotationContext,
-  keys: Readonly<Record<SecretName, Uint8Array>>,
+  keys: Readonly<Record<ClusterKeyName, Uint8Array>>,
 ): Promise<Pick<Decision<unknown>, 'compare' | 'then'>> {
   const memberRecords = await listRecords(store, members, 'local')
   const memberMachines = new Set(memberRecords.map(({ value }) => value.machineId))

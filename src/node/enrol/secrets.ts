@@ -26,7 +26,7 @@ import {
 } from '../cluster-state/record-access.ts'
 import { type ClusterCa, readCa } from './ca.ts'
 
-export type SecretName = SealedRecord['name']
+export type ClusterKeyName = SealedRecord['name']
 
 export interface ClusterKeysOptions {
   readonly machineId: MachineId
@@ -57,7 +57,10 @@ interface OpenedCa {
 /** This machine's copies of the secrets. They are unsealed again only after a rotation of the CA. */
 export class ClusterKeys {
   readonly #options: ClusterKeysOptions
-  readonly #opened = new Map<SecretName, { readonly record: string; readonly plain: Uint8Array }>()
+  readonly #opened = new Map<
+    ClusterKeyName,
+    { readonly record: string; readonly plain: Uint8Array }
+  >()
   #ca: OpenedCa | undefined
 
   constructor(options: ClusterKeysOptions) {
@@ -141,7 +144,7 @@ export class ClusterKeys {
    * This machine's copy of a secret, unsealed. Undefined when this machine is not a holder. Returns the same
    * object as long as the record stays the same.
    */
-  async copyOf(name: SecretName): Promise<Uint8Array | undefined> {
+  async copyOf(name: ClusterKeyName): Promise<Uint8Array | undefined> {
     const { store, crypto, machineId, key } = this.#options
     const record = await readLocalRecord(store, sealedKeys, name, machineId)
     if (record === undefined) return undefined
@@ -164,7 +167,7 @@ export interface Recipient {
 export async function sealFor(
   crypto: Crypto,
   recipient: Recipient,
-  secrets: Readonly<Record<SecretName, Uint8Array>>,
+  secrets: Readonly<Record<ClusterKeyName, Uint8Array>>,
 ): Promise<Operation[]> {
   const operations: Operation[] = []
   for (const name of ['ca-key', 'boot-key'] as const) {
@@ -176,7 +179,7 @@ export async function sealFor(
 async function sealOne(
   crypto: Crypto,
   { machineId, keyHash, publicKeySpki }: Recipient,
-  name: SecretName,
+  name: ClusterKeyName,
   plain: Uint8Array,
 ): Promise<Operation> {
   const box = await crypto.seal(publicKeySpki, plain)
@@ -208,7 +211,7 @@ export function recipientOf(admission: AdmissionRecord | undefined): Recipient |
  * holder, with JGD_KEY_UNKNOWN when there is no record of an admitted key of that machine, and with
  * JGD_FORBIDDEN when the machine may not vote.
  */
-export async function sealSecretsFor(
+export async function sealClusterKeysFor(
   context: Pick<ClusterKeysOptions, 'store' | 'crypto'> & { readonly clusterKeys: ClusterKeys },
   machineId: MachineId,
 ): Promise<Decision<undefined>> {

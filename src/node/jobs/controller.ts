@@ -17,7 +17,7 @@ import type { JobsContext } from './context.ts'
 import { jobEvent } from './events.ts'
 import { InstancePlacements } from './instances.ts'
 import { PackCopies } from './pack-copies.ts'
-import { Round, type RoundOptions } from './round.ts'
+import { JobRound, type JobRoundOptions } from './round.ts'
 
 /** The results of all jobs that may wait in the leader's memory. Further ones wait on their machines. */
 const queuedBytesMax = 64 * 2 ** 20
@@ -71,13 +71,13 @@ export class JobController {
     return this.#roundOf(unit)?.mayMove(unit, options) ?? !options.awaitsReport
   }
 
-  #roundOf(unit: string): Round | undefined {
+  #roundOf(unit: string): JobRound | undefined {
     return this.#runners.get(jobNameOf(unit) ?? '')?.round
   }
 
   /** Tells the round if there is no room for a report. */
   #admitsReport(
-    round: Round,
+    round: JobRound,
     machine: string,
     key: Pick<InstanceReport, 'unit' | 'hash'>,
   ): boolean {
@@ -123,7 +123,7 @@ export class JobController {
   }
 }
 
-interface RunnerOptions extends Omit<RoundOptions, 'onChange'> {
+interface RunnerOptions extends Omit<JobRoundOptions, 'onChange'> {
   /** Resolves when `placements` is complete. */
   readonly followPlacements: () => Promise<void>
   readonly active: Set<JobRunner>
@@ -135,7 +135,7 @@ class JobRunner {
   /** Undefined until it is read, and after an error. */
   status: JobStatusRecord | undefined
   /** Defined while the job runs, once it is loaded. */
-  round: Round | undefined
+  round: JobRound | undefined
   readonly #context: JobsContext
   readonly #options: RunnerOptions
   readonly #task = new CoalescedTask(() => this.#run())
@@ -164,7 +164,7 @@ class JobRunner {
     this.#setRound(undefined)
   }
 
-  #setRound(round: Round | undefined): void {
+  #setRound(round: JobRound | undefined): void {
     this.round = round
     if (round === undefined) this.#options.active.delete(this)
     else this.#options.active.add(this)
@@ -209,14 +209,14 @@ class JobRunner {
     return readRecord(this.#context.store, keyspace.jobStatuses, this.job.value.name)
   }
 
-  async #load(job: Stored<JobRecord>): Promise<Round> {
+  async #load(job: Stored<JobRecord>): Promise<JobRound> {
     await this.#options.followPlacements()
     const status = await this.#readStatus()
     if (status?.value.round !== job.value.round || status.value.state !== 'running') {
       throw new Error('its status has changed')
     }
     const onChange = (): void => this.requestStep()
-    const round = await Round.load(this.#context, job, status, { ...this.#options, onChange })
+    const round = await JobRound.load(this.#context, job, status, { ...this.#options, onChange })
     this.#setRound(round)
     return round
   }

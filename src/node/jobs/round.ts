@@ -15,7 +15,7 @@ import {
 } from '../../base/jobs.ts'
 import { sumOf } from '../../base/sum.ts'
 import { cutText } from '../../base/text.ts'
-import { freeSlots, hasRoomForUnit, StartRate } from '../../core/jobs/pace.ts'
+import { newInstancesAllowed, hasRoomForUnit, StartRate } from '../../core/jobs/pace.ts'
 import { emptyHistory, type Ending, endingOf, withSample } from '../../core/jobs/progress.ts'
 import {
   type InstanceReport,
@@ -76,7 +76,7 @@ const resumeEveryMs = 100
 /** The results of this job that may wait in the leader's memory. Further ones wait on their machines. */
 const queuedBytesMax = 16 * 2 ** 20
 
-export interface RoundOptions {
+export interface JobRoundOptions {
   readonly placements: Pick<InstancePlacements, 'of'>
   readonly copies: PackCopies
   /** The size of the packs of all jobs. */
@@ -105,9 +105,9 @@ class Transaction {
   }
 }
 
-export class Round {
+export class JobRound {
   readonly #context: JobsContext
-  readonly #options: RoundOptions
+  readonly #options: JobRoundOptions
   readonly #job: JobRecord
   /** See `JobInstance.id`. */
   readonly #id: string
@@ -145,14 +145,14 @@ export class Round {
     context: JobsContext,
     job: Stored<JobRecord>,
     status: Stored<JobStatusRecord>,
-    options: RoundOptions,
-  ): Promise<Round> {
+    options: JobRoundOptions,
+  ): Promise<JobRound> {
     const { store, clock } = context
     const { name } = job.value
     const packs = await listRecords(store, keyspace.jobPacks, 'local', { under: [name] })
     const history = (await readLocalRecord(store, keyspace.jobHistories, name))?.value
     const records = { job, status, history, packs: packs.map(({ value }) => value) }
-    const round = new Round(context, records, options)
+    const round = new JobRound(context, records, options)
     const slices = new TimeSlices(clock)
     for (const item of (await listAll(store, instanceRange(name), 'local')).items) {
       round.#adopt(keyspace.units.partsOf(item.key)[0], keyspace.units.read(item)?.value)
@@ -184,7 +184,7 @@ export class Round {
       readonly history: JobHistoryRecord | undefined
       readonly packs: readonly JobPackRecord[]
     },
-    options: RoundOptions,
+    options: JobRoundOptions,
   ) {
     const { job, status, history, packs } = records
     const { round, total, nextRow } = status.value
@@ -578,7 +578,7 @@ export class Round {
     while (!transaction.isFull && this.#writer.problem === undefined && this.hasRoomForReports) {
       if (!hasRoomForUnit({ job: this.unitBytes, all: bytesOfOthers + this.unitBytes })) return
       const counts = { ...this.#instances.counts, ended: this.#writer.length }
-      if (freeSlots(parallel, counts) === 0 || this.#nextRow === undefined) return
+      if (newInstancesAllowed(parallel, counts) === 0 || this.#nextRow === undefined) return
       if (!this.#rate.take(clock.monotonicMs())) return this.#stepAt(this.#rate.nextMs)
       const rows = await this.#readNextRows()
       if (rows === undefined) return this.#stepAt(this.#tableProblem?.retryAtMs ?? 0)

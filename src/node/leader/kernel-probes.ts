@@ -10,7 +10,7 @@ import type { BootIdentities } from '../../core/liveness/boot-identities.ts'
 import { PastSilences } from '../../core/liveness/past-silences.ts'
 import { sleep } from '../../ports/clock.ts'
 import { checkProbe, maxProbedMachines } from '../replica/heartbeat-messages.ts'
-import { type PeerConnections, kernelAnswerMs } from '../wire/peer-connections.ts'
+import { type PeerConnections, kernelProbeTimeoutMs } from '../wire/peer-connections.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 
 /**
@@ -19,7 +19,7 @@ import type { ControllerContext, LeaderTerm } from './context.ts'
  */
 const probingVotersMax = 2
 /** How long to wait for a voter: the duration of its probe, plus the round trip. */
-const voterAnswerMs = kernelAnswerMs + 50
+const voterAnswerMs = kernelProbeTimeoutMs + 50
 
 /** A machine that is silent for longer than this counts as switched off or disconnected, not as paused. */
 const pauseMsMax = 600_000
@@ -123,7 +123,7 @@ export class KernelProbes {
       .slice(0, probingVotersMax)
       .map((voter) => this.#askVoter(voter, machines))
     const [ownResults, ...results] = await Promise.all([
-      Promise.all(machines.map((machine) => connections().kernelAnswers(machine))),
+      Promise.all(machines.map((machine) => connections().probeKernel(machine))),
       ...voterRequests,
     ])
     const reachedByVoters = new Set(results.flat())

@@ -24,7 +24,7 @@ import type { QuorumReport } from './quorum-report.ts'
 import { Reachability } from './reachability.ts'
 import { QuotaAlarm } from './quota.ts'
 import { keepSecretsEncrypted } from './secrets-encryption.ts'
-import { Services } from './services.ts'
+import { OverlayAndPermitController } from './services.ts'
 import { EndedUnits } from './ended-units.ts'
 import { UnitStates } from './unit-states.ts'
 import { UpgradeController, type UpgradeControllerOptions } from './upgrade.ts'
@@ -47,7 +47,7 @@ export interface LeaderControllersOptions {
   readonly connections: () => PeerConnections
   readonly peerPort: number
   readonly featureLevel: number
-  readonly sealSecretsFor: (machine: MachineId) => Promise<void>
+  readonly sealClusterKeysFor: (machine: MachineId) => Promise<void>
   /** Re-encrypts the secrets of units and registries for the new key after a CA rotation. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
@@ -193,7 +193,7 @@ export class LeaderControllers {
     const { upgradeMachine, sendImageRequest } = this.#options
     const quorum = (): QuorumReport => voters.quorum()
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
-    new Services(context, leaderTerm).start()
+    new OverlayAndPermitController(context, leaderTerm).start()
     this.#options.startRollbacks(context, leaderTerm)
     this.#options.startAutoscalers(context, leaderTerm)
     this.#options.startAlerts(context, leaderTerm, { placement, quorum })

@@ -5,7 +5,7 @@
 import { describeError } from '../../base/errors.ts'
 import { isMachineId, type MachineId, machineId } from '../../base/ids.ts'
 import { machineArgument } from '../../base/machine-argument.ts'
-import { deadlines, replacementMs } from '../../core/liveness/deadlines.ts'
+import { deadlines, fencingWaitMs } from '../../core/liveness/deadlines.ts'
 import { decideLost, type MachineLiveness } from '../../core/liveness/decide.ts'
 import type { BootIdentities } from '../../core/liveness/boot-identities.ts'
 import {
@@ -181,7 +181,7 @@ export class LivenessController {
       leaderTerm.electedMs,
       this.#acknowledgedMs.get(machine) ?? -Infinity,
     )
-    const stopMs = replacementMs(deadlines(this.#machines.items.size), graceMs)
+    const stopMs = fencingWaitMs(deadlines(this.#machines.items.size), graceMs)
     return acknowledgedMs + stopMs - context.clock.monotonicMs()
   }
 

@@ -50,7 +50,7 @@ function claimsOf(unit: UnitRecord) {
 const isCoordinated = (unit: UnitRecord): boolean =>
   needsOverlay(unit) || unitFileOf(unit).order !== undefined
 
-export class Services {
+export class OverlayAndPermitController {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #task = new CoalescedTask(() => this.#run())

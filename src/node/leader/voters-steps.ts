@@ -32,7 +32,7 @@ export interface VotersOptions {
   readonly reportedMember: (machine: MachineId) => number | undefined
   readonly forgetReportedMember: (machine: MachineId) => void
   /** Encrypts the CA's key and the nonce key for a machine that is about to become a voter. */
-  readonly sealSecretsFor: (machine: MachineId) => Promise<void>
+  readonly sealClusterKeysFor: (machine: MachineId) => Promise<void>
 }
 
 type Step<Kind extends VotersStep['kind']> = Extract<VotersStep, { kind: Kind }>
@@ -91,10 +91,10 @@ export class VotersSteps {
   }
 
   async change({ add, demote, remove, why }: Step<'change'>): Promise<void> {
-    const { context, sealSecretsFor, leaderTerm } = this.#options
+    const { context, sealClusterKeysFor, leaderTerm } = this.#options
     for (const id of add) {
       const machine = this.#members.get(String(id))?.value.machineId
-      if (machine !== undefined) await sealSecretsFor(machineId(machine))
+      if (machine !== undefined) await sealClusterKeysFor(machineId(machine))
     }
     const steps: MemberStep[] = [
       ...add.map((id) => ({ kind: 'addVoter', id }) as const),

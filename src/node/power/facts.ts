@@ -5,7 +5,7 @@ import type { MachineRecord, UnitRecord, VolumeRecord } from '../../core/records
 import { needsApprovalAfterReboot } from '../../core/trust/admission.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
-import { isOver, unitFileOf } from '../cluster-state/unit-files.ts'
+import { noLongerNeedsMachine, unitFileOf } from '../cluster-state/unit-files.ts'
 import { findUnitVolume } from '../leader/upgrade-machines.ts'
 import { findJobThatNeeds } from './job-copies.ts'
 
@@ -19,7 +19,8 @@ export async function findUnitOn(store: RecordReader, id: string): Promise<strin
   return leaving?.value.unit
 }
 
-const keepsMachineOn = (unit: UnitRecord): boolean => !isOver(unit) && !unitFileOf(unit).isGlobal
+const keepsMachineOn = (unit: UnitRecord): boolean =>
+  !noLongerNeedsMachine(unit) && !unitFileOf(unit).isGlobal
 
 /** Create a reader for each request or pass of the controller. It caches the lists of all volumes and all units. */
 export class PowerFactsReader {

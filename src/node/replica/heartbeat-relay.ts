@@ -5,7 +5,7 @@
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { isMachineId, type MachineId, noMember } from '../../base/ids.ts'
-import { deadlines, replacementMs } from '../../core/liveness/deadlines.ts'
+import { deadlines, fencingWaitMs } from '../../core/liveness/deadlines.ts'
 import {
   trackedMachinesMax,
   type HeartbeatAge,
@@ -98,7 +98,7 @@ export class HeartbeatRelay {
   constructor(options: HeartbeatRelayOptions) {
     this.#options = options
     this.bootIdentities = new BootIdentities(() =>
-      replacementMs(deadlines(options.machineCount()), 0),
+      fencingWaitMs(deadlines(options.machineCount()), 0),
     )
   }
 
@@ -183,7 +183,7 @@ export class HeartbeatRelay {
   /** Returns those of `machines` whose kernels respond to a probe from this machine. */
   async #probe(machines: readonly string[]): Promise<{ readonly machines: readonly string[] }> {
     const connections = this.#options.connections()
-    const answers = await Promise.all(machines.map((machine) => connections.kernelAnswers(machine)))
+    const answers = await Promise.all(machines.map((machine) => connections.probeKernel(machine)))
     return { machines: machines.filter((_, at) => answers[at] === true) }
   }
 

@@ -39,10 +39,10 @@ const silenceLimitsMs = {
   transfer: 15_000,
 }
 /**
- * How long `kernelAnswers` waits for an answer. Machines of one cluster are a few milliseconds apart, and a
+ * How long `probeKernel` waits for an answer. Machines of one cluster are a few milliseconds apart, and a
  * kernel answers immediately.
  */
-export const kernelAnswerMs = 200
+export const kernelProbeTimeoutMs = 200
 /**
  * The shortest time between the starts of two attempts to open a call stream to the same machine. Without a
  * network, each attempt fails immediately, and every component that needs the machine tries again.
@@ -198,11 +198,11 @@ export class PeerConnections {
    * Whether the kernel of `machine` answers at one of its addresses. Undefined when its silence proves
    * nothing, because this node has never reached it.
    */
-  async kernelAnswers(machine: string): Promise<boolean | undefined> {
+  async probeKernel(machine: string): Promise<boolean | undefined> {
     const { addresses, streams } = this.#options
     const answers = addresses
       .addressesOf(machine)
-      .map((address) => streams.answersTcp(address, kernelAnswerMs))
+      .map((address) => streams.answersTcp(address, kernelProbeTimeoutMs))
     if ((await Promise.all(answers)).includes(true)) return true
     return addresses.hasReached(machine) ? false : undefined
   }

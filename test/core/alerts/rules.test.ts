@@ -8,7 +8,7 @@ import {
 } from '../../../src/core/alerts/cluster-rules.ts'
 import { jobFailed, jobNotPlaced, scheduleStalled } from '../../../src/core/alerts/job-rules.ts'
 import { diskFillingUp, machineLost } from '../../../src/core/alerts/machine-rules.ts'
-import type { ClusterFacts, JobFacts, Problem, Rule } from '../../../src/core/alerts/rule.ts'
+import type { ClusterFacts, JobFacts, Problem, AlertRule } from '../../../src/core/alerts/rule.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
 import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
 import type {
@@ -34,7 +34,7 @@ const healthy: ClusterFacts = {
   unitStates: [],
 }
 
-const problemsOf = (rule: Rule, facts: Partial<ClusterFacts>): Problem[] =>
+const problemsOf = (rule: AlertRule, facts: Partial<ClusterFacts>): Problem[] =>
   [...rule.problems({ ...healthy, ...facts })].filter((each) => each !== undefined)
 
 const machine = (changes: Partial<MachineRecord>): MachineRecord =>

@@ -1,6 +1,6 @@
 import t from 'tap'
 import type { Reading } from '../../../src/core/autoscale/formula.ts'
-import { type Round, roundMs, Scaler } from '../../../src/core/autoscale/scaler.ts'
+import { type ScalingRound, roundMs, Scaler } from '../../../src/core/autoscale/scaler.ts'
 
 /** A need of null is a metric without data. */
 const reading = (needed: number | null): Reading => ({
@@ -22,7 +22,7 @@ class Service {
     this.#scaler = new Scaler({ min: 1, max: 100, downWindowMs: 300_000, ...rules })
   }
 
-  round(needs: readonly (number | null)[], changes: Partial<Round> = {}): number {
+  round(needs: readonly (number | null)[], changes: Partial<ScalingRound> = {}): number {
     const readiness = Array<boolean>(this.count).fill(true)
     const round = { nowMs: this.#nowMs, readiness, readings: needs.map(reading), bounds: [] }
     ;({ to: this.count, reason: this.reason } = this.#scaler.decide({ ...round, ...changes }))

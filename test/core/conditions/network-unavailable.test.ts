@@ -1,17 +1,17 @@
 import t from 'tap'
 import {
   updateFirewallRules,
-  rulesThreshold,
-  initialRulesState,
+  firewallThreshold,
+  initialFirewallState,
 } from '../../../src/core/conditions/network-unavailable.ts'
 
 t.test('missing firewall rules are reported, but not during an engine restart', async (t) => {
-  let state = initialRulesState
+  let state = initialFirewallState
   const update = (rulesExist: boolean | undefined, nowMs: number): string | undefined => {
     state = updateFirewallRules(state, rulesExist, nowMs, 'n1')
     return state.finding?.reason
   }
-  const { beginsAfterMs } = rulesThreshold
+  const { beginsAfterMs } = firewallThreshold
   t.equal(update(false, 0), undefined)
   t.equal(update(true, 5_000), undefined, 'the engine was starting')
   t.equal(update(false, 10_000), undefined)

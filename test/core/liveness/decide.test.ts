@@ -1,6 +1,6 @@
 import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
-import { deadlines, replacementMs } from '../../../src/core/liveness/deadlines.ts'
+import { deadlines, fencingWaitMs } from '../../../src/core/liveness/deadlines.ts'
 import { decideLost, type MachineLiveness } from '../../../src/core/liveness/decide.ts'
 
 const id = (n: number) => machineId(n.toString(16).padStart(32, '0'))
@@ -35,7 +35,7 @@ t.test('deadlines grow with the cluster, and leave time to kill the old containe
       // fencer needs up to 750 ms to kill a container.
       const killedAtMs = limits.fenceMs * 1.01 + 750 + grace
       t.ok(
-        replacementMs(limits, grace) / 1.01 > killedAtMs,
+        fencingWaitMs(limits, grace) / 1.01 > killedAtMs,
         'the old copy is dead before the new one starts',
       )
     }

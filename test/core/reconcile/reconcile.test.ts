@@ -113,7 +113,7 @@ t.test('containers of another cluster, or of none, are left alone and reported',
     { ...(container as NonNullable<typeof container>), id: 'odd', labels: { a: 'b' } },
   ]
   t.same(machine.reconcile(), [])
-  t.same(machine.last?.foreign, [id, 'odd'])
+  t.same(machine.last?.foreignContainerIds, [id, 'odd'])
 })
 
 t.test('while the engine is down, states are unknown, and nothing is done or lost', async (t) => {

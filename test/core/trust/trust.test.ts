@@ -12,7 +12,7 @@ import {
   decideAdmission,
   grantDisk,
   isListedKey,
-  isWaiting,
+  awaitsOperator,
   admittedRecord,
   pendingRecord,
   type AdmissionRequest,
@@ -229,7 +229,7 @@ t.test('a token admits an unknown machine; with a nonce the policy decides', asy
 
 t.test('after one approval by an operator, a machine comes back unattended', async (t) => {
   const waiting = pendingRecord(undefined, applicant, nowMs)
-  t.ok(isWaiting(waiting))
+  t.ok(awaitsOperator(waiting))
   t.equal(decideAdmission(requestWithNonce({ admission: waiting, keyHash: key('1') })).kind, 'wait')
   const approved = approve(waiting, 'sticky', 'worker', nowMs)
   t.notOk(isListedKey(approved, key('1')), 'an approved machine has not joined yet')
@@ -307,7 +307,7 @@ t.test('a pending key replaces the admitted key only after approval', async (t) 
     isListedKey(waiting, key('1')),
     'the admitted key stays valid while the new one waits, so the machine can still boot from its disk',
   )
-  t.ok(isWaiting(waiting))
+  t.ok(awaitsOperator(waiting))
   t.equal(decideAdmission(requestWithNonce({ admission: waiting })).kind, 'wait')
   const approved = approve(waiting, 'sticky', 'worker', nowMs)
   t.notOk(isListedKey(approved, key('1')))

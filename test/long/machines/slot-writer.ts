@@ -81,7 +81,7 @@ const slots = new BootSlots({
   disk: directoryDisk(path.join(mountPoint, 'boot')),
   newSha256,
   grubConfig: readFileSync(path.join(repository, 'grub/disk.cfg'), 'utf8'),
-  settle: async () => {
+  flushForGrub: async () => {
     const script = path.join(repository, 'systemd/image/settle-boot-disk')
     const env = { LOADERS: path.join(files, 'loaders'), DISK: mountPoint }
     console.log('test: settling')

@@ -4,7 +4,7 @@ import { term } from '../../../src/base/ids.ts'
 import { alertOf } from '../../../src/core/alerts/evaluate.ts'
 import { attemptsMax, refusedAttemptsMax } from '../../../src/core/alerts/retry.ts'
 import { deliveries, notifications, receivers } from '../../../src/core/records/keyspace.ts'
-import { Deliveries, waitingMax } from '../../../src/node/alerts/deliveries.ts'
+import { Deliveries, pendingNotificationsMax } from '../../../src/node/alerts/deliveries.ts'
 import { deleteReceiver } from '../../../src/node/alerts/receivers.ts'
 import { newNotification } from '../../../src/node/alerts/send.ts'
 import { readEvents } from '../../../src/node/cluster-state/events.ts'
@@ -89,9 +89,9 @@ t.test('the newest notifications wait, and are sent when the receiver is correct
   const leader = await startLeader(t, () => result, { skipsPauses: false })
   leader.notify('0')
   await until(() => leader.pauses.length === 1)
-  const titles = Array.from({ length: waitingMax + 5 }, (_, at) => String(at + 1))
+  const titles = Array.from({ length: pendingNotificationsMax + 5 }, (_, at) => String(at + 1))
   for (const title of titles) leader.notify(title)
-  await until(async () => (await leader.waiting()) === waitingMax)
+  await until(async () => (await leader.waiting()) === pendingNotificationsMax)
   t.match(await leader.lastEvent(), /more than 200 notifications wait/)
   result = accepted
   leader.saveReceiver(2)

@@ -40,7 +40,7 @@ const open = async (sha256: string): Promise<FileStream> => {
 }
 
 const bootSlots = (disk: Disk, settle = async () => undefined as void): BootSlots =>
-  new BootSlots({ disk, newSha256, grubConfig: 'the configuration of GRUB', settle })
+  new BootSlots({ disk, newSha256, grubConfig: 'the configuration of GRUB', flushForGrub: settle })
 
 /** The version that GRUB would start from `slot`, or undefined if a file is missing or damaged. */
 function versionIn(disk: SimulatedDisk, slot: string): SlotVersion | undefined {

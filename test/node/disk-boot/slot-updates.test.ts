@@ -30,7 +30,7 @@ function makeMachine({ isFromDisk }: { readonly isFromDisk: boolean }) {
     disk: disk.mount(),
     newSha256,
     grubConfig: '',
-    settle: async () => undefined,
+    flushForGrub: async () => undefined,
   })
   const cluster = { nextRootImage: old, hasBootSlot: false }
   const updates = new SlotUpdates({

@@ -1,7 +1,7 @@
 /** Lists the alerts that fire, and manages the receivers of notifications. No response has a URL or a password. */
 import type { DeliveryRecord, ReceiverRecord } from '../../../core/records/alert-schemas.ts'
 import { alerts, deliveries, notifications, receivers } from '../../../core/records/keyspace.ts'
-import { waitingFor } from '../../alerts/deliveries.ts'
+import { pendingNotificationsFor } from '../../alerts/deliveries.ts'
 import {
   deleteReceiver,
   receiverSettingsSchema,
@@ -129,7 +129,11 @@ async function listReceivers({ store }: ApiContext): Promise<ReceiversAnswer> {
   const { items } = await listAll(store, notifications.range, 'local', { keysOnly: true })
   const rows = all.map(async (receiver) => {
     const delivery = (await readLocalRecord(store, deliveries, receiver.value.name))?.value
-    return receiverRow(receiver.value, delivery, waitingFor(receiver, delivery, items).length)
+    return receiverRow(
+      receiver.value,
+      delivery,
+      pendingNotificationsFor(receiver, delivery, items).length,
+    )
   })
   return { receivers: await Promise.all(rows) }
 }

@@ -15,7 +15,7 @@ import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-a
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
 import { type Rights, rightsOf, visibleTo } from '../rights.ts'
-import { type Scheduled, scheduleOf } from '../rows.ts'
+import { type FleetCurrentState, fleetCurrentStateOf } from '../rows.ts'
 import {
   decideDesired,
   decideDestroy,
@@ -66,7 +66,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     handler: async ({ query, caller }, reply) => {
       const all = await readClusterWithFiles(context)
       const { visible: records } = visibleTo(rightsOf(caller), all)
-      const schedule = scheduleOf(records)
+      const schedule = fleetCurrentStateOf(records)
       // fleet's list treats a global unit as a unit that is scheduled nowhere. fleet's response for a single
       // global unit has no state.
       const entity = (unit: UnitRecord): FleetUnit =>
@@ -91,7 +91,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       if (unit === undefined) throw unitNotFound()
       return fleetJson(
         reply,
-        entityOf(unit, unitFileOf(unit).isGlobal ? {} : scheduleOf(records)(name)),
+        entityOf(unit, unitFileOf(unit).isGlobal ? {} : fleetCurrentStateOf(records)(name)),
       )
     },
   }),
@@ -227,7 +227,7 @@ async function destroyUnit(context: ApiContext, rights: Rights, text: string): P
 const unitNotFound = (): FleetError => new FleetError(404, 'unit does not exist')
 
 /** The fields are in the order of fleet's own responses. */
-function entityOf(unit: UnitRecord, scheduled: Partial<Scheduled>): FleetUnit {
+function entityOf(unit: UnitRecord, scheduled: Partial<FleetCurrentState>): FleetUnit {
   const parsed = parseOptions(unit.file)
   const { state, machine } = scheduled
   return {

@@ -14,7 +14,7 @@ import { findProblem } from '../../../core/netboot/boots/problems.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { AdmissionRecord, MachineRecord } from '../../../core/records/schemas.ts'
-import { admissionsByMac, isApproved, isWaiting } from '../../../core/trust/admission.ts'
+import { admissionsByMac, isApproved, awaitsOperator } from '../../../core/trust/admission.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { BootsOfNode } from '../../boot/boots-call.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
@@ -179,7 +179,7 @@ export function bootRows(
   const admissionOf = admissionsByMac(admissionRecords)
   const bootsByMachine = Map.groupBy(boots, ({ mac }) => admissionOf.get(mac)?.machineId ?? mac)
   const waiting = admissionRecords.filter(
-    (record) => isWaiting(record) && !bootsByMachine.has(record.machineId),
+    (record) => awaitsOperator(record) && !bootsByMachine.has(record.machineId),
   )
   const merged = [...bootsByMachine.values()].map((all) => mergeBoots(all as [Boot, ...Boot[]]))
   return [

@@ -27,7 +27,7 @@ import {
 } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { requireAccess, type Rights, rightsOf, visibleTo, type VisibleRecords } from '../rights.ts'
-import { isTemplate, monitorUnitRow, scheduleOf, stalenessOf, unitRows } from '../rows.ts'
+import { isTemplate, monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows } from '../rows.ts'
 import { viewOrUnreachable } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
 
@@ -158,7 +158,7 @@ const summaryOf = (spec: UnitSpec): UnitAnswer['summary'] => ({
 
 function unitFileRows(records: ClusterRecords): UnitFileRow[] {
   const rows = Map.groupBy(unitRows(records), ({ name }) => name)
-  const schedule = scheduleOf(records)
+  const schedule = fleetCurrentStateOf(records)
   return [...records.units.values()].map((unit) => {
     const { name, hash, desired } = unit
     const states = rows.get(name) ?? []

@@ -1,5 +1,5 @@
 /** All pages by name. A page is a function of its source, without waiting. It throws coded errors. */
-import { isWaiting } from '../../../../core/trust/admission.ts'
+import { awaitsOperator } from '../../../../core/trust/admission.ts'
 import { machineHealthOf } from '../health.ts'
 import type { Frame, Page, PageName } from '../views.ts'
 import { clusterPage } from './cluster.ts'
@@ -34,6 +34,6 @@ export function problemCounts(source: PageSource): Frame['problems'] {
     machines: overview.machines.filter((machine) => machineHealthOf(machine) === 'bad').length,
     units: overview.groups.total.bad,
     jobs: runningJobs(source).filter(({ status }) => status.isBlocked).length,
-    boots: admissions.filter(isWaiting).length,
+    boots: admissions.filter(awaitsOperator).length,
   }
 }

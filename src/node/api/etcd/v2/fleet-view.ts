@@ -14,7 +14,7 @@ import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../../context.ts'
 import { statesOf } from '../../fleet/states.ts'
 import type { Caller } from '../../route.ts'
-import { isTemplate, scheduleOf } from '../../rows.ts'
+import { isTemplate, fleetCurrentStateOf } from '../../rows.ts'
 import { V2Error } from './errors.ts'
 import type { Listing, TreeNode } from './nodes.ts'
 import type { KeysRequest } from './request.ts'
@@ -91,7 +91,7 @@ function* entriesOf(records: ClusterRecords, isPublic: boolean): Generator<Entry
     if (status === 'ready')
       yield [['machines', id, 'object'], JSON.stringify(machineState(id, address, metadata))]
   }
-  const scheduled = scheduleOf(records)
+  const scheduled = fleetCurrentStateOf(records)
   for (const unit of records.units.values()) {
     const { name, hash, desired, file } = unit
     if (isPublic && isTemplate(name)) continue
