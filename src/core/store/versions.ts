@@ -359,7 +359,7 @@ export interface RestoredVersions {
   readonly compactRevision: Revision
   /** Keyed by key: the newest version. */
   readonly heads: OrderedMap<Version>
-  /** One element for each revision from max(`compactRevision`, 1) to `revision`. */
+  /** The changes of each revision that can still be read, oldest first. Revision 0 has no element. */
   readonly history: RevisionChanges[]
   readonly liveKeys: number
   readonly liveBytes: number
