@@ -1,8 +1,8 @@
 /**
  * The body of the engine's `POST /containers/create` (Docker Engine API v1.41), with the engine's own field
  * names. It has the fields that `docker run` of Docker 20.10 can set. For an absent field the engine uses its
- * default. Types only. This file is in `base` because `core/units` writes the body and `ports` passes it to
- * the engine.
+ * default. This file is in `base` because `core/units` writes the body and the engine interface in
+ * `src/ports` takes it.
  */
 
 export interface ContainerSpec {

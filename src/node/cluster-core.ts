@@ -715,7 +715,7 @@ export class ClusterCore {
           .filter((machine) => isReady(machine) && machine.drain === undefined)
           .reduce((sum, { cpus }) => sum + cpus, 0),
       readyMembers: () => this.#memberMachines().filter((id) => isReady(this.machine(id))).length,
-      requireMaySubmit: requireInstanceAllowed,
+      authorizeSubmit: requireInstanceAllowed,
     })
   }
 

@@ -570,19 +570,19 @@ function hostPathsOf(
 }
 
 /**
- * Separates named from unnamed volumes. The engine gives an unnamed volume a name of 64 hexadecimal digits.
+ * Separates named from anonymous volumes. The engine gives an anonymous volume a name of 64 hexadecimal digits.
  */
 function volumesOf(
   mounts: Docker.ContainerInspectInfo['Mounts'] = [],
 ): Pick<ContainerFacts, 'volumes' | 'anonymousVolumePaths'> {
   const all = mounts.filter(({ Type }) => Type === 'volume')
-  const isUnnamed = ({ Name = '' }: { Name?: string | undefined }): boolean =>
+  const isAnonymous = ({ Name = '' }: { Name?: string | undefined }): boolean =>
     /^[0-9a-f]{64}$/.test(Name) || Name.startsWith(keptVolumePrefix)
-  const volumes = all.flatMap((each) => (isUnnamed(each) ? [] : (each.Name ?? [])))
-  const unnamedVolumes = all.filter(isUnnamed).map(({ Destination }) => Destination)
+  const volumes = all.flatMap((each) => (isAnonymous(each) ? [] : (each.Name ?? [])))
+  const anonymousVolumes = all.filter(isAnonymous).map(({ Destination }) => Destination)
   return {
     ...(volumes.length > 0 ? { volumes: volumes.toSorted() } : {}),
-    ...(unnamedVolumes.length > 0 ? { anonymousVolumePaths: unnamedVolumes.toSorted() } : {}),
+    ...(anonymousVolumes.length > 0 ? { anonymousVolumePaths: anonymousVolumes.toSorted() } : {}),
   }
 }
 

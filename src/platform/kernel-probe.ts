@@ -16,10 +16,10 @@ export function probeKernel(to: StreamAddress, timeoutMs: number): Promise<boole
   return new Promise((resolve) => {
     const sockets: Socket[] = []
     const timers: NodeJS.Timeout[] = []
-    const finish = (answers: boolean): void => {
+    const finish = (isReachable: boolean): void => {
       for (const timer of timers) clearTimeout(timer)
       for (const socket of sockets) socket.destroy()
-      resolve(answers)
+      resolve(isReachable)
     }
     const attempt = (): void => {
       // `unref` lets this process end without waiting for an answer.

@@ -4,7 +4,7 @@ import { fromUtf8 } from '../base/bytes.ts'
 import { readBody } from './pinned-https.ts'
 
 const timeoutMs = 10_000
-/** Far larger than any boot script. */
+/** The size limit of a text, far above that of any boot script. */
 const textBytesMax = 65_536
 
 /** Resolves with the text, whatever the status is. Rejects with errors of the connection, or with JGD_TOO_LARGE. */

@@ -114,7 +114,7 @@ t.test(
   'a cluster that was off for 14 months renews its certificates once it has a leader',
   async (t) => {
     const { time, clock, state, renewed, startRenewal, facts } = await machine()
-    clock.stepWall(425 * dayMs)
+    clock.stepWallClock(425 * dayMs)
     state.hasQuorum = false
     startRenewal()
     await time.runFor(minuteMs)
@@ -142,10 +142,10 @@ t.test('a new address is soon added to the certificate', async (t) => {
 t.test('a certificate from a wrong clock is replaced once the clock is right', async (t) => {
   const { time, clock, renewed, startRenewal } = await machine()
   startRenewal()
-  clock.stepWall(-400 * dayMs)
+  clock.stepWallClock(-400 * dayMs)
   await time.runFor(minuteMs)
   t.equal(renewed.length, 1, 'the clock was set back')
-  clock.stepWall(400 * dayMs)
+  clock.stepWallClock(400 * dayMs)
   await time.runFor(minuteMs)
   t.equal(renewed.length, 2)
 })

@@ -10,7 +10,7 @@
 import { parseArgs } from 'node:util'
 import { assert } from '../../src/base/assert.ts'
 import { usedBytes } from '../../src/core/store/quota.ts'
-import { countOwnResults, Farm } from '../node/jobs/farm.ts'
+import { verifyAndCountResults, Farm } from '../node/jobs/farm.ts'
 import { SimulatedCluster } from '../sim/cluster.ts'
 import { clusterInvariants } from '../sim/invariants/all.ts'
 import { runJobWithFaults } from '../sim/job-story.ts'
@@ -60,12 +60,12 @@ async function withControllerAlone(machines: number, rows: number): Promise<void
     say(`${farm.status?.done} rows are done`)
   }
   const { state, interruptions, resultBytes } = farm.status!
-  assert(state === 'succeeded' && (await countOwnResults(farm)) === rows, 'every row is done')
+  assert(state === 'succeeded' && (await verifyAndCountResults(farm)) === rows, 'every row is done')
   const megabytes = (bytes: number): string => `${(bytes / 1e6).toFixed(1)} MB`
   say(
     `${rows} rows have one result each after ${Math.round(farm.time.nowMs / 1000)} simulated seconds: ${losses} lost ` +
       `machines, ${leaders} leaders, ${farm.starts.length} starts, ${interruptions} interruptions\n` +
-      `at most ${farm.mostUnits} units and ${megabytes(mostBytes)} in the store; ${store.store.size.liveKeys} keys at ` +
+      `at most ${farm.peakUnitCount} units and ${megabytes(mostBytes)} in the store; ${store.store.size.liveKeys} keys at ` +
       `the end; ${megabytes(resultBytes)} of results`,
   )
 }

@@ -1,5 +1,5 @@
 /**
- * Kills containers in a directory that imitates /proc and the cgroup tree, for both cgroup versions,
+ * Runs the container killer against a fake /proc and cgroup tree, for both cgroup versions,
  * and checks what is killed and written. Version 2 is also tested with the kernel of this machine,
  * even if its container engine uses version 1.
  */
@@ -18,12 +18,12 @@ async function createTree(processes: Readonly<Record<number, string>>) {
   const proc = path.join(root, 'proc')
   const cgroups = path.join(root, 'cgroup')
   const killed: string[] = []
-  const processesByContainer = new Map(Object.entries(processes))
+  const cgroupByPid = new Map(Object.entries(processes))
   await mkdir(proc)
   await mkdir(cgroups)
   await mkdir(path.join(proc, 'irq'))
   const write = async (): Promise<void> => {
-    for (const [pid, cgroup] of processesByContainer) {
+    for (const [pid, cgroup] of cgroupByPid) {
       await mkdir(path.join(proc, pid), { recursive: true })
       await writeFile(path.join(proc, pid, 'cgroup'), cgroup)
     }

@@ -8,7 +8,7 @@ import type { VolumesAnswer } from '../../src/node/api/answers.ts'
 import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
 import {
   machinesRunning,
-  waitUntilEachRunsOnce,
+  waitUntilEachHasOneCopy,
   startUnit,
   request,
   unitFile,
@@ -20,7 +20,7 @@ for (const specifier of ['%H', '%m']) {
     const file = unitFile('', { flags: `-v cache-${specifier}:/c -v own:/o` })
     await startUnit(cluster, 'web.service', unitFile('', { flags: `-v cache-${specifier}:/c` }))
     await startUnit(cluster, 'pinned.service', file)
-    await waitUntilEachRunsOnce(cluster, 'web.service', 'pinned.service')
+    await waitUntilEachHasOneCopy(cluster, 'web.service', 'pinned.service')
     const { volumes } = await request<VolumesAnswer>(cluster, 'GET', '/v1/volumes')
     t.same(
       volumes.map(({ name }) => name),

@@ -91,7 +91,7 @@ async function causeProblems(
   sick.engine.imageStore.otherInodes = 920_000
   sick.kernelTables = [{ kind: 'own-descriptors', used: 1000, max: 1024 }]
   sick.foreignDhcpServer = { server: '10.0.0.99', subnet: '10.0.0.0/24' }
-  sick.stepWall(60_000)
+  sick.stepWallClock(60_000)
   const lifetime = { createdMs: lost.wallMs - 360 * dayMs, expiresMs: lost.wallMs + 5 * dayMs }
   await write(
     cluster,
@@ -113,7 +113,7 @@ async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine):
   sick.engine.imageStore.otherInodes = 0
   sick.kernelTables = []
   sick.foreignDhcpServer = undefined
-  sick.stepWall(-60_000)
+  sick.stepWallClock(-60_000)
 }
 
 t.test('every rule fires once and is resolved once', async (t) => {
@@ -234,7 +234,7 @@ t.test('alerts fire and are resolved although the leader changes every minute', 
     }
   }
   // The clocks are hours apart, and no two agree.
-  for (const [at, machine] of cluster.machines.entries()) machine.stepWall(at * 3_600_000)
+  for (const [at, machine] of cluster.machines.entries()) machine.stepWallClock(at * 3_600_000)
   const problem = 'JangadaUnitNotPlaced: homeless.service is not placed'
   await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
   const beganMs = cluster.time.nowMs

@@ -92,7 +92,7 @@ t.test('a template follows its CPU load, and a new leader waits a whole window',
 
   // The history now has frames with the low load for the times that the leader's clock will show next.
   load.cpus = 0.55
-  next!.stepWall(-100_000)
+  next!.stepWallClock(-100_000)
   t.ok(await cluster.runUntil(() => running(cluster).length > 2, 50_000), 'old frames are not used')
 })
 

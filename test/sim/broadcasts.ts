@@ -25,7 +25,7 @@ export const simulatedBroadcasts = (
       network.time.after(network.delayMs(host, other), () => {
         const target = endpoints.broadcastReceivers.get(other)
         if (target?.port !== port || network.isPaused(other)) return
-        if (network.isOpen(host, other)) target.onMessage(message, from)
+        if (network.canReach(host, other)) target.onMessage(message, from)
       })
     }
     return {

@@ -53,8 +53,8 @@ t.test('all machines get new certificates, even if they were off, and nothing st
 
   const first = await request<CaAnswer>(cluster, 'GET', '/v1/ca')
   t.match(first, { isRotating: false, earlierKeyHashes: [] })
-  const { isStarted, keyHash } = await rotate(cluster)
-  t.ok(isStarted)
+  const { isNewRotation, keyHash } = await rotate(cluster)
+  t.ok(isNewRotation)
   t.not(keyHash, first.keyHash)
   const rotated = await waitUntilRotated(cluster)
   t.same(rotated.earlierKeyHashes, [first.keyHash])
@@ -84,7 +84,7 @@ t.test(
     const leader = cluster.leader!.machine
     leader.crash()
     const secondRotation = await rotate(cluster)
-    t.match(secondRotation, { isStarted: false, keyHash }, 'the first rotation goes on')
+    t.match(secondRotation, { isNewRotation: false, keyHash }, 'the first rotation goes on')
     leader.startIfStopped()
     for (const voter of votersOf(cluster)) {
       voter.crash()
@@ -92,7 +92,7 @@ t.test(
       voter.startIfStopped()
     }
     t.equal((await waitUntilRotated(cluster)).keyHash, keyHash)
-    t.equal((await rotate(cluster)).isStarted, true)
+    t.equal((await rotate(cluster)).isNewRotation, true)
     await waitUntilRotated(cluster)
     await startUnit(cluster, unit, unitFile('', { flags: '--secret password' }))
     const machineOfUnit = (): SimulatedMachine | undefined =>

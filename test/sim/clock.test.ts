@@ -102,7 +102,7 @@ t.test(
     await time.runFor(100_000)
     t.equal(Math.round(fastClock.monotonicMs() - slowClock.monotonicMs()), 2000)
     const wallMs = fastClock.wallMs()
-    fastClock.stepWall(-5000)
+    fastClock.stepWallClock(-5000)
     t.equal(fastClock.wallMs(), wallMs - 5000)
     t.equal(Math.round(fastClock.monotonicMs()), 101_000)
   },

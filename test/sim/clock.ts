@@ -258,7 +258,7 @@ export class SimulatedClock implements Clock {
   }
 
   /** Steps the wall clock, as NTP or an operator does. */
-  stepWall(byMs: number): void {
+  stepWallClock(byMs: number): void {
     this.#wallOffsetMs += byMs
   }
 

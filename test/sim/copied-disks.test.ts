@@ -55,7 +55,7 @@ t.test('if a copy and its original start at the same time, only one keeps runnin
   await cluster.runFor(10_000)
   const acknowledged = (): SimulatedMachine[] =>
     [original, copy].filter(({ process }) => {
-      const ms = process?.agent?.acknowledgedMs
+      const ms = process?.agent?.lastAckedSentAtMs
       return ms !== undefined && process!.clock.monotonicMs() - ms < 1000
     })
   t.equal(acknowledged().length, 1)
@@ -74,7 +74,7 @@ t.test('a copied disk does not start on other hardware, even if the original is 
   const [copy] = workersOf(cluster) as [SimulatedMachine]
   const [original] = votersOf(cluster).filter((each) => each !== cluster.leader?.machine)
   copy.losePower()
-  copy.cloneDisk(original!, { hardware: false })
+  copy.cloneDisk(original!, { copyUuid: false })
   copy.restorePower()
   await cluster.runFor(3000)
   t.equal(copy.process?.core, undefined)

@@ -7,7 +7,7 @@ import { readLabels } from '../../src/core/reconcile/labels.ts'
 import { keyOf } from './committed-records.ts'
 import { startCluster, timeoutMs, eventMessages, write } from './cluster-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
-import { waitUntilEachRunsOnce, startUnit, request, unitFile } from './unit-helpers.ts'
+import { waitUntilEachHasOneCopy, startUnit, request, unitFile } from './unit-helpers.ts'
 import { instances, unitFiles } from './unit-files.ts'
 import type { SimulatedCluster } from './cluster.ts'
 
@@ -183,7 +183,7 @@ t.test('a drain ends only when all containers have stopped', async (t) => {
   // The program ignores SIGTERM.
   const file = '[Service]\nTimeoutStopSec=10\nExecStart=/usr/bin/docker run busybox:jangada\n'
   await startUnit(cluster, 'slow.service', file)
-  await waitUntilEachRunsOnce(cluster, 'slow.service')
+  await waitUntilEachHasOneCopy(cluster, 'slow.service')
   await cluster.runFor(1000)
   const machine = cluster.machines.find((each) => runsOn(each, 'slow.service'))!
   await drain(cluster, machine)
@@ -202,7 +202,7 @@ t.test(
     for (const { engine } of cluster.machines) engine.publish('big:1')
     const file = unitFile('', { image: 'big:1', service: 'Restart=always\nRestartSec=1' })
     await startUnit(cluster, 'big.service', file)
-    await waitUntilEachRunsOnce(cluster, 'big.service')
+    await waitUntilEachHasOneCopy(cluster, 'big.service')
     await cluster.runFor(30_000)
     const machine = cluster.machines.find((each) => runsOn(each, 'big.service'))!
     for (const other of cluster.machines) if (other !== machine) other.engine.stallPulls('big:1')

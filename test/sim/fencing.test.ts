@@ -142,7 +142,7 @@ t.test(
     cluster.network.partition([original.host], otherHosts(cluster, original))
     const isOverdue = (): boolean => {
       const { clock, agent } = original.process!
-      return clock.monotonicMs() - (agent?.acknowledgedMs ?? 0) >= deadlines(1).fenceMs
+      return clock.monotonicMs() - (agent?.lastAckedSentAtMs ?? 0) >= deadlines(1).fenceMs
     }
     t.ok(await cluster.runUntil(isOverdue, timeoutMs))
     cluster.network.healAll()
@@ -189,11 +189,11 @@ t.test('a partitioned leader with a drifting clock is fenced', async (t) => {
   const { cluster, original } = await startWithUnits(true)
   original.setClockRate(0.991)
   for (const each of cluster.machines) if (each !== original) each.setClockRate(1.009)
-  original.stepWall(-3_600_000)
+  original.stepWallClock(-3_600_000)
   await cluster.runFor(1000)
   cluster.network.partition([original.host], otherHosts(cluster, original))
   t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs))
-  original.stepWall(7_200_000)
+  original.stepWallClock(7_200_000)
   cluster.network.healAll()
   await cluster.runFor(longMs)
   t.ok(hasOneCopy(cluster)())

@@ -22,7 +22,7 @@ import {
   setMetadata,
   startUnit,
   unitFile,
-  waitUntilEachRunsOnce,
+  waitUntilEachHasOneCopy,
 } from './unit-helpers.ts'
 
 t.setTimeout(300_000)
@@ -118,7 +118,7 @@ async function startOn(
 ): Promise<void> {
   await allow(cluster, machine, unit)
   await startUnit(cluster, unit, unitFile(`MachineMetadata=${labelOf(unit)}=yes`))
-  await waitUntilEachRunsOnce(cluster, unit)
+  await waitUntilEachHasOneCopy(cluster, unit)
   await cluster.runFor(200)
 }
 
@@ -170,7 +170,7 @@ t.test('lines are merged by time, and each container keeps its order', async (t)
   t.same((await read(cluster, n3, `${all}&grep=1&tail=1`)).texts, ['web 1', 'db 1'])
   t.same((await read(cluster, n3, `${all}&machine=${n2.name}`)).texts, ['db 1', 'db 2'])
 
-  n2.stepWall(-3_600_000)
+  n2.stepWallClock(-3_600_000)
   await printInTurns('db 3', 'web 4')
   const { texts } = await read(cluster, n3, all)
   t.same(
@@ -185,7 +185,7 @@ t.test('a follower gets every line once, whatever restarts or moves', async (t) 
   const cluster = await startCluster(5)
   const viewer = cluster.leader!.machine
   const [first, second] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
-  second.stepWall(-20_000)
+  second.stepWallClock(-20_000)
   await startOn(cluster, first, web)
   let count = 0
   const printMore = (machine: SimulatedMachine, lines: number): string => {
@@ -246,7 +246,7 @@ t.test('a follower gets every line once, whatever restarts or moves', async (t) 
   await setDesiredState(cluster, web, 'loaded')
   await cluster.runFor(5000)
   await setDesiredState(cluster, web, 'launched')
-  await waitUntilEachRunsOnce(cluster, web)
+  await waitUntilEachHasOneCopy(cluster, web)
   await reader.untilText(printMore(first, 1))
   await setDesiredState(cluster, web, 'loaded')
   await reader.untilDone()
@@ -629,10 +629,10 @@ t.test('the copies of a lost machine survive restarts of all members, for a week
   t.same(await saved(), [[runner.id], [runner.id]], 'the remains of a write are removed')
   t.same((await read(cluster, holders[0]!, 'unit=web.service')).texts, ['last words'])
 
-  holders[0]!.stepWall(8 * 86_400_000)
+  holders[0]!.stepWallClock(8 * 86_400_000)
   await cluster.runFor(6000)
   t.same(await saved(), [[], [runner.id]], 'the file expires')
-  holders[0]!.stepWall(-8 * 86_400_000)
+  holders[0]!.stepWallClock(-8 * 86_400_000)
   runner.restorePower()
   await cluster.runFor(10_000)
   t.same(await saved(), [[], []], 'the file is removed when the machine is back')

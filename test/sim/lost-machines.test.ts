@@ -4,7 +4,7 @@ import { startCluster, eventMessages } from './cluster-helpers.ts'
 import {
   nonLeaders,
   machinesRunning,
-  waitUntilEachRunsOnce,
+  waitUntilEachHasOneCopy,
   startUnit,
   unitFile,
 } from './unit-helpers.ts'
@@ -17,7 +17,7 @@ const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
 async function startSettledCluster() {
   const cluster = await startCluster(3)
   for (const name of names) await startUnit(cluster, name, unitFile(''))
-  await waitUntilEachRunsOnce(cluster, ...names)
+  await waitUntilEachHasOneCopy(cluster, ...names)
   await cluster.runFor(5000)
   const [target] = nonLeaders(cluster)
   const lostEvents = async (): Promise<string> =>

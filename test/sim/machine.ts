@@ -76,10 +76,10 @@ export interface MachineEnvironment {
 export interface MachineSpec {
   readonly id: MachineId
   readonly name: string
-  /** The first address of the machine. It names the machine in the network, even after `changeAddress`. */
+  /** The initial address. It identifies the machine in the simulated network, even after `changeAddress`. */
   readonly host: string
   readonly metadata: Readonly<Record<string, string>>
-  /** A machine with the ceiling `worker` never votes, and changes only its own records. */
+  /** The highest role allowed. A machine that is limited to `worker` never votes, and changes only its own records. */
   readonly roleCeiling: RoleCeiling
   /** Local milliseconds per true millisecond. */
   readonly clockRate: number
@@ -101,15 +101,15 @@ export class SimulatedMachine {
   readonly counters = new Counters()
   /** The value of `--address`. */
   configuredAddress: string | undefined
-  /** The feature level of the next process's binary. */
+  /** The feature level of the binary that the machine runs at its next start. */
   featureLevel = binaryFeatureLevel
-  /** The `jangada` binary of the next process, if the machine is a boot node. */
+  /** The `jangada` binary to serve after the next start, if the machine is a boot node. */
   bootBinary: Uint8Array | undefined
-  /** Only in tests of upgrades. */
+  /** The installed binary. Set only in upgrade tests. */
   program: SimulatedProgram | undefined
-  /** Only in tests of upgrades of the system image. */
+  /** The installed system image. Set only in tests of image upgrades. */
   system: SimulatedSystem | undefined
-  /** Whether the next process reports to the history of metrics. Only tests of metrics need these loops. */
+  /** Whether to record the metrics history after the next start. Only metrics tests need it. */
   recordsMetrics = false
   /** The memory that the kernel reports. */
   memory: HostMemory = {
@@ -138,7 +138,7 @@ export class SimulatedMachine {
   #wallStepMs = 0
   #waitingForResume: (() => void)[] = []
   /** The UUID that the firmware reports. */
-  #hardware: MachineId
+  #smbiosUuid: MachineId
   #isCopy = false
 
   /** Changes after each loss of power. */
@@ -149,7 +149,7 @@ export class SimulatedMachine {
   constructor(spec: MachineSpec, environment: MachineEnvironment, random: SeededRandom) {
     const { time } = environment.network
     this.spec = spec
-    this.#hardware = spec.id
+    this.#smbiosUuid = spec.id
     this.#environment = environment
     this.#random = random
     this.disk = new SimulatedDisk(random.fork(), {
@@ -223,7 +223,7 @@ export class SimulatedMachine {
       timeline.addLine(this.name, 'the process ends at once: its binary does not work')
       return
     }
-    clock.stepWall(this.#wallStepMs)
+    clock.stepWallClock(this.#wallStepMs)
     const newProcess: SimulatedProcess = new SimulatedProcess({
       machine: this.spec,
       bootId: this.#bootId,
@@ -259,7 +259,7 @@ export class SimulatedMachine {
       system: this.system,
       power: this.power,
       sendWake: ({ macs, addresses }) => {
-        if (this.power.pretendsToSend) return
+        if (this.power.shouldDropWakePackets) return
         for (const host of addresses) this.#environment.machineAt(host)?.power.receive(macs)
       },
       loopDelayMs: () => this.loopDelayMs,
@@ -333,7 +333,7 @@ export class SimulatedMachine {
   replaceDisk(): void {
     assert(!this.#hasPower, 'a disk is replaced while the machine is off')
     this.disk.wipe()
-    this.#hardware = this.id
+    this.#smbiosUuid = this.id
     this.#isCopy = false
     for (const { id } of this.engine.all) this.engine.removeContainer(id)
   }
@@ -342,10 +342,10 @@ export class SimulatedMachine {
    * Replaces the disk with a copy of another machine's disk, including its identity, while the machine is
    * off. A virtual machine that is copied as a whole has the same hardware UUID too.
    */
-  cloneDisk(other: SimulatedMachine, { hardware = true } = {}): void {
+  cloneDisk(other: SimulatedMachine, { copyUuid = true } = {}): void {
     this.replaceDisk()
     this.disk.cloneFrom(other.disk)
-    this.#hardware = hardware ? other.id : this.id
+    this.#smbiosUuid = copyUuid ? other.id : this.id
     this.#isCopy = true
   }
 
@@ -405,15 +405,15 @@ export class SimulatedMachine {
     return wallMsAtZero + Math.floor(this.#environment.network.time.nowMs) + this.#wallStepMs
   }
 
-  stepWall(byMs: number): void {
+  stepWallClock(byMs: number): void {
     this.#wallStepMs += byMs
     this.engine.wallStepMs = this.#wallStepMs
-    this.#process?.clock.stepWall(byMs)
+    this.#process?.clock.stepWallClock(byMs)
   }
 
   /** Corrects a clock that is more than a day off, as a time server does. Smaller errors remain. */
   correctDate(): void {
-    if (Math.abs(this.#wallStepMs) > dayMs) this.stepWall(-this.#wallStepMs)
+    if (Math.abs(this.#wallStepMs) > dayMs) this.stepWallClock(-this.#wallStepMs)
   }
 
   /** Returns the identity on the disk. Without one, joins the cluster and stores the new identity. */
@@ -421,7 +421,7 @@ export class SimulatedMachine {
     const existing = await readIdentity(disk)
     if (existing !== undefined) {
       await checkAndRecordHardware(disk, existing.machineId, {
-        smbiosUuid: this.#hardware,
+        smbiosUuid: this.#smbiosUuid,
         macs: [],
       })
       return existing

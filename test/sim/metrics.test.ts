@@ -18,7 +18,7 @@ import {
   startUnit,
   submitUnit,
   unitFile,
-  waitUntilEachRunsOnce,
+  waitUntilEachHasOneCopy,
 } from './unit-helpers.ts'
 
 t.setTimeout(120_000)
@@ -117,7 +117,7 @@ t.test('the history survives the loss of the leader, and follows its unit', asyn
   await submitUnit(cluster, 'web@.service', unitFile('Conflicts=web@*.service'))
   const names = [1, 2, 3, 4, 5].map((number) => `web@${number}.service`)
   for (const name of names) await startUnit(cluster, name)
-  await waitUntilEachRunsOnce(cluster, ...names)
+  await waitUntilEachHasOneCopy(cluster, ...names)
   const unit = names.find((name) => machinesRunning(cluster, name).includes(leader.name))!
   await setDesiredState(
     cluster,
@@ -178,8 +178,8 @@ t.test('a member with a wrong clock gives the same answers as the leader', async
   const cluster = await startCluster()
   const leader = cluster.leader!.machine
   const members = votersOf(cluster).filter((machine) => machine !== leader)
-  members[0]!.stepWall(600_000)
-  members[1]!.stepWall(-600_000)
+  members[0]!.stepWallClock(600_000)
+  members[1]!.stepWallClock(-600_000)
   await cluster.runFor(35_000)
   // The members copy a frame within two seconds.
   await cluster.runFor(15_000 - (leader.wallMs % 10_000))
@@ -227,7 +227,7 @@ t.test('series end with their container and with leadership, and follow the sett
     return get<string>(cluster, machine, path)
   }
   await startUnit(cluster, 'secret.service', unitFile(`MachineID=${leader.id}`))
-  await waitUntilEachRunsOnce(cluster, 'secret.service')
+  await waitUntilEachHasOneCopy(cluster, 'secret.service')
   const container = /^jangada_container_memory_working_set_bytes secret\.service \w{12} 1048576$/m
   const full = await scrape()
   for (const line of [container, /^jangada_cluster_machines ready 4$/m, /_is_leader 1$/m]) {

@@ -143,7 +143,7 @@ export class SimulatedNetwork {
   }
 
   /** Whether a packet can arrive at the other host now. Random loss is separate (`isLost`). */
-  isOpen(from: string, to: string): boolean {
+  canReach(from: string, to: string): boolean {
     return this.isUp(from) && this.isUp(to) && this.#cut.get(from, to) === undefined
   }
 

@@ -1,7 +1,7 @@
 /** Machines copy container images from each other. Simulated clusters of three voters and two restricted workers. */
 import t from 'tap'
 import type { JangadaError } from '../../src/base/errors.ts'
-import { silenceMsMax } from '../../src/node/peer-images/peer-images.ts'
+import { idleTimeoutMs } from '../../src/node/peer-images/peer-images.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
@@ -116,9 +116,9 @@ t.test('the registry takes over when the source', async (t) => {
   await t.test('sends nothing', async (t) => {
     const { voters, workers, submit, waitFor, runOn } = await start()
     await runOn(voters[0])
-    voters[0].engine.imageStore.saveMs = 10 * silenceMsMax
+    voters[0].engine.imageStore.saveMs = 10 * idleTimeoutMs
     await submit(workers[0])
-    t.equal(await waitFor(workers[0], silenceMsMax + timeoutMs), 'pulled')
+    t.equal(await waitFor(workers[0], idleTimeoutMs + timeoutMs), 'pulled')
   })
 
   await t.test('has no space for the archive', async (t) => {

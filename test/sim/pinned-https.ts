@@ -64,7 +64,7 @@ function deliverMessage(
   arrive: () => void,
 ): void {
   network.time.after(network.delayMs(host, to), () => {
-    if (network.isOpen(host, to) && !network.isPaused(to)) arrive()
+    if (network.canReach(host, to) && !network.isPaused(to)) arrive()
   })
 }
 

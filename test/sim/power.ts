@@ -15,7 +15,7 @@ export class SimulatedPower implements Power {
   /** If true, the card is enabled, but the firmware does not react. */
   ignoresPackets = false
   /** If true, the node answers that it has sent packets for other machines, and sends none. */
-  pretendsToSend = false
+  shouldDropWakePackets = false
   /** `powerOff` fails with this error. */
   powerOffError: Error | undefined
   /** The number of magic packets for this machine. */

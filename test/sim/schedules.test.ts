@@ -104,12 +104,12 @@ t.test('wrong clocks neither repeat a run nor stop a schedule', async (t) => {
   })
   const { machine } = cluster.leader!
   const stepAll = (byMs: number): void => {
-    for (const each of cluster.machines) each.stepWall(byMs)
+    for (const each of cluster.machines) each.stepWallClock(byMs)
   }
-  machine.stepWall(yearMs)
+  machine.stepWallClock(yearMs)
   await cluster.runFor(timeOf(1) + 1000 - nonLeaders(cluster)[0]!.wallMs)
   t.same(created, namesOf(0, 1), 'the leader goes by the time of the other members')
-  machine.stepWall(-yearMs)
+  machine.stepWallClock(-yearMs)
 
   stepAll(-4000)
   await runTo(cluster, timeOf(2) + 1000)

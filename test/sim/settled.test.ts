@@ -9,7 +9,7 @@ import type { SimulatedMachine } from './machine.ts'
 import {
   destroyUnit,
   machinesRunning,
-  waitUntilEachRunsOnce,
+  waitUntilEachHasOneCopy,
   setDesiredState,
   startUnit,
   request,
@@ -63,7 +63,7 @@ async function startIdleCluster(): Promise<SimulatedCluster> {
   for (const name of names) await startUnit(cluster, name, unitFile(''))
   await startUnit(cluster, fencedUnit, unitFile('Fencing=stop'))
   await startUnit(cluster, followingUnit, unitFile('MachineOf=job-0.service'))
-  await waitUntilEachRunsOnce(cluster, ...names, fencedUnit, followingUnit)
+  await waitUntilEachHasOneCopy(cluster, ...names, fencedUnit, followingUnit)
   await cluster.runFor(idleMs)
   return cluster
 }

@@ -142,9 +142,9 @@ export class Stack {
     const healthy = this.#healthyAddresses()
     for (const machine of this.cluster.machines) {
       const backends = backendsOn(machine)
-      const isRight = backends.length > 0 && backends.every((each) => healthy.includes(each))
+      const isCorrect = backends.length > 0 && backends.every((each) => healthy.includes(each))
       assertHolds(
-        isRight,
+        isCorrect,
         'stack',
         `${machine.name} sends requests to ${backends.join() || 'nobody'}`,
       )

@@ -115,7 +115,7 @@ export class StreamPipe {
 
   #deliverNext(): void {
     const { from, to } = this.#options
-    if (!this.#network.isOpen(from, to) || this.#network.isPaused(to)) {
+    if (!this.#network.canReach(from, to) || this.#network.isPaused(to)) {
       this.#waitForHealing()
       return
     }
@@ -160,7 +160,7 @@ export class StreamPipe {
   #acknowledge(): void {
     const { from, to } = this.#options
     if (this.#arrivedBytes === 0) return
-    if (!this.#network.isOpen(to, from) || this.#network.isPaused(from)) return
+    if (!this.#network.canReach(to, from) || this.#network.isPaused(from)) return
     this.#unacknowledgedBytes -= this.#arrivedBytes
     this.#arrivedBytes = 0
     this.#options.onAcknowledged()

@@ -199,7 +199,7 @@ export class SimulatedStreams implements PeerStreams {
   answersTcp(to: StreamAddress, timeoutMs: number): Promise<boolean> {
     const host = this.#endpoints.hostAt(to.host)
     const { host: localHost } = this
-    const isOpen = (): boolean => host !== undefined && this.#hasPathTo(host)
+    const hasPath = (): boolean => host !== undefined && this.#hasPathTo(host)
     // A probe sends three packets. It succeeds if at least one packet and its reply are not lost. There is
     // no time for a retransmission.
     const isDelivered =
@@ -211,10 +211,10 @@ export class SimulatedStreams implements PeerStreams {
       host === undefined
         ? 0
         : this.#network.delayMs(localHost, host) + this.#network.delayMs(host, localHost)
-    const answers = isDelivered && isOpen() && roundTripMs < timeoutMs
+    const isReachable = isDelivered && hasPath() && roundTripMs < timeoutMs
     return new Promise((resolve) => {
-      this.#options.clock.after(answers ? roundTripMs : timeoutMs, () => {
-        if (this.#isAlive) resolve(answers && isOpen())
+      this.#options.clock.after(isReachable ? roundTripMs : timeoutMs, () => {
+        if (this.#isAlive) resolve(isReachable && hasPath())
       })
     })
   }
@@ -257,7 +257,8 @@ export class SimulatedStreams implements PeerStreams {
 
   #hasPathTo(host: string): boolean {
     const { host: localHost } = this
-    const hasPath = this.#network.isOpen(localHost, host) && this.#network.isOpen(host, localHost)
+    const hasPath =
+      this.#network.canReach(localHost, host) && this.#network.canReach(host, localHost)
     return hasPath && (host === localHost || !this.#endpoints.firewalled.has(host))
   }
 
@@ -451,7 +452,7 @@ class StreamEnd implements Stream {
     if (this.#isLost) return
     const remote = this.#remote
     this.#network.time.after(this.#network.delayMs(this.#host, this.remoteHost), () => {
-      if (!this.#network.isOpen(this.#host, this.remoteHost)) return
+      if (!this.#network.canReach(this.#host, this.remoteHost)) return
       if (!this.#network.isPaused(this.remoteHost)) {
         remote?.receiveReset()
         return

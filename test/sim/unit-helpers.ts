@@ -146,7 +146,7 @@ export const runningContainers = (machines: readonly SimulatedMachine[]): string
     .toSorted()
 
 /** Resolves when each of these units runs exactly once in the cluster. Throws when that takes too long. */
-export async function waitUntilEachRunsOnce(
+export async function waitUntilEachHasOneCopy(
   cluster: SimulatedCluster,
   ...units: readonly string[]
 ): Promise<void> {

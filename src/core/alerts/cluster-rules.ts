@@ -12,7 +12,7 @@ export const quorumAtRisk: AlertRule = {
   plural: 'quorums are at risk',
   command: 'jangada quorum',
   *problems({ voters }) {
-    const silent = voters.filter(({ answers }) => !answers).map(({ name }) => name)
+    const silent = voters.filter(({ isReachable }) => !isReachable).map(({ name }) => name)
     const answering = voters.length - silent.length
     const majority = Math.floor(voters.length / 2) + 1
     if (silent.length === 0 || answering > majority) return

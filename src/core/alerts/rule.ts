@@ -33,7 +33,7 @@ export interface ClusterFacts {
   /** The time by the clocks of most machines. It differs from `wallMs` while the leader's clock is known to be wrong. */
   readonly commonWallMs: number
   readonly machines: readonly MachineRecord[]
-  readonly voters: readonly { readonly name: string; readonly answers: boolean }[]
+  readonly voters: readonly { readonly name: string; readonly isReachable: boolean }[]
   readonly users: readonly UserRecord[]
   readonly isStoreFull: boolean
   readonly jobs: readonly JobFacts[]

@@ -12,15 +12,15 @@ export const engineProbeEveryMs = 10_000
 /** Time between two probes after a failed one, until the engine counts as ready again. */
 export const engineRetryProbeMs = 2_000
 /** An engine that does not answer for this long is not ready. A restart by hand takes less time. */
-export const engineSilentMs = 10_000
+export const engineResponseTimeoutMs = 10_000
 /**
  * A recovered engine must keep answering for this long before it counts as ready. Each further failure doubles the
  * time.
  */
-export const engineSteadyMs = 10_000
-export const engineSteadyMsMax = 300_000
+export const engineRecoveryMs = 10_000
+export const engineRecoveryMsMax = 300_000
 /** After this long without a failure, earlier ones are forgotten. */
-export const engineRelapseMs = 1_800_000
+export const engineFailureResetMs = 1_800_000
 
 export interface EngineProbe {
   /** When the probe was sent. This time and `nowMs` are monotonic. */
@@ -32,9 +32,9 @@ export interface EngineProbe {
 
 export interface EngineState {
   readonly isReady: boolean
-  /** The time since which every probe has contradicted `isReady`; undefined when the last probe agreed with it. */
+  /** When the probes began to disagree with `isReady`; undefined if the last probe agreed with it. */
   readonly changingSinceMs: number | undefined
-  /** The number of consecutive outages, each of which began within `engineRelapseMs` of the previous recovery. */
+  /** The number of consecutive outages, each of which began within `engineFailureResetMs` of the previous recovery. */
   readonly failures: number
   readonly readySinceMs: number
   readonly finding: Finding | undefined
@@ -53,7 +53,7 @@ export const initialEngineState: EngineState = {
  * again.
  */
 export const requiredSteadyMs = (failures: number): number =>
-  Math.min(engineSteadyMsMax, engineSteadyMs * 2 ** Math.max(0, failures - 1))
+  Math.min(engineRecoveryMsMax, engineRecoveryMs * 2 ** Math.max(0, failures - 1))
 
 /** `name`: the machine's name in the message. */
 export function updateEngineState(
@@ -66,7 +66,7 @@ export function updateEngineState(
   if (previous.isReady === hasAnswered) return { ...previous, changingSinceMs: undefined }
   // An engine that did not answer a probe has been silent since the probe was sent.
   const sinceMs = previous.changingSinceMs ?? (hasAnswered ? nowMs : sentMs)
-  const neededMs = hasAnswered ? requiredSteadyMs(previous.failures) : engineSilentMs
+  const neededMs = hasAnswered ? requiredSteadyMs(previous.failures) : engineResponseTimeoutMs
   if (nowMs - sinceMs < neededMs) return { ...previous, changingSinceMs: sinceMs }
   if (hasAnswered) {
     return {
@@ -77,7 +77,7 @@ export function updateEngineState(
       finding: undefined,
     }
   }
-  const isRelapse = sinceMs - previous.readySinceMs < engineRelapseMs
+  const isRelapse = sinceMs - previous.readySinceMs < engineFailureResetMs
   return {
     ...previous,
     isReady: false,
@@ -89,9 +89,9 @@ export function updateEngineState(
 
 const notReady = (unansweredRequest: string, name: string): Finding => ({
   type: 'EngineReady',
-  reason: 'EngineSilent',
+  reason: 'EngineUnresponsive',
   message:
-    `the container engine of ${name} has not answered "${unansweredRequest}" for ${engineSilentMs / 1000} s. ` +
+    `the container engine of ${name} has not answered "${unansweredRequest}" for ${engineResponseTimeoutMs / 1000} s. ` +
     'Its containers keep running; units that have not started there move to other machines. ' +
     'Next: run "systemctl restart docker" on that machine',
 })

@@ -11,7 +11,7 @@ export interface InstanceCounts {
   readonly ended: number
 }
 
-/** Enough to fill capacity as soon as it appears. The other rows wait in the table, where they cost nothing. */
+/** This many unplaced instances fill new capacity at once. The other rows wait in the table, at no cost. */
 const unplacedMin = 100
 /** The quota does not apply to the leader's own writes, so jobs limit the size of their units themselves. */
 const unitBytesMax = { job: 64 * 2 ** 20, all: 128 * 2 ** 20 }

@@ -61,15 +61,15 @@ export function* placementsPastDrainDeadline(
  */
 export function* placementsUnderOlderFile(
   cluster: SchedulerState,
-): Generator<undefined, (PlacedUnit & { readonly needsBeforeChange: Needs })[]> {
-  const found: (PlacedUnit & { readonly needsBeforeChange: Needs })[] = []
+): Generator<undefined, (PlacedUnit & { readonly previousNeeds: Needs })[]> {
+  const found: (PlacedUnit & { readonly previousNeeds: Needs })[] = []
   yield* forEachYielding(
     cluster.changedPlacements.values(),
-    ({ unit: name, machine, needsBeforeChange }) => {
+    ({ unit: name, machine, previousNeeds }) => {
       const state = cluster.machines.get(machine)
       const unit = state?.units.get(name)
       const isThere = unit?.wanted === true && state?.machine.status === 'ready'
-      if (isThere) found.push({ unit, state, needsBeforeChange })
+      if (isThere) found.push({ unit, state, previousNeeds })
     },
   )
   return yield* sortYielding(found, (a, b) => byPlacementOrder(b.unit, a.unit))

@@ -234,8 +234,8 @@ class PlanBuilder {
    */
   *#removeAfterChange(): Generator<undefined> {
     const changedPlacements = yield* placementsUnderOlderFile(this.#cluster)
-    yield* forEachYielding(changedPlacements, ({ unit, state, needsBeforeChange }) => {
-      const obstacle = obstacleAfterChange(unit, needsBeforeChange, state, this.#cluster)
+    yield* forEachYielding(changedPlacements, ({ unit, state, previousNeeds }) => {
+      const obstacle = obstacleAfterChange(unit, previousNeeds, state, this.#cluster)
       if (obstacle === undefined) return
       this.#unplace(unit, state.machine.id, { kind: 'obstacle', obstacle })
     })

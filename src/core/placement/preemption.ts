@@ -123,7 +123,7 @@ function highestRelatedPriority(unit: SchedulerUnit, cluster: SchedulerState): n
   for (const name of names) {
     const other = cluster.unit(name)
     if (other?.wanted === true) highest = Math.max(highest, other.rules.priority)
-    for (const next of cluster.machineOfDependents.dependentsOf(name)) names.add(next)
+    for (const next of cluster.colocatedDependents.dependentsOf(name)) names.add(next)
     for (const next of cluster.replacesRelation.victimsOf(name)) names.add(next)
   }
   return highest

@@ -12,7 +12,7 @@ import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { Groups } from './constraints/group.ts'
-import { MachineOfDependents } from './constraints/machine-of.ts'
+import { ColocatedDependents } from './constraints/machine-of.ts'
 import {
   countByLabel,
   TemplateInstances,
@@ -25,7 +25,7 @@ import { LeavingUnits } from './constraints/capacity.ts'
 import { MachineTable } from './index/machine-table.ts'
 import { OldCopies } from './constraints/fencing.ts'
 import { PatternIndex } from './index/patterns.ts'
-import { refusedNamePatterns } from './constraints/list.ts'
+import { conflictPatterns } from './constraints/list.ts'
 import { ReplacesRelation } from './constraints/replaces.ts'
 import { UnitSets } from './index/unit-sets.ts'
 import type {
@@ -49,8 +49,9 @@ export class SchedulerState implements SchedulerView {
   readonly stoppingPlacements = new Map<string, SchedulerPlacement>()
   /** Units that were taken off a machine while their container still exists there. */
   readonly leavingUnits = new LeavingUnits()
+  /** The copies of units with `Fencing=stop` that may still run on their previous machines. */
   readonly oldCopies = new OldCopies((id) => this.machines.get(id)?.machine.status === 'ready')
-  /** `refusedNamePatterns` of all units. */
+  /** The `conflictPatterns` of all units: the names that each unit cannot share a machine with. */
   readonly patterns = new PatternIndex()
   /** Machines on which a rule may be broken. */
   readonly machinesToCheck = new Set<MachineState>()
@@ -59,11 +60,11 @@ export class SchedulerState implements SchedulerView {
   readonly #instances = new TemplateInstances()
   /** Units that leave their machine once a replacement runs elsewhere. */
   readonly movingPlacements = new PlacementSet()
-  /** Keyed by `machine/unit`: the placements with `SchedulerPlacement.needsBeforeChange`. */
+  /** Keyed by `machine/unit`: the placements with `SchedulerPlacement.previousNeeds`. */
   readonly changedPlacements = new Map<string, ChangedPlacement>()
   readonly volumes = new Volumes()
   /** For each unit, the units that name it in `MachineOf=`. */
-  readonly machineOfDependents = new MachineOfDependents()
+  readonly colocatedDependents = new ColocatedDependents()
   readonly groups = new Groups()
   /** The `Replaces=` relations between units. Undefined until they are computed again. */
   #replacesRelation: ReplacesRelation | undefined
@@ -102,20 +103,21 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Whether the unit has ended permanently and no other unit needs it on its machine: no wanted unit follows it
-   * (`MachineOf=`), and its whole group has ended. A job instance never moves with other units, because its machine has its result.
+   * Whether the unit has ended permanently and no other unit needs it on its machine: no unit that should be placed
+   * names it in `MachineOf=`, and its whole group has ended. A job instance never moves with other units, because
+   * the result is stored on the machine where it ran.
    */
   isFinished({ name, endedOn, rules, isJobInstance }: SchedulerUnit): boolean {
     if (endedOn === undefined) return false
     if (isJobInstance === true) return true
     if (rules.group !== undefined && this.groups.isActive(rules.group)) return false
-    return ![...this.machineOfDependents.dependentsOf(name)].some(
+    return ![...this.colocatedDependents.dependentsOf(name)].some(
       (dependent) => this.unit(dependent)?.wanted === true,
     )
   }
 
-  countSameTemplate(unit: UnitName, key: string, { machine }: MachineState): number {
-    return this.instanceCounts(unit, key).get(spreadValueOf(machine, key)) ?? 0
+  countSameTemplate(unit: UnitName, spreadKey: string, { machine }: MachineState): number {
+    return this.instanceCounts(unit, spreadKey).get(spreadValueOf(machine, spreadKey)) ?? 0
   }
 
   /** The unit itself and, if it is an instance, all instances of its template. */
@@ -162,18 +164,21 @@ export class SchedulerState implements SchedulerView {
   setMachine(machine: SchedulerMachine): void {
     const state = this.machines.get(machine.id)
     if (state === undefined) {
-      const [units, refusingUnits] = [new Map<UnitName, SchedulerUnit>(), new Set<SchedulerUnit>()]
+      const [units, unitsWithConflicts] = [
+        new Map<UnitName, SchedulerUnit>(),
+        new Set<SchedulerUnit>(),
+      ]
       const singletonIdSet = new Set([machine.id])
       const added = {
         machine,
         units,
-        refusingUnits,
+        unitsWithConflicts,
         reserved: new Reservations(),
         singletonIdSet,
         position: -1,
       }
       this.machines.set(machine.id, added)
-      this.machineTable.forgetPositions()
+      this.machineTable.invalidateOrder()
       this.drains.update(added)
       for (const name of this.leavingUnits.unitsOn(machine.id))
         this.leavingUnits.reserve(name, added)
@@ -205,7 +210,7 @@ export class SchedulerState implements SchedulerView {
     this.machinesToCheck.delete(state)
     this.drains.forget(state)
     this.leavingUnits.forgetMachine(state)
-    this.machineTable.forgetPositions()
+    this.machineTable.invalidateOrder()
   }
 
   setUnit(unit: SchedulerUnit): void {
@@ -213,7 +218,7 @@ export class SchedulerState implements SchedulerView {
     if (unitState?.unit === unit) return
     this.#updateRelations(unitState?.unit, unit)
     const previous = unitState?.unit
-    for (const pattern of refusedNamePatterns(unit)) this.patterns.add(pattern)
+    for (const pattern of conflictPatterns(unit)) this.patterns.add(pattern)
     if (unitState === undefined) {
       const added = new UnitState(unit)
       this.#units.set(unit.name, added)
@@ -224,14 +229,14 @@ export class SchedulerState implements SchedulerView {
       const states = [...unitState.machineIds].map((id) => this.#stateOf(id))
       for (const state of states) this.#detach(unitState.unit, state, true)
       this.#removeFromSets(unitState)
-      for (const pattern of refusedNamePatterns(unitState.unit)) this.patterns.delete(pattern)
+      for (const pattern of conflictPatterns(unitState.unit)) this.patterns.delete(pattern)
       unitState.unit = unit
       for (const state of states) this.#attach(unit, state)
       for (const state of states) this.machinesToCheck.add(state)
       this.#updateSets(unitState)
     }
-    if (previous !== undefined) this.#updateSetsOfEnded(previous)
-    this.#updateSetsOfEnded(unit)
+    if (previous !== undefined) this.#reindexRelatedEndedUnits(previous)
+    this.#reindexRelatedEndedUnits(unit)
   }
 
   removeUnit(name: UnitName): void {
@@ -244,17 +249,17 @@ export class SchedulerState implements SchedulerView {
       this.#addUnresolved(name, id)
     }
     this.#removeFromSets(unitState)
-    for (const pattern of refusedNamePatterns(unitState.unit)) this.patterns.delete(pattern)
+    for (const pattern of conflictPatterns(unitState.unit)) this.patterns.delete(pattern)
     this.#units.delete(name)
     this.#instances.delete(name, unitState.template)
-    this.#updateSetsOfEnded(unitState.unit)
+    this.#reindexRelatedEndedUnits(unitState.unit)
   }
 
   /**
    * Call this when a unit changes. The dependents and the group of an ended unit determine whether it stays where it
    * is.
    */
-  #updateSetsOfEnded({ rules: { machineOf, group } }: SchedulerUnit): void {
+  #reindexRelatedEndedUnits({ rules: { machineOf, group } }: SchedulerUnit): void {
     const names = group === undefined ? machineOf : this.groups.endedMembersOf(group)
     for (const name of names) {
       const unitState = this.#units.get(name as UnitName)
@@ -264,17 +269,17 @@ export class SchedulerState implements SchedulerView {
 
   /** Adds or updates a placement from the store. A placement that is already known changes nothing. */
   setPlacement(placement: SchedulerPlacement): void {
-    const { unit: name, machine, fence, isMoving, needsBeforeChange } = placement
+    const { unit: name, machine, fence, isMoving, previousNeeds } = placement
     const key = `${machine}/${name}`
     this.oldCopies.set(placement)
     if (fence?.isLeaving === true) {
-      this.#forgetButKeepLeavingReservation(placement)
+      this.#dropPlacementKeepReservation(placement)
       this.stoppingPlacements.set(key, placement)
       return
     }
     this.stoppingPlacements.delete(key)
-    if (needsBeforeChange === undefined) this.changedPlacements.delete(key)
-    else this.changedPlacements.set(key, { unit: name, machine, needsBeforeChange })
+    if (previousNeeds === undefined) this.changedPlacements.delete(key)
+    else this.changedPlacements.set(key, { unit: name, machine, previousNeeds })
     const wasMoving = this.movingPlacements.has(name, machine)
     this.movingPlacements.set(name, machine, isMoving === true)
     this.#resolvePlacement(placement)
@@ -294,13 +299,13 @@ export class SchedulerState implements SchedulerView {
 
   removePlacement(placement: SchedulerPlacement): void {
     this.oldCopies.delete(placement)
-    this.#forgetButKeepLeavingReservation(placement)
+    this.#dropPlacementKeepReservation(placement)
   }
 
   /**
    * Removes the placement, but keeps the capacity that the unit still reserves there according to the store.
    */
-  #forgetButKeepLeavingReservation({ unit, machine }: SchedulerPlacement): void {
+  #dropPlacementKeepReservation({ unit, machine }: SchedulerPlacement): void {
     this.forget(unit, machine, { freesCapacity: true })
     this.#reserveForLeaving(unit, machine)
   }
@@ -373,7 +378,7 @@ export class SchedulerState implements SchedulerView {
     this.#changeMachine(state, () => {
       state.units.set(unit.name, unit)
       state.reserved.reserve(unit)
-      if (refusedNamePatterns(unit).length > 0) state.refusingUnits.add(unit)
+      if (conflictPatterns(unit).length > 0) state.unitsWithConflicts.add(unit)
     })
     this.leavingUnits.update(unit.name, state)
     const unitState = this.#unitState(unit)
@@ -385,7 +390,7 @@ export class SchedulerState implements SchedulerView {
   #detach(unit: SchedulerUnit, state: MachineState, freesCapacity: boolean): void {
     this.#changeMachine(state, () => {
       state.units.delete(unit.name)
-      state.refusingUnits.delete(unit)
+      state.unitsWithConflicts.delete(unit)
       if (freesCapacity) state.reserved.release(unit)
       else state.reserved.markLeaving(unit)
     })
@@ -400,7 +405,7 @@ export class SchedulerState implements SchedulerView {
     return assertPresent(this.#units.get(name), 'a known unit')
   }
 
-  /** Every change to a machine is made here, so that its position in the order is updated. */
+  /** Every change to a machine is made here, so that `machineTable` stays sorted. */
   #changeMachine(state: MachineState, change: () => void): void {
     this.machineTable.beforeChange(state)
     change()
@@ -409,8 +414,8 @@ export class SchedulerState implements SchedulerView {
 
   /**
    * Adds the placement to the counts of template instances and volume users, or removes it from them.
-   * Units on a lost machine are not counted. Its volumes count only if a record names them. An operator can
-   * remove such a record (`jangada volumes forget`).
+   * Units on a lost machine are not counted. A lost machine's volumes count only if they have a volume record.
+   * An operator can remove such a record (`jangada volumes forget`).
    */
   #updateTemplateAndVolumeCounts(
     { unit, template }: UnitState,
@@ -473,7 +478,7 @@ export class SchedulerState implements SchedulerView {
     const { name } = assertPresent(after ?? before, 'a unit that changes')
     const isReplacesTarget = this.#replacesRelation?.isReplacesTarget(name) === true
     this.#updateReplacements(before, after)
-    this.machineOfDependents.update(before, after)
+    this.colocatedDependents.update(before, after)
     if (affectsPreemption(before, after, isReplacesTarget)) this.machineTable.invalidateChecks()
   }
 
@@ -543,8 +548,8 @@ class UnitState {
   /** The result of the last `UnitSets.update`. */
   unitSetFlags = 0
   /**
-   * Most units are on one machine. They share that machine's set, because a set for each unit takes much
-   * memory.
+   * Most units have exactly one placement. Such units share their machine's set, because a set for each unit
+   * takes much memory.
    */
   #machineIds = noMachines
   #ownSet: Set<MachineId> | undefined

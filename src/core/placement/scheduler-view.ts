@@ -6,7 +6,7 @@ import type { SchedulerMachine, SchedulerUnit } from './types.ts'
 
 export interface SchedulerView {
   readonly machines: ReadonlyMap<MachineId, MachineState>
-  /** `Constraint.refusedNamePatterns` of all units. */
+  /** `Constraint.conflictPatterns` of all units. */
   readonly patterns: Pick<PatternIndex, 'matchAny'>
   readonly replacesRelation: {
     /** The pattern by which `unit` replaces `other`, or undefined. */
@@ -42,8 +42,8 @@ export interface SchedulerView {
 export interface MachineState {
   machine: SchedulerMachine
   readonly units: Map<UnitName, SchedulerUnit>
-  /** The units that may keep other units off the machine: those with `refusedNamePatterns`. */
-  readonly refusingUnits: Set<SchedulerUnit>
+  /** The units that may keep other units off the machine: those with `conflictPatterns`. */
+  readonly unitsWithConflicts: Set<SchedulerUnit>
   /** The capacity that is reserved on the machine. */
   readonly reserved: Reservations
   /**

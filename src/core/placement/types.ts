@@ -73,7 +73,7 @@ export interface ChangedPlacement {
   readonly unit: UnitName
   readonly machine: MachineId
   /** The needs with which the unit was placed, before its file changed. */
-  readonly needsBeforeChange: Needs
+  readonly previousNeeds: Needs
 }
 
 export interface SchedulerPlacement {
@@ -95,7 +95,7 @@ export interface SchedulerPlacement {
    * The needs with which the unit was placed, if its file has changed since. Any additional needs of the new file are
    * checked as for a new unit. Undefined if the file is the same.
    */
-  readonly needsBeforeChange?: Needs
+  readonly previousNeeds?: Needs
   /** Only for a unit that must never run twice; see `constraints/fencing.ts`. */
   readonly fence?: {
     /**

@@ -417,10 +417,10 @@ function* volumesIn(
   )
   yield* forEachYielding(
     withoutStoppingUnits(snapshot).placements,
-    ({ unit: name, machine, needsBeforeChange }) => {
+    ({ unit: name, machine, previousNeeds }) => {
       const unit = units.get(name)
       if (unit?.needs.volumes === undefined || machines.get(machine)?.status !== 'ready') return
-      if (needsBeforeChange !== undefined) locations.willCreate(unit, machine)
+      if (previousNeeds !== undefined) locations.willCreate(unit, machine)
       else for (const volume of unit.needs.volumes) locations.create(volume, machine)
     },
   )

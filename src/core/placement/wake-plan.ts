@@ -15,7 +15,7 @@ import type { MachineState } from './scheduler-view.ts'
 import { asWoken, type SchedulerUnit, type Snapshot } from './types.ts'
 
 /**
- * The maximum number of machines that one plan wakes. Later plans wake the rest, so a large farm does not boot all at
+ * The maximum number of machines that one plan wakes. Later plans wake the rest, so a large cluster does not boot all at
  * once.
  */
 export const wakesMax = 32

@@ -23,7 +23,7 @@ export class WakeBackoff {
 
   /** `startedMs`: when the leader began to wake this machine. Returns the length of the pause, if one begins now. */
   recordFailure(startedMs: number, nowMs: number): number | undefined {
-    // Another machine has woken meanwhile, so the cause is not common.
+    // Another machine has woken meanwhile, so the failure is specific to this machine.
     if (this.#lastSuccessMs > startedMs) return undefined
     this.#failures += 1
     if (this.#failures < failuresBeforePause || nowMs < this.#pause.untilMs) return undefined
@@ -36,7 +36,7 @@ export class WakeBackoff {
    * The maximum number of machines that may be waking at the same time. After a pause, a single machine tests whether
    * the cause is gone.
    */
-  wakingMax(nowMs: number): number {
+  concurrentWakeupsMax(nowMs: number): number {
     if (this.#failures < failuresBeforePause) return Infinity
     return nowMs < this.#pause.untilMs ? 0 : 1
   }

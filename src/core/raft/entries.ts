@@ -7,20 +7,22 @@ import type { Entry } from './types.ts'
  * length.
  */
 const entryOverheadBytes = 24
-const memberStepBytes = 12
+const bytesPerMemberChange = 12
 
 /** The size of an entry in bytes. All size limits of the Raft core use this measure. */
 export function entryBytes(entry: Entry): number {
   return entryOverheadBytes + payloadBytes(entry)
 }
 
-/** The size of an entry's content in bytes: 0 for the entry that begins a term. */
+/** The size of an entry's content in bytes: 0 for a new leader's no-op entry. */
 export function payloadBytes(entry: Entry): number {
   switch (entry.kind) {
     case 'normal':
       return entry.data.length
     case 'config':
-      return entry.change.kind === 'leaveJoint' ? 0 : entry.change.steps.length * memberStepBytes
+      return entry.change.kind === 'leaveJoint'
+        ? 0
+        : entry.change.steps.length * bytesPerMemberChange
     default:
       return assertNever(entry)
   }

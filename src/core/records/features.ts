@@ -16,8 +16,8 @@ export const firstFeatureLevel = 1
 export const features = {
   /** `/jangada/voting/MACHINE`: whether an operator wants a machine to be a voter. */
   votingPreferences: 2,
-  /** The setting `volatileVoters`. */
-  volatileVoters: 2,
+  /** The setting `disklessVoters`. */
+  disklessVoters: 2,
   /** Unit files with a `[Container]` section, or with keys of `[X-Fleet]` that fleet does not know. */
   ownUnitKeys: 3,
   /** `/jangada/labels/MACHINE`: labels of a machine that has not registered yet. */

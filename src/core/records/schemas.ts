@@ -30,7 +30,7 @@ const reportedConditionFields = {
   type: text,
   /** False for `EngineReady` and `ClockInSync`, true for all other types. */
   status: Type.Boolean(),
-  /** A machine-readable reason, such as `EngineSilent` or `ClockAhead`. */
+  /** A machine-readable reason, such as `EngineUnresponsive` or `ClockAhead`. */
   reason: text,
   /** The measurement when the condition began, and the next step. Never quotes the engine's output. */
   message: text,
@@ -843,7 +843,7 @@ export const clusterSettingsSchema = Type.Object({
    * Machines without a disk may be voters too. When a majority of the voters has no disk and restarts at the
    * same time, the store is lost.
    */
-  volatileVoters: Type.Optional(Type.Boolean()),
+  disklessVoters: Type.Optional(Type.Boolean()),
   /** How a machine that redeems a boot nonce is admitted; see `decideAdmission`. */
   admission: Type.Union([Type.Literal('sticky'), Type.Literal('approve'), Type.Literal('auto')]),
   /**
@@ -882,7 +882,7 @@ export const clusterSettingsSchema = Type.Object({
   /** A machine that is idle for this long is switched off. If absent, idle machines stay on. */
   powerOffIdleSeconds: Type.Optional(count),
   /** The time in which a woken machine must become ready. */
-  powerOnSeconds: Type.Optional(count),
+  powerOnTimeoutSeconds: Type.Optional(count),
 })
 export type ClusterSettingsRecord = Type.Static<typeof clusterSettingsSchema>
 

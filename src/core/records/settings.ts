@@ -11,16 +11,16 @@ export const defaults = {
   replacementsPerSecond: 25,
   /** The same as kubelet's default. The remaining 15 % of a disk leaves room for several large images. */
   imageGcCeilingPercent: 85,
-  /** Far enough below the ceiling that a machine near the ceiling does not remove images after every pull. */
+  /** The disk usage at which image GC stops. The gap to the ceiling avoids a cleanup after every pull. */
   imageGcFloorPercent: 75,
-  /** Large enough for the subnets of 4,096 machines. The lowest subnets are used first. */
+  /** The overlay's address range: it holds the subnets of 4,096 machines. The lowest subnets are used first. */
   overlayRange: '10.192.0.0/10',
-  /** Every member keeps all results, and a member without a disk keeps them in memory. */
+  /** The quota for job results. It is small because a diskless member keeps all results in memory. */
   resultsQuotaMib: 2048,
-  /** Enough for eight tables of a million short rows. */
+  /** The quota for job tables: enough for eight tables of a million short rows. */
   tablesQuotaMib: 2048,
-  /** Servers need minutes for their self-test. */
-  powerOnSeconds: 300,
+  /** The time that a woken machine has to become ready. A server's self-test can take minutes. */
+  powerOnTimeoutSeconds: 300,
 } as const
 
 /**
@@ -47,7 +47,7 @@ export interface Setting {
 }
 
 /**
- * The lowest ceiling that an operator may set. Below this disk usage, the agent never removes images.
+ * The minimum of `image-gc-ceiling-percent`. Below this disk usage, the agent never removes images.
  */
 export const imageGcCeilingPercentMin = 10
 const ceilingPercentMax = 99
@@ -57,7 +57,7 @@ const oneOf = <const Word extends string>(words: readonly Word[], text: string):
 
 /** See `docs/boot.md` for these policies. `sticky`: an operator admits each machine once. */
 const admissions = ['sticky', 'approve', 'auto'] as const
-const statuses = ['full', 'counts', 'off'] as const
+const publicStatusModes = ['full', 'counts', 'off'] as const
 const bootNodeChoices = ['all', 'linked'] as const
 
 /** RFC 1918 and RFC 6598. */
@@ -72,8 +72,8 @@ const ceilingOf = ({
 const floorOf = ({ imageGcFloorPercent = defaults.imageGcFloorPercent }: ClusterSettingsRecord) =>
   imageGcFloorPercent
 
-const idleSeconds = { min: 1, max: 7 * 86_400 }
-const powerOnSeconds = { min: 10, max: 3600 }
+const idleSecondsRange = { min: 1, max: 7 * 86_400 }
+const powerOnTimeoutRange = { min: 10, max: 3600 }
 
 /** Parses a whole number from `min` to `max`. Undefined for any other text. */
 function wholeNumber(
@@ -133,7 +133,7 @@ export const settingsList: readonly Setting[] = [
     name: 'boot-nodes',
     values: bootNodeChoices.join(', '),
     description:
-      'nodes that boot other machines: only those with --link (linked), ' +
+      'nodes that boot other machines: only those given a boot interface with --link (linked), ' +
       'or also netbooted machines with a disk (all)',
     read: ({ bootNodes = 'all' }) => bootNodes,
     withValue: (settings, text) => {
@@ -194,7 +194,7 @@ export const settingsList: readonly Setting[] = [
     name: 'netboot-disks',
     values: 'admitted, all',
     description:
-      'machines that boot over the network and may use an empty disk: those admitted with --disk, or all',
+      'which netbooted machines may use an empty disk: those admitted with --disk, or all',
     read: ({ netbootDisks = 'admitted' }) => netbootDisks,
     withValue: (settings, text) => {
       const { netbootDisks: _before, ...others } = settings
@@ -215,30 +215,35 @@ export const settingsList: readonly Setting[] = [
   },
   {
     name: 'power-off-idle-seconds',
-    values: `${idleSeconds.min} to ${idleSeconds.max}, or off`,
+    values: `${idleSecondsRange.min} to ${idleSecondsRange.max}, or off`,
     description: 'time after which a machine without units is switched off',
     read: ({ powerOffIdleSeconds = 'off' }) => String(powerOffIdleSeconds),
     withValue: (settings, text) => {
       const { powerOffIdleSeconds: _before, ...others } = settings
       if (text === '' || text === 'off') return others
-      const seconds = wholeNumber(text, idleSeconds)
+      const seconds = wholeNumber(text, idleSecondsRange)
       return seconds === undefined ? undefined : { ...others, powerOffIdleSeconds: seconds }
     },
   },
   {
-    name: 'power-on-seconds',
-    values: `${powerOnSeconds.min} to ${powerOnSeconds.max}`,
-    description: 'time in which a woken machine must become ready; then another one is woken',
-    read: (settings) => String(settings.powerOnSeconds ?? defaults.powerOnSeconds),
+    name: 'power-on-timeout-seconds',
+    values: `${powerOnTimeoutRange.min} to ${powerOnTimeoutRange.max}`,
+    description:
+      'time in which a woken machine must become ready; otherwise another machine is woken',
+    read: (settings) => String(settings.powerOnTimeoutSeconds ?? defaults.powerOnTimeoutSeconds),
     withValue: (settings, text) => {
-      const seconds = wholeNumber(text || String(defaults.powerOnSeconds), powerOnSeconds)
-      return seconds === undefined ? undefined : { ...settings, powerOnSeconds: seconds }
+      const seconds = wholeNumber(
+        text || String(defaults.powerOnTimeoutSeconds),
+        powerOnTimeoutRange,
+      )
+      return seconds === undefined ? undefined : { ...settings, powerOnTimeoutSeconds: seconds }
     },
   },
   {
     name: 'replacements-per-second',
     values: `${rateMin} to ${rateMax}`,
-    description: 'replacements that start each second when many machines are lost within a minute',
+    description:
+      'maximum number of units rescheduled per second when many machines are lost within a minute',
     read: ({ replacementsPerSecond = defaults.replacementsPerSecond }) =>
       String(replacementsPerSecond),
     withValue: (settings, text) => {
@@ -254,11 +259,11 @@ export const settingsList: readonly Setting[] = [
   quotaSetting('results'),
   {
     name: 'status',
-    values: statuses.join(', '),
+    values: publicStatusModes.join(', '),
     description: 'what the status page shows without a credential',
     read: ({ status }) => status,
     withValue: (settings, text) => {
-      const status = oneOf(statuses, text === '' ? 'full' : text)
+      const status = oneOf(publicStatusModes, text === '' ? 'full' : text)
       return status === undefined ? undefined : { ...settings, status }
     },
   },

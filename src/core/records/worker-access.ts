@@ -164,8 +164,8 @@ function mayPut(
   }
   const event = read<EventRecord>(keyspace.events)
   if (event !== undefined) {
-    const isKeyRight = keyspace.isRefusalKey(key) === (event.after.kind === keyspace.refusalKind)
-    return current === undefined && isKeyRight && mayReport(machine, event.after, records)
+    const isKeyCorrect = keyspace.isRefusalKey(key) === (event.after.kind === keyspace.refusalKind)
+    return current === undefined && isKeyCorrect && mayReport(machine, event.after, records)
   }
   if (!isGuarded(key, current, compare)) return false
   if (key === keyspace.machines.key(machine)) {

@@ -21,12 +21,12 @@ export interface DockerFlag {
   readonly aliases?: readonly string[]
   readonly takes: 'value' | 'boolean'
   /**
-   * `carried`: the flag goes into the container's configuration. `understood`: Jangada does the same by other
+   * `passedToEngine`: the flag goes into the container's configuration. `understood`: Jangada does the same by other
    * means.
    */
   readonly handling:
     | {
-        readonly kind: 'carried' | 'understood'
+        readonly kind: 'passedToEngine' | 'understood'
         readonly apply: (draft: Draft, value: string, context: RunContext) => Refusal
       }
     | { readonly kind: 'refused'; readonly reason: string }
@@ -39,14 +39,14 @@ export const valueFlag = (name: string, apply: Apply, extra: Extra = {}): Docker
   name,
   ...extra,
   takes: 'value',
-  handling: { kind: 'carried', apply },
+  handling: { kind: 'passedToEngine', apply },
 })
 
 export const booleanFlag = (
   name: string,
   put: (draft: Draft, isOn: boolean) => void,
   extra: Extra = {},
-  kind: 'carried' | 'understood' = 'carried',
+  kind: 'passedToEngine' | 'understood' = 'passedToEngine',
 ): DockerFlag => ({
   name,
   ...extra,

@@ -1,5 +1,5 @@
 /**
- * All flags that `docker run --help` of Docker 20.10 lists. Each flag is carried (into the container's
+ * All flags that `docker run --help` of Docker 20.10 lists. Each flag is passed to the engine (in the container's
  * configuration), understood (Jangada does the same by other means), or refused with a reason.
  * `test/core/units/docker-flags.test.ts` compares this table with Docker's list.
  */

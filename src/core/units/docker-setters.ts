@@ -247,7 +247,7 @@ export function setSecurityOption(draft: Draft, value: string, context: RunConte
   return undefined
 }
 
-/** Far more than any unit needs. Limited because the agent makes a separate request to connect each network. */
+/** The limit on a unit's networks. It exists because the agent makes a separate request to connect each network. */
 const networksMax = 32
 
 /** The flag may be repeated, and has the fields `ip` and `ip6`, as in Docker 25 and later. */

@@ -25,7 +25,7 @@ export interface MachineReport {
   readonly state: 'working' | 'ready' | 'failed'
   /** Why it has failed; otherwise empty. */
   readonly reason: string
-  readonly hasEngine: boolean
+  readonly isEngineReachable: boolean
   readonly activeUnits: readonly string[]
 }
 
@@ -133,7 +133,8 @@ function checkNewImage(facts: TurnFacts): TurnStep {
   const waitFor = (why: string): TurnStep => waitAtMost(rebootMsMax, facts, why)
   const report = currentReport(facts)
   if (report === undefined) return waitFor(`${machine.name} does not answer`)
-  if (!report.hasEngine) return waitFor(`the container engine of ${machine.name} does not answer`)
+  if (!report.isEngineReachable)
+    return waitFor(`the container engine of ${machine.name} does not answer`)
   const awaited = turn.stage === 'reboot' ? turn.units : []
   const inactive = awaited.find(
     (unit) => placedUnits.includes(unit) && !report.activeUnits.includes(unit),

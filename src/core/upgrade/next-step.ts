@@ -15,7 +15,7 @@ export interface UpgradeMachine {
   /** The machine's Raft member is lagging, or does not respond to the leader. */
   readonly isBehind: boolean
   /** The container engine answers the agent. */
-  readonly hasEngine: boolean
+  readonly isEngineReachable: boolean
   /** The machine runs the release of the upgrade. */
   readonly isUpgraded: boolean
   /** A system image upgrade skips this machine. */
@@ -94,11 +94,11 @@ function findUnhealthyMachine(
   machines: readonly UpgradeMachine[],
 ): string | undefined {
   const present = machines.filter((machine) => !isAbsent(upgrade, machine))
-  for (const { name, status, isBehind, isUpgraded, hasEngine } of present) {
+  for (const { name, status, isBehind, isUpgraded, isEngineReachable } of present) {
     if (status !== 'ready') return `${name} is ${status}`
     if (isBehind) return `${name} does not have all writes yet`
     // Only upgraded machines count. On any other machine, the upgrade cannot have broken the engine.
-    if (isUpgraded && !hasEngine) return `the container engine of ${name} does not answer`
+    if (isUpgraded && !isEngineReachable) return `the container engine of ${name} does not answer`
   }
   return undefined
 }

@@ -123,10 +123,10 @@ export class MemberStates {
 /**
  * Rates a set of voters. Lower is better, and the numbers are compared in this order:
  * - `unmet`: the number of promoted machines that do not vote.
- * - `volatile`: the number of voters without a disk.
+ * - `diskless`: the number of voters without a disk.
  * - `sharedDomains`: the number of voters in each failure domain, squared and summed. An even spread minimizes it.
  */
-export type Cost = readonly [unmet: number, volatile: number, sharedDomains: number]
+export type Cost = readonly [unmet: number, diskless: number, sharedDomains: number]
 
 /** `machines` must include all promoted machines. The others are ignored. */
 export function costOf(voters: readonly VoterMachine[], machines: readonly VoterMachine[]): Cost {
@@ -134,10 +134,10 @@ export function costOf(voters: readonly VoterMachine[], machines: readonly Voter
   const unmet = machines.filter(
     ({ id, preference }) => preference === 'voter' && !voting.has(id),
   ).length
-  const volatile = voters.filter(({ durable }) => !durable).length
+  const diskless = voters.filter(({ durable }) => !durable).length
   const domains = Map.groupBy(voters, ({ domain }) => domain)
   const sharedDomains = [...domains.values()].reduce((sum, { length }) => sum + length * length, 0)
-  return [unmet, volatile, sharedDomains]
+  return [unmet, diskless, sharedDomains]
 }
 
 export function compareCosts(a: Cost, b: Cost): number {

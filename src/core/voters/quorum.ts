@@ -4,12 +4,12 @@ import { majorityOf } from './view.ts'
 export interface QuorumMember {
   readonly name: string
   /** The member has answered the leader recently. The leader always answers itself. */
-  readonly answers: boolean
+  readonly isReachable: boolean
   /** How long the member has not answered; 0 if it answers, or if the time is unknown. */
   readonly silentMs: number
   /** The age of the oldest write that the member does not hold yet; 0 if it holds all writes. */
-  readonly behindMs: number
-  /** The true value of `behindMs` may be larger. */
+  readonly lagMs: number
+  /** The true value of `lagMs` may be larger. */
   readonly isAtLeast: boolean
 }
 
@@ -20,7 +20,7 @@ export interface Quorum {
   /** Voters that answer. */
   readonly answering: number
   /** The number of voters that may still be lost before writes wait; negative if writes wait already. */
-  readonly canLose: number
+  readonly failureTolerance: number
   readonly summary: string
 }
 
@@ -34,18 +34,18 @@ export function describeQuorum(
   isJoint = false,
 ): Quorum {
   const majority = voters.length === 0 ? 0 : majorityOf(voters.length)
-  const answering = voters.filter(({ answers }) => answers).length
-  const canLose = voters.length === 0 ? 0 : answering - majority
+  const answering = voters.filter(({ isReachable }) => isReachable).length
+  const failureTolerance = voters.length === 0 ? 0 : answering - majority
   const problems = [...voters, ...standbys].flatMap(describeProblem)
   const summary = [
-    `${describeVoters(voters.length, answering)}, ${describeTolerance(canLose)}`,
+    `${describeVoters(voters.length, answering)}, ${describeTolerance(failureTolerance)}`,
     ...(standbys.length > 0
       ? [standbys.length === 1 ? '1 standby' : `${standbys.length} standbys`]
       : []),
     ...(isJoint ? ['a change of the voters is in progress'] : []),
     ...problems,
   ].join('; ')
-  return { voters: voters.length, majority, answering, canLose, summary }
+  return { voters: voters.length, majority, answering, failureTolerance, summary }
 }
 
 function describeVoters(voters: number, answering: number): string {
@@ -54,22 +54,28 @@ function describeVoters(voters: number, answering: number): string {
   return `${all}, ${answering === 1 ? '1 answers' : `${answering} answer`}`
 }
 
-function describeTolerance(canLose: number): string {
-  if (canLose > 0) return `can lose ${canLose}`
-  if (canLose === 0) return 'can lose none'
-  return `writes wait for ${-canLose} more`
+function describeTolerance(failureTolerance: number): string {
+  if (failureTolerance > 0) return `can lose ${failureTolerance}`
+  if (failureTolerance === 0) return 'can lose none'
+  return `writes wait for ${-failureTolerance} more`
 }
 
-function describeProblem({ name, answers, silentMs, behindMs, isAtLeast }: QuorumMember): string[] {
-  if (!answers) {
+function describeProblem({
+  name,
+  isReachable,
+  silentMs,
+  lagMs,
+  isAtLeast,
+}: QuorumMember): string[] {
+  if (!isReachable) {
     return [
       silentMs > 0
         ? `${name} has not answered for ${duration(silentMs)}`
         : `${name} does not answer`,
     ]
   }
-  if (behindMs < noticeableMs) return []
-  return [`${name} is ${isAtLeast ? 'at least ' : ''}${duration(behindMs)} behind`]
+  if (lagMs < noticeableMs) return []
+  return [`${name} is ${isAtLeast ? 'at least ' : ''}${duration(lagMs)} behind`]
 }
 
 function duration(ms: number): string {

@@ -11,7 +11,7 @@ import { actionPerformer } from './perform.ts'
 import { drawGraph } from './plot.ts'
 
 /** The node sends an event at least every ten seconds. */
-const silenceMsMax = 25_000
+const idleTimeoutMs = 25_000
 const probeMs = 3000
 
 const element = (id: string): HTMLElement => document.getElementById(id) as HTMLElement
@@ -63,7 +63,7 @@ function readEvents(signal: AbortSignal): Promise<void> {
     }
     const expectEvent = (): void => {
       clearTimeout(watchdog)
-      watchdog = setTimeout(close, silenceMsMax)
+      watchdog = setTimeout(close, idleTimeoutMs)
     }
     const on = (name: string, nextView: (data: unknown) => unknown): void =>
       source.addEventListener(name, ({ data }) => {

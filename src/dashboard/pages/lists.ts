@@ -51,9 +51,10 @@ export const volumesPage = ({ volumes }: VolumesPage): Markup =>
 export function KeysList({ keys, hasMore, selected }: KeysPage): Markup {
   const { query } = useContext(Place)
   const next = urlOf('keys', { filter: query.filter, after: keys.at(-1)?.key })
-  const notes = [selected?.isBase64 && 'in base64', selected?.isCut && 'the beginning'].filter(
-    Boolean,
-  )
+  const notes = [
+    selected?.isBase64 && 'in base64',
+    selected?.isTruncated && 'the beginning',
+  ].filter(Boolean)
   return join(
     heading(
       'Keys',

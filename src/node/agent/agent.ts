@@ -45,9 +45,9 @@ import { PlacedUnits } from './placed-units.ts'
 import { MachineConditions } from './machine-conditions.ts'
 import { VolumeGuard } from './volume-guard.ts'
 import { PreviousRuns } from './previous-runs.ts'
-import { announceStopMsMin, HeartbeatLoop } from './heartbeat.ts'
+import { stopNoticeTimeoutMsMin, HeartbeatLoop } from './heartbeat.ts'
 import { type MachineFacts, register } from './register.ts'
-import { readRememberedUnits, readReportedStates, RemovedPlacements } from './remembered-units.ts'
+import { readStoredUnitNames, readReportedStates, RemovedPlacements } from './remembered-units.ts'
 import { Reports } from './reports.ts'
 import { historyAfterStart, type StartAction, type StartOutcome } from './starts.ts'
 import { StuckContainers } from './stuck-containers.ts'
@@ -69,7 +69,7 @@ const readmissionCheckMs = 5000
 /** Length of the random id that distinguishes this process of the agent from the one before it. */
 const runIdBytes = 8
 
-/** A unit that has ended keeps its container and its state. */
+/** Sets the desired state to `loaded`, unless the unit has ended: then it keeps its container and state. */
 const toStopped = (unit: DesiredUnit): DesiredUnit =>
   unit.ended === undefined ? { ...unit, desiredState: 'loaded' } : unit
 
@@ -99,7 +99,7 @@ export class Agent {
   readonly #fence: Fence
   readonly #hostUnits: HostUnitRunner
   readonly #registerTask: CoalescedTask
-  readonly #reportGoneTask: CoalescedTask
+  readonly #reportRemovedUnitsTask: CoalescedTask
   readonly #removedPlacements = new RemovedPlacements()
   readonly #foreignContainers: ForeignContainers
   readonly #imageGc: ImageGc
@@ -128,14 +128,14 @@ export class Agent {
   #warnedOfPorts = false
   #hasLeft = false
   /** While true, all units are treated as `loaded`. This is not recorded in the store. */
-  #keepsUnitsStopped = false
+  #isKeepingUnitsStopped = false
 
   constructor(options: AgentOptions) {
     const containers = countEngineCalls(options.containers, options.metrics)
     this.#options = { ...options, containers }
     const { clock, log, host } = options
     this.#hostFacts = host.facts()
-    this.#reportGoneTask = new CoalescedTask(() => this.#reportGoneUnits())
+    this.#reportRemovedUnitsTask = new CoalescedTask(() => this.#reportGoneUnits())
     this.#placedUnits = this.#createPlacedUnits()
     this.#resources = this.#createResources()
     this.#engineWatch = new EngineWatch({
@@ -210,17 +210,17 @@ export class Agent {
   }
 
   /**
-   * Ends every loop and touches no container. First, the agent announces a planned silence of `silentForMs`, so that
+   * Ends every loop and touches no container. First, the agent announces an expected downtime of `silentForMs`, so that
    * the members do not declare the machine lost in that time. 0 means that the machine is shutting down, so the
-   * members do not wait for it. The time limit for their answers is `announceTimeoutMs`, or `announceStopMsMin` if
+   * members do not wait for it. The time limit for their answers is `announceTimeoutMs`, or `stopNoticeTimeoutMsMin` if
    * that is longer.
    */
   async stop({
     silentForMs = 0,
-    announceTimeoutMs = announceStopMsMin,
+    announceTimeoutMs = stopNoticeTimeoutMsMin,
   }: { readonly silentForMs?: number; readonly announceTimeoutMs?: number } = {}): Promise<void> {
     if (this.#stop.signal.aborted) return
-    const timeoutMs = Math.max(announceStopMsMin, announceTimeoutMs)
+    const timeoutMs = Math.max(stopNoticeTimeoutMsMin, announceTimeoutMs)
     await this.#heartbeatLoop.announceStop(Math.min(silentForMsMax, silentForMs), timeoutMs)
     this.#stop.abort()
     this.#actionRunner?.stop()
@@ -232,17 +232,17 @@ export class Agent {
    * or the agent restarts.
    */
   stopUnits(): void {
-    this.#keepsUnitsStopped = true
+    this.#isKeepingUnitsStopped = true
     this.#reconcile('placements')
   }
 
   startUnits(): void {
-    this.#keepsUnitsStopped = false
+    this.#isKeepingUnitsStopped = false
     this.#reconcile('placements')
   }
 
-  get keepsUnitsStopped(): boolean {
-    return this.#keepsUnitsStopped
+  get isKeepingUnitsStopped(): boolean {
+    return this.#isKeepingUnitsStopped
   }
 
   /**
@@ -251,7 +251,7 @@ export class Agent {
    */
   busyUnits(): readonly string[] {
     const hostUnits = this.#hostUnits.busyUnits
-    if (!this.hasEngine) return hostUnits
+    if (!this.isEngineReachable) return hostUnits
     const running = this.#runningUnits().map(({ unit }) => unit)
     return [...running, ...hostUnits, ...(this.#actionRunner?.inFlight.keys() ?? [])]
   }
@@ -262,8 +262,8 @@ export class Agent {
   }
 
   /**
-   * Falls back to the container's label, because the container still exists for a moment after its placement is
-   * deleted.
+   * Checks the unit's spec or, once the placement is deleted, the label of the container, which exists for a
+   * moment longer.
    */
   isJobInstance({ unit, hash, containerId }: UnitStateRecord): boolean {
     const spec = this.#placedUnits.specOf(unit as UnitName, hash)
@@ -273,15 +273,15 @@ export class Agent {
   }
 
   /** Whether the container engine has answered the latest request for its containers. */
-  get hasEngine(): boolean {
+  get isEngineReachable(): boolean {
     return this.#engineWatch.containers !== undefined
   }
 
   /**
    * When the agent sent the last acknowledged heartbeat, on the monotonic clock; undefined before the first.
    */
-  get acknowledgedMs(): number | undefined {
-    return this.#heartbeatLoop.acknowledgedMs
+  get lastAckedSentAtMs(): number | undefined {
+    return this.#heartbeatLoop.lastAckedSentAtMs
   }
 
   get #engineContext(): UsageContext {
@@ -301,7 +301,7 @@ export class Agent {
         this.#resources.clusterSocket.update(desired)
         this.#reconcile('placements')
       },
-      onListed: () => this.#reportGoneTask.request(),
+      onListed: () => this.#reportRemovedUnitsTask.request(),
       onPlacementRemoved: (unit) => this.#removedPlacements.add(unit),
     })
   }
@@ -408,7 +408,7 @@ export class Agent {
       enginePath: this.#enginePath,
       missingMounts: () => this.#dataMounts.missingMounts(),
       unitsWithOldNameServers: () => this.#unitsWithOldNameServers(),
-      onEngineSilent: () => void this.#exitsWhileEngineDown.check(this.#runningContainerIds),
+      onEngineUnresponsive: () => void this.#exitsWhileEngineDown.check(this.#runningContainerIds),
       onChange: () => this.#heartbeatLoop.sendSoon(),
     })
   }
@@ -470,11 +470,11 @@ export class Agent {
     const runningContainer = this.#engineWatch.containers?.find(
       (container) => container.state === 'running' && ownerOf(container)?.unit === placedUnit?.name,
     )
-    const ofHostUnit = this.#engineWatch.containers?.find(
+    const hostUnitContainer = this.#engineWatch.containers?.find(
       (each) => each.name === name && hostUnitOf(each),
     )
-    const isOfHostUnit = placedUnit === undefined || ofHostUnit?.state === 'running'
-    return (isOfHostUnit ? ofHostUnit : runningContainer)?.name
+    const isOfHostUnit = placedUnit === undefined || hostUnitContainer?.state === 'running'
+    return (isOfHostUnit ? hostUnitContainer : runningContainer)?.name
   }
 
   #createActionRunner(bootId: string): ActionRunner {
@@ -498,7 +498,7 @@ export class Agent {
       prepare: (...args) => this.#prepare(...args),
       beforeRemoval: (unit, id) => this.#savePreviousRun(unit, id),
       requireStartAllowed: async (unit, container) => {
-        await this.#unlistedContainers.requireStopped(unit)
+        await this.#unlistedContainers.throwIfStillRunning(unit)
         await this.#volumeGuard.requireVolumes(unit, container)
       },
       secrets: this.#unitSecrets,
@@ -519,7 +519,7 @@ export class Agent {
 
   async #savePreviousRun(unit: UnitName, id: string): Promise<void> {
     const container = this.#engineWatch.containers?.find((each) => each.id === id)
-    // The runs of job instances are not saved. Their results contain their output, and they would push out the saved
+    // The runs of job instances are not saved. The job's results already contain the output, and saving it would evict the
     // runs of all other units.
     if (container !== undefined && jobOf(container) !== undefined) return
     return this.#previousRuns.save(unit, id, (container && ownerOf(container)?.generation) ?? 0)
@@ -543,7 +543,7 @@ export class Agent {
       if ((await host.reservePorts(ports)) || this.#warnedOfPorts) return
       this.#warnedOfPorts = true
       log.warn(
-        'units publish more than half of the ports for outgoing connections. An outgoing connection can take the port of a unit ' +
+        'units publish more than half of the ephemeral port range. An outgoing connection can take the port of a unit ' +
           'while that unit restarts. Next: publish ports below ip_local_port_range',
       )
     } catch (error) {
@@ -561,21 +561,21 @@ export class Agent {
     if (actionRunner === undefined || !canBegin) return
     const { containers } = this.#engineWatch
     const { addresses } = this.#resources
-    const work = actionRunner.inFlight
-    if (containers !== undefined) addresses.update(containers, (unit) => work.has(unit))
+    const { inFlight } = actionRunner
+    if (containers !== undefined) addresses.update(containers, (unit) => inFlight.has(unit))
     // Tell the fencer about the containers even without contact to the cluster, because that is when it may
     // have to kill them. Reconcile only after the fencer has answered for the first time.
-    const { guarded } = this.#hostUnits
-    if (guarded === undefined) return
-    const isFencerReady = this.#fence.updateHostUnits(guarded)
+    const { unitsWithFencing } = this.#hostUnits
+    if (unitsWithFencing === undefined) return
+    const isFencerReady = this.#fence.updateHostUnits(unitsWithFencing)
     if ((containers !== undefined && !this.#fence.updateContainers(containers)) || !isFencerReady)
       return
     const { desired } = this.#placedUnits
-    const reported = this.#previousStates
-    if (desired === undefined || reported === undefined) return
+    const previousStates = this.#previousStates
+    if (desired === undefined || previousStates === undefined) return
     if (containers !== undefined) this.#imageGc.updateContainers(containers)
     countReconcile(this.#options.metrics, cause)
-    this.#reconcileUnits(desired, reported, actionRunner)
+    this.#reconcileUnits(desired, previousStates, actionRunner)
   }
 
   #reconcileUnits(
@@ -588,7 +588,7 @@ export class Agent {
     const nowMs = clock.monotonicMs()
     const work = actionRunner.inFlight
     const byKind = this.#hostUnits.split(
-      this.#keepsUnitsStopped
+      this.#isKeepingUnitsStopped
         ? desired.map(toStopped)
         : this.#resources.permits.addToDesiredUnits(desired),
       ({ name, ended }) =>
@@ -667,11 +667,11 @@ export class Agent {
     for (const [unit, unitState] of unitStates) {
       const history = this.#history.get(unit)
       // Once the store has recorded that a unit ended, the recorded message already contains the container's
-      // last output. The result of an instance has its output too.
+      // last output. The result of a job instance also includes its output.
       const spec = this.#placedUnits.specOf(unit, history?.hash ?? '')
-      const isInstance = spec?.job !== undefined
+      const isJobInstance = spec?.job !== undefined
       const message =
-        isInstance || placed.get(unit)?.ended !== undefined
+        isJobInstance || placed.get(unit)?.ended !== undefined
           ? unitState.message
           : this.#lastOutputLines.explain(unit, history, unitState.message)
       const state = stateOf(
@@ -687,7 +687,7 @@ export class Agent {
         },
       )
       hasChanged = this.#reports.set(state, nowMs, stateHoldMs(spec, state)) || hasChanged
-      if (state.health === 'unhealthy' && !isInstance) unhealthyCount += 1
+      if (state.health === 'unhealthy' && !isJobInstance) unhealthyCount += 1
       const events = this.#unitEvents.stateChanged(reportedStates.get(unit), state, history, nowMs)
       if (events.length > 0 && !this.isJobInstance(state))
         for (const event of events) void this.#writeEvent(event)
@@ -721,8 +721,13 @@ export class Agent {
     const now = { monotonicMs, wallMs: this.#options.clock.wallMs() }
     const spec = this.#placedUnits.specOf(state.unit as UnitName, state.hash)
     if (spec?.job !== undefined) return
-    const areKept = spec?.keepsAnonymousVolumes === true
-    for (const event of this.#unitEvents.unnamedVolumes(state, container, now, areKept)) {
+    const keepsVolumes = spec?.keepsAnonymousVolumes === true
+    for (const event of this.#unitEvents.anonymousVolumeEvents(
+      state,
+      container,
+      now,
+      keepsVolumes,
+    )) {
       void this.#writeEvent(event)
     }
   }
@@ -753,7 +758,7 @@ export class Agent {
     this.#updateHistory(action.unit, (history) => historyAfterStart(history, details))
     if (outcome.kind !== 'started') return
     const subject = { unit: action.unit, machine: this.#options.machineId }
-    const events = this.#unitEvents.outdatedFile(
+    const events = this.#unitEvents.outdatedFileEvents(
       subject,
       outcome.unsafeEmptyVariables,
       details.nowMs,
@@ -847,19 +852,19 @@ export class Agent {
   }
 
   /**
-   * Reports as gone the units that only the store still lists for this machine: their placements were removed
+   * Finds this machine's stale unit states in the store, and reports those units as removed. They lost their placements
    * while no agent ran, or between two lists of placements.
    */
   #reportGoneUnits(): Promise<void> {
     const { store, machineId, clock } = this.#options
     return this.#retryUntilDone('cannot read earlier unit states', async () => {
       if (this.#engineWatch.containers === undefined) return false
-      const remembered = await readRememberedUnits(store, machineId)
+      const storedUnits = await readStoredUnitNames(store, machineId)
       const placed = this.#placedUnits.desired
       if (placed === undefined || this.#engineWatch.containers === undefined) return false
       const known = new Set(this.#reports.states.map(({ unit }) => unit))
       for (const { name } of placed) known.add(name)
-      for (const unit of remembered) {
+      for (const unit of storedUnits) {
         if (!known.has(unit)) this.#reports.setGone(unit, clock.monotonicMs())
       }
       return true

@@ -64,7 +64,7 @@ const unansweredMax = 4
  */
 const combineChangesMs = 20
 /** The minimum timeout for the voters to acknowledge that the agent is stopping. */
-export const announceStopMsMin = 300
+export const stopNoticeTimeoutMsMin = 300
 /** The first attempt may use a connection that has just broken. The next attempt opens a new connection. */
 const announceStopAttempts = 3
 
@@ -96,7 +96,7 @@ export class HeartbeatLoop {
   /** The highest term in any answer. Answers with a lower term come from deposed leaders. */
   #term = 0
   #bootId: string | undefined
-  #acknowledgedMs: number | undefined
+  #lastAckedSentAtMs: number | undefined
   /** Ends the pause between two heartbeats. */
   #wake = new AbortController()
   #isStopping = false
@@ -110,8 +110,8 @@ export class HeartbeatLoop {
    * When the last acknowledged heartbeat was *sent*, on the monotonic clock. The fencer's deadline counts
    * from this time.
    */
-  get acknowledgedMs(): number | undefined {
-    return this.#acknowledgedMs
+  get lastAckedSentAtMs(): number | undefined {
+    return this.#lastAckedSentAtMs
   }
 
   /** Runs until `signal` aborts. Never rejects. */
@@ -252,7 +252,7 @@ export class HeartbeatLoop {
       onRegister()
       return
     }
-    this.#acknowledgedMs = Math.max(this.#acknowledgedMs ?? -Infinity, sentMs)
+    this.#lastAckedSentAtMs = Math.max(this.#lastAckedSentAtMs ?? -Infinity, sentMs)
     onAcknowledged(sentMs)
   }
 }

@@ -83,7 +83,7 @@ export class HostUnitRunner {
   }
 
   /** The units that the fencer must guard. Undefined until the first listing. */
-  get guarded(): readonly GuardedContainer[] | undefined {
+  get unitsWithFencing(): readonly GuardedContainer[] | undefined {
     return this.#installed
       ?.values()
       .flatMap(({ name, owner: { fence } }) => (fence ? [{ ...fence, unit: name }] : []))

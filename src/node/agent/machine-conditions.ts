@@ -65,7 +65,7 @@ export interface MachineConditionsOptions {
   readonly stateDiskSpace?: () => Promise<DiskSpace | undefined>
   readonly foreignDhcpServer?: () => ForeignServer | undefined
   /** The engine did not answer the latest probe. */
-  readonly onEngineSilent: () => void
+  readonly onEngineUnresponsive: () => void
   /** The conditions have changed, and the leader should learn of it soon. */
   readonly onChange: () => void
 }
@@ -141,10 +141,10 @@ export class MachineConditions {
 
   /** Checks the machine once. Resolves with false while the engine's state may be about to change. */
   async #check(): Promise<boolean> {
-    const { containers, clock, name, onEngineSilent } = this.#options
+    const { containers, clock, name, onEngineUnresponsive } = this.#options
     const sentMs = clock.monotonicMs()
     const unansweredRequest = await containers.findUnansweredCommand()
-    if (unansweredRequest !== undefined) onEngineSilent()
+    if (unansweredRequest !== undefined) onEngineUnresponsive()
     const nowMs = clock.monotonicMs()
     this.#engine = updateEngineState(this.#engine, { sentMs, nowMs, unansweredRequest }, name)
     await this.#checkHost(nowMs)

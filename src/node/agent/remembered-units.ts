@@ -20,7 +20,7 @@ export async function readReportedStates(
   return new Map(found.map(({ value }) => [unitName(value.unit), value]))
 }
 
-export async function readRememberedUnits(
+export async function readStoredUnitNames(
   store: StoreAccess,
   machine: MachineId,
 ): Promise<string[]> {

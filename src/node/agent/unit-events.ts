@@ -80,19 +80,19 @@ export class UnitEvents {
    * volumes for data that is worth keeping. `docker restart` keeps the data, but a unit that is started again
    * gets a new container with an empty volume.
    */
-  unnamedVolumes(
+  anonymousVolumeEvents(
     { unit, machine, restarts }: Pick<UnitStateRecord, 'unit' | 'machine' | 'restarts'>,
     { anonymousVolumePaths: [path] = [], startedAtMs = 0 }: ContainerFacts,
     now: { readonly wallMs: number; readonly monotonicMs: number },
-    areKept = false,
+    keepsVolumes = false,
   ): readonly UnitEvent[] {
     if (path === undefined || restarts > 0 || now.wallMs - startedAtMs > newContainerMs) return []
-    const when = areKept ? 'when it moves to another machine' : 'each time it starts again'
+    const when = keepsVolumes ? 'when it moves to another machine' : 'each time it starts again'
     const message =
       `${unit} loses its data in ${path} ${when}, because the volume there has no name. ` +
-      `Next: name the volume with -v NAME:${path}${areKept ? ', or under "volumes" in the Compose file' : ''}`
+      `Next: name the volume with -v NAME:${path}${keepsVolumes ? ', or under "volumes" in the Compose file' : ''}`
     const event = {
-      kind: 'unit.unnamed-volume',
+      kind: 'unit.anonymous-volume',
       severity: 'warning',
       message,
       unit,
@@ -105,7 +105,7 @@ export class UnitEvents {
    * Warns about a unit whose file this release would refuse. It started because an earlier release had
    * accepted the file.
    */
-  outdatedFile(
+  outdatedFileEvents(
     { unit, machine }: Pick<UnitStateRecord, 'unit' | 'machine'>,
     reasons: readonly string[],
     nowMs: number,

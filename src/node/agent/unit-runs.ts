@@ -28,7 +28,7 @@ export class UnitRuns implements LocalRuns {
   /** The ids of the containers that were running when the engine last answered. */
   #running: ReadonlySet<string> = new Set()
   #installedHostUnits: ReadonlySet<string> = new Set()
-  #hasEngine = false
+  #isEngineReachable = false
   /** The arguments of the last `update`, as far as they matter here. */
   #summary = ''
 
@@ -44,7 +44,7 @@ export class UnitRuns implements LocalRuns {
     const started = (containers ?? [])
       .filter(({ state }) => state !== 'created')
       .toSorted((a, b) => (a.startedAtMs ?? 0) - (b.startedAtMs ?? 0))
-    this.#hasEngine = containers !== undefined
+    this.#isEngineReachable = containers !== undefined
     const running = started.flatMap(({ id, state }) => (runningStates.has(state) ? id : []))
     if (containers !== undefined) this.#running = new Set(running)
     this.#installedHostUnits = new Set(hostUnits)
@@ -60,7 +60,7 @@ export class UnitRuns implements LocalRuns {
   }
 
   currentRunsOf(unit: string): readonly Run[] {
-    if (!this.#hasEngine && !this.#installedHostUnits.has(unit)) throw engineDownError()
+    if (!this.#isEngineReachable && !this.#installedHostUnits.has(unit)) throw engineDownError()
     return this.#runs.filter((run) => run.unit === unit)
   }
 

@@ -44,7 +44,7 @@ export class UnlistedContainers {
    * Called before a start. Rejects with `StartNotAllowed` while the unit's previous container is still running but
    * unknown to the engine.
    */
-  async requireStopped(unit: UnitName): Promise<void> {
+  async throwIfStillRunning(unit: UnitName): Promise<void> {
     const { host, listedContainers } = this.#options
     const id = this.#latest.get(unit)
     if (id === undefined || listedContainers()?.some((container) => container.id === id)) return

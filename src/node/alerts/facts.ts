@@ -74,10 +74,10 @@ export class FactSource {
       commonWallMs: wallMs - clockAheadMs,
       machines: records.machines.values,
       voters: quorum.members
-        .filter(({ votes }) => votes)
-        .map(({ memberId, answers }) => ({
+        .filter(({ isVoter }) => isVoter)
+        .map(({ memberId, isReachable }) => ({
           name: machineOf(memberId)?.name ?? `member ${memberId}`,
-          answers,
+          isReachable,
         })),
       users: this.#views.users.values,
       isStoreFull: this.#views.quota.get('alarm') !== undefined,

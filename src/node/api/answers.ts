@@ -69,7 +69,7 @@ export type MemberRow = Shape<typeof memberRowSchema>
 const conditionRowSchema = component('MachineConditionRow', 'A problem of a machine.', {
   type: string('For example `EngineReady` or `DiskPressure`.'),
   status: boolean('False for `EngineReady` and `ClockInSync`, true for all other types.'),
-  reason: string('A machine-readable reason, such as `EngineSilent`.'),
+  reason: string('A machine-readable reason, such as `EngineUnresponsive`.'),
   sinceMs: time('When the condition began.'),
 })
 export type MachineConditionRow = Shape<typeof conditionRowSchema>
@@ -565,10 +565,10 @@ const quorumRowSchema = component(
     name: machineNameField,
     role: memberRoleField,
     isLeader: isLeaderField,
-    answers: nullable(boolean('Whether the member answers the leader.')),
+    isReachable: nullable(boolean('Whether the member answers the leader.')),
     silentMs: nullable(number('How long the member has been silent; 0 while it answers.')),
-    behindMs: nullable(number('The age of the oldest write that the member lacks; 0 for none.')),
-    behindEntries: nullable(integer('The number of log entries that the member lacks.')),
+    lagMs: nullable(number('The age of the oldest write that the member lacks; 0 for none.')),
+    lagEntries: nullable(integer('The number of log entries that the member lacks.')),
   },
 )
 export type QuorumRow = Shape<typeof quorumRowSchema>
@@ -579,7 +579,7 @@ export const quorumAnswerSchema = component('QuorumAnswer', 'The state of the qu
   voters: integer('The number of voters.'),
   targetVoters: integer('The number of voters that the settings ask for.'),
   majority: integer('The number of voters that must agree.'),
-  canLose: nullable(
+  failureTolerance: nullable(
     integer('How many voters may still fail; negative while writes wait, null without a leader.'),
   ),
   featureLevel: integer('The feature level of the cluster.'),
@@ -632,7 +632,7 @@ export type CaAnswer = Shape<typeof caAnswerSchema>
 
 export const caRotatedSchema = component('CaRotated', 'The CA after a request to rotate it.', {
   ...caAnswerSchema.properties,
-  isStarted: boolean('False when a previous rotation is still in progress.'),
+  isNewRotation: boolean('False when a previous rotation is still in progress.'),
 })
 export type CaRotated = Shape<typeof caRotatedSchema>
 

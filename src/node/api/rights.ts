@@ -120,7 +120,7 @@ function coversUnit(limits: TokenLimits, record: UnitRecord): boolean {
 }
 
 /** Throws JGD_FORBIDDEN when the sender may not submit this unit file. `fileName` is used in messages. */
-export function requireMaySubmit(
+export function authorizeSubmit(
   rights: Rights,
   { spec, options }: { readonly spec: UnitSpec; readonly options: ParsedFile['options'] },
   fileName: string,
@@ -130,17 +130,17 @@ export function requireMaySubmit(
 }
 
 /**
- * Like `requireMaySubmit`, for a unit that is made from a stored file, with the rights that the file's `submitter` had.
+ * Like `authorizeSubmit`, for a unit that is made from a stored file, with the rights that the file's `submitter` had.
  * `%i` and variables can give the unit settings that the check of the stored file did not see.
  */
 export function requireFileSubmitterMaySubmit(
   submitter: SenderRights | undefined,
-  parsed: Parameters<typeof requireMaySubmit>[1],
+  parsed: Parameters<typeof authorizeSubmit>[1],
   fileName: string,
 ): void {
   if (submitter === undefined) return
   try {
-    requireMaySubmit(restoreRights(submitter), parsed, fileName)
+    authorizeSubmit(restoreRights(submitter), parsed, fileName)
   } catch (error) {
     if (!isJangadaError(error, 'JGD_FORBIDDEN')) throw error
     throw forbiddenError({

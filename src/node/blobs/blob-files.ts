@@ -12,7 +12,7 @@ const directory = 'blobs'
 /** Unfinished files. Each process empties the directory before it receives its first file. */
 const incomingDirectory = `${directory}/incoming`
 
-/** Enough for a large image. */
+/** The size limit of a blob: enough for a large image. */
 export const blobBytesMax = 16 * 2 ** 30
 /**
  * Without regular syncs, the disk would write the whole file at the end, and a sync of the member's log would wait for

@@ -32,8 +32,8 @@ export type RemainingUnits =
  */
 export const needsAgentReport = (
   { fence }: PlacementRecord,
-  isContentConfirmed: boolean,
-): boolean => fence?.changed === true && (fence.leaving === true || !isContentConfirmed)
+  isFileHashReported: boolean,
+): boolean => fence?.changed === true && (fence.leaving === true || !isFileHashReported)
 
 /** Deletes the records of the units on a machine that is certainly off. Units with `Fencing=stop` then start elsewhere. */
 export const forgetUnitsOn = (machine: string): Operation[] =>

@@ -47,7 +47,7 @@ export function toSchedulerPlacement(
     unit: unitName(unit),
     machine: machineId(machine),
     ...(isMoving && { isMoving }),
-    ...(hasChanged && { needsBeforeChange: needs ?? noNeeds }),
+    ...(hasChanged && { previousNeeds: needs ?? noNeeds }),
   }
   if (fence === undefined && !usesFencing) return placement
   const isLeaving = fence?.leaving === true

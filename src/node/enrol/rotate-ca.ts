@@ -39,8 +39,8 @@ type RotationContext = Pick<
   'clusterId' | 'store' | 'crypto' | 'clock' | 'entropy' | 'clusterKeys'
 >
 
-/** `isStarted` is false when the previous rotation is still in progress. In that case nothing was changed. */
-const outcomeSchema = Type.Object({ isStarted: Type.Boolean() })
+/** `isNewRotation` is false when the previous rotation is still in progress. In that case nothing was changed. */
+const outcomeSchema = Type.Object({ isNewRotation: Type.Boolean() })
 export type RotationOutcome = Type.Static<typeof outcomeSchema>
 
 const requestSchema = Type.Object({ force: Type.Boolean(), author: Type.Optional(fields.author) })
@@ -71,7 +71,7 @@ export const rotateCa = (
       ca.key.keyHash,
       records.map(({ value }) => value),
     )
-    if (isRunning && !force) return { value: { isStarted: false }, compare: [], then: [] }
+    if (isRunning && !force) return { value: { isNewRotation: false }, compare: [], then: [] }
     if (found.value.secretsOutdated === true) throw outdatedSecretsError()
     const next = await createCa(crypto, clusterId)
     // The old CA signs the new key, so that machines that know only the old CA accept the new one.
@@ -87,7 +87,7 @@ export const rotateCa = (
     })
     const message = `the CA of the cluster was rotated; the hash of its new key is ${next.key.keyHash}`
     return {
-      value: { isStarted: true },
+      value: { isNewRotation: true },
       compare: [unchanged(found.key, found), ...copies.compare],
       then: [
         caCertificate.put(record, 'authority'),

@@ -29,7 +29,7 @@ import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, readRecord, type RecordStore } from '../cluster-state/record-access.ts'
 import type { EnrolContext } from './context.ts'
 
-/** Enough for all machines of one site. Another site gets another token. */
+/** The limit on a join token's uses: enough for all machines of one site. Another site gets another token. */
 export const joinTokenUsesMax = 10_000
 export const tokenLifetimeMsMax = 20 * 365 * 86_400_000
 

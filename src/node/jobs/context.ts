@@ -23,5 +23,5 @@ export interface JobsContext extends Omit<ControllerContext, 'store'> {
   /** The number of members whose machines are ready. */
   readonly readyMembers: () => number
   /** Throws JGD_FORBIDDEN if a user with these rights may not submit the file. */
-  readonly requireMaySubmit: (rights: JobRights, parsed: ParsedFile) => void
+  readonly authorizeSubmit: (rights: JobRights, parsed: ParsedFile) => void
 }

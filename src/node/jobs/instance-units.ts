@@ -45,7 +45,7 @@ export function unitOf(
  * a file that the job's owner has submitted.
  */
 export function findUnitProblem(
-  { requireMaySubmit }: Pick<JobsContext, 'requireMaySubmit'>,
+  { authorizeSubmit }: Pick<JobsContext, 'authorizeSubmit'>,
   { rights }: JobRecord,
   { name, file }: UnitRecord,
 ): string | undefined {
@@ -56,7 +56,7 @@ export function findUnitProblem(
   const { spec, options } = parsed
   if (spec.runsAs === 'host') return `a job runs only containers, but ${spec.cause.reason}`
   try {
-    requireMaySubmit(rights, { spec, options })
+    authorizeSubmit(rights, { spec, options })
     return undefined
   } catch (error) {
     return describeError(error)

@@ -73,13 +73,13 @@ export class Fences {
   }
 
   /**
-   * Whether the unit has certainly stopped on the machine of this placement. `isContentConfirmed` is true if the
+   * Whether the unit has certainly stopped on the machine of this placement. `isFileHashReported` is true if the
    * agent has reported the same unit file hash as the placement.
    */
-  hasStopped(placement: PlacementRecord, isContentConfirmed: boolean): boolean {
+  hasStopped(placement: PlacementRecord, isFileHashReported: boolean): boolean {
     const { fence, machine } = placement
     if (fence === undefined || this.#isReady(machine)) return false
-    if (needsAgentReport(placement, isContentConfirmed)) return false
+    if (needsAgentReport(placement, isFileHashReported)) return false
     return this.msUntilStopped(placement) === undefined
   }
 

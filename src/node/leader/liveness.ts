@@ -360,8 +360,8 @@ export class LivenessController {
         status: 'lost' as const,
         statusSinceMs: context.clock.wallMs(),
       }
-      const answers = this.#probes.didRespond(id, lastHeartbeatMs)
-      const event = isOff ? offEvent(machine) : lostEvent(machine, silentMs, answers)
+      const isReachable = this.#probes.didRespond(id, lastHeartbeatMs)
+      const event = isOff ? offEvent(machine) : lostEvent(machine, silentMs, isReachable)
       const isCancelled = power?.state === 'draining' && power.cause === 'operator'
       const events = isCancelled ? [event, powerOffCancelledEvent(machine)] : [event]
       const written = await context.store.transact({
@@ -400,18 +400,18 @@ const powerOffCancelledEvent = (machine: MachineRecord): NewEvent => ({
     `Next: when it is back, run "jangada power off ${machineArgument(machine)}" again`,
 })
 
-/** `answers`: whether the machine's kernel has answered a probe; undefined without a result. */
+/** `isReachable`: whether the machine's kernel has answered a probe; undefined without a result. */
 function lostEvent(
   { id, name }: MachineRecord,
   silentMs: number,
-  answers: boolean | undefined,
+  isReachable: boolean | undefined,
 ): NewEvent {
-  const probeText = answers ? agentHangsText : ', and its operating system does not answer'
+  const probeText = isReachable ? agentHangsText : ', and its operating system does not answer'
   const message = `${name} (${id.slice(0, 8)}) is lost: no heartbeat for ${silentMs} ms`
   return {
     kind: 'machine.lost',
     severity: 'alarm',
-    message: answers === undefined ? message : message + probeText,
+    message: isReachable === undefined ? message : message + probeText,
   }
 }
 

@@ -105,16 +105,16 @@ export class MemberProgress {
   ): MemberReport {
     const nowMs = this.#context.clock.monotonicMs()
     const silentMs = isSelf ? 0 : nowMs - (this.#states.get(id)?.answeredMs ?? nowMs)
-    const answers = silentMs < silentAfterMs
+    const isReachable = silentMs < silentAfterMs
     const lag = isSelf ? { ms: 0, isLowerBound: false } : this.#commitTimes.behind(nowMs, match)
     return {
       memberId: id,
-      votes: isVoter,
-      answers,
-      silentMs: answers ? 0 : Math.round(silentMs),
-      behindMs: Math.round(lag.ms),
+      isVoter,
+      isReachable,
+      silentMs: isReachable ? 0 : Math.round(silentMs),
+      lagMs: Math.round(lag.ms),
       isAtLeast: lag.isLowerBound,
-      behindEntries: isSelf ? 0 : Math.max(0, commit - match),
+      lagEntries: isSelf ? 0 : Math.max(0, commit - match),
     }
   }
 }

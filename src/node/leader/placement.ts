@@ -371,7 +371,7 @@ export class PlacementController {
     const changedKeys = new Set<string>()
     yield* forEachYielding(decisions, (decision) => changedKeys.add(placementKeyOf(decision)))
     return yield* this.#updater.placementUpdates((placement) =>
-      this.#planWrites.updateOf(placement, changedKeys),
+      this.#planWrites.computeUpdate(placement, changedKeys),
     )
   }
 

@@ -212,7 +212,7 @@ export class PlanWrites {
    * The write that adapts a placement to its changed unit. Undefined when there is nothing to write.
    * `changedKeys`: the placements that the plan's decisions change.
    */
-  updateOf(
+  computeUpdate(
     placement: Stored<PlacementRecord>,
     changedKeys: ReadonlySet<string>,
   ): GuardedWrites | undefined {

@@ -6,18 +6,18 @@ const count = Type.Integer({ minimum: 0 })
 const memberReportSchema = Type.Object({
   memberId: count,
   /** Whether the member is a voter. */
-  votes: Type.Boolean(),
+  isVoter: Type.Boolean(),
   /** Whether the member has answered the leader lately. */
-  answers: Type.Boolean(),
+  isReachable: Type.Boolean(),
   /** How long the member has not answered, in milliseconds; 0 while it answers. */
   silentMs: count,
   /** The age of the oldest write that the member lacks, in milliseconds; 0 when it lacks none. */
-  behindMs: count,
+  lagMs: count,
   /**
-   * True if `behindMs` is only a lower bound, because the leader does not remember older writes.
+   * True if `lagMs` is only a lower bound, because the leader does not remember older writes.
    */
   isAtLeast: Type.Boolean(),
-  behindEntries: count,
+  lagEntries: count,
 })
 export type MemberReport = Type.Static<typeof memberReportSchema>
 

@@ -18,7 +18,7 @@ export interface PlacementState {
   /** The unit does not run on the machine, and will not start there soon. */
   readonly isDown: boolean
   /** The agent has reported the unit with the content that the placement names. */
-  readonly isContentConfirmed: boolean
+  readonly isFileHashReported: boolean
   /**
    * The unit should run but waits to start: it has no running container, and had none when its engine last
    * answered.
@@ -34,11 +34,11 @@ export async function readUnitStates(
   const unitStates: PlacementState[] = []
   for (const placement of placements) {
     const state = await stateOf(store, placement)
-    const isContentConfirmed = state?.hash === placement.value.hash
+    const isFileHashReported = state?.hash === placement.value.hash
     const isWaiting = placement.value.desired === 'launched' && waitsToStart(state)
     unitStates.push({
       placement,
-      isContentConfirmed,
+      isFileHashReported,
       isWaiting,
       isInDesiredState: isInDesiredState(placement.value, state),
       isDown: isUnitDown(state),

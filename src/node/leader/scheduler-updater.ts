@@ -44,19 +44,19 @@ export class SchedulerUpdater {
   readonly #drains: DrainDeadlines
   readonly #input: SchedulerInput
   /**
-   * Keys of placements whose state changes with time: of moving units, and of units that a fencer will stop.
+   * Keys of the placements that are moving or waiting to be fenced. Their state changes with time.
    */
   readonly #timeDependent = new Set<string>()
   readonly #draining = new Set<string>()
   /** Ready machines that cannot start containers. */
-  readonly #machinesNotStarting = new Set<string>()
+  readonly #machinesUnableToStartUnits = new Set<string>()
   /** Keys of placements whose record may be older than the record of their unit. */
   readonly #outdated = new Set<string>()
   /** The last unit states that were read, by placement key. */
   #unitStates: ReadonlyMap<string, PlacementState> = new Map()
 
   /**
-   * `excludedUnits` maps each unit that is excluded from planning to the record revision that the exclusion applies to.
+   * `excludedUnits` maps units to record revisions. Plans skip each of these units until its revision changes.
    */
   constructor(
     records: SchedulerRecords,
@@ -88,8 +88,9 @@ export class SchedulerUpdater {
   }
 
   /**
-   * Gives the scheduler all changes up to this moment. `unitStates`: the states of the placements that
-   * `placementsToRead` returns. The records must not change while the generator is paused.
+   * Like `catchUp`, but also applies unit states and elapsed deadlines.
+   * `unitStates`: the states of the placements that `placementsToRead` returns.
+   * The records must not change while the generator is paused.
    */
   *updateAll(wallMs: number, unitStates: readonly PlacementState[]): Generator<undefined> {
     const states = new Map(unitStates.map((each) => [placementKeyOf(each.placement.value), each]))
@@ -110,7 +111,7 @@ export class SchedulerUpdater {
     for (const key of this.#timeDependent) {
       if (placements.get(...splitKey(key))?.value.fence?.changed === true) keys.add(key)
     }
-    for (const id of this.#machinesNotStarting) {
+    for (const id of this.#machinesUnableToStartUnits) {
       for (const unit of this.#input.unitsOn(id)) keys.add(placementKeyOf({ machine: id, unit }))
     }
     return [...keys].flatMap((key) => placements.get(...splitKey(key)) ?? [])
@@ -134,11 +135,11 @@ export class SchedulerUpdater {
     return state?.placement.modRevision === stored?.modRevision ? state : undefined
   }
 
-  /** Whether a unit that must never run twice has certainly stopped on the machine of this placement. */
+  /** Whether a unit with `Fencing=stop` has certainly stopped on the machine of this placement. */
   #hasStopped(placement: PlacementRecord): boolean {
     const state = this.#stateOf(placement)
     if (placement.fence?.leaving === true && state?.isInDesiredState === true) return true
-    return this.#fences.hasStopped(placement, state?.isContentConfirmed === true)
+    return this.#fences.hasStopped(placement, state?.isFileHashReported === true)
   }
 
   /** The placements of a unit on machines other than `machine`. */
@@ -151,7 +152,10 @@ export class SchedulerUpdater {
   /** The placements on machines other than `machine` where the unit waits to start: see `#isStuck`. */
   stuckElsewhere(unit: string, machine: string): readonly Stored<PlacementRecord>[] {
     // A global unit has a placement for each machine.
-    if (this.#machinesNotStarting.size === 0 || this.#input.unit(unit)?.rules.global === true)
+    if (
+      this.#machinesUnableToStartUnits.size === 0 ||
+      this.#input.unit(unit)?.rules.global === true
+    )
       return []
     return this.placementsElsewhere(unit, machine).filter(({ value }) => this.#isStuck(value))
   }
@@ -167,16 +171,16 @@ export class SchedulerUpdater {
   }
 
   /**
-   * Calls `updateOf` for each placement record that may be outdated, and returns the updates. `updateOf`
+   * Calls `computeUpdate` for each placement record that may be outdated, and returns the updates. `computeUpdate`
    * returns undefined for a record that is up to date.
    */
   *placementUpdates(
-    updateOf: (placement: Stored<PlacementRecord>) => GuardedWrites | undefined,
+    computeUpdate: (placement: Stored<PlacementRecord>) => GuardedWrites | undefined,
   ): Generator<undefined, GuardedWrites[]> {
     const updates: GuardedWrites[] = []
     yield* forEachYielding(this.#outdated, (key) => {
       const placement = this.#records.placements.get(...splitKey(key))
-      const update = placement === undefined ? undefined : updateOf(placement)
+      const update = placement === undefined ? undefined : computeUpdate(placement)
       if (update === undefined) this.#outdated.delete(key)
       else updates.push(update)
     })
@@ -189,8 +193,8 @@ export class SchedulerUpdater {
    */
   msUntilNextChange(wallMs: number): number {
     const { machines, placements, crashes } = this.#records
-    // Agents report the states of the units on these machines, but a report does not start a new plan.
-    let unchangedMs = this.#machinesNotStarting.size > 0 ? stuckUnitCheckMs : Infinity
+    // Poll the machines that cannot start containers, because an agent's report does not start a new plan.
+    let unchangedMs = this.#machinesUnableToStartUnits.size > 0 ? stuckUnitCheckMs : Infinity
     for (const id of this.#draining) {
       const machine = machines.get(id)?.value
       for (const deadline of ['deadlineMs', 'jobsDeadlineMs'] as const) {
@@ -264,8 +268,8 @@ export class SchedulerUpdater {
 
   #classifyMachine(id: string): void {
     const machine = this.#input.machine(id)
-    setMember(this.#draining, id, machine !== undefined && machine.drain !== 'none')
-    setMember(this.#machinesNotStarting, id, cannotStartContainers(machine))
+    addOrDelete(this.#draining, id, machine !== undefined && machine.drain !== 'none')
+    addOrDelete(this.#machinesUnableToStartUnits, id, cannotStartContainers(machine))
   }
 
   #classifyPlacement({ machine, unit }: Pick<SchedulerPlacement, 'machine' | 'unit'>): void {
@@ -273,7 +277,7 @@ export class SchedulerUpdater {
     const placement = this.#records.placements.get(machine, unit)?.value
     const willBeFenced =
       placement?.fence !== undefined && this.#input.machine(machine)?.status !== 'ready'
-    setMember(this.#timeDependent, key, placement?.moving !== undefined || willBeFenced)
+    addOrDelete(this.#timeDependent, key, placement?.moving !== undefined || willBeFenced)
     this.#outdated.add(key)
   }
 
@@ -302,7 +306,7 @@ const lookupIn = ({
 const cannotStartContainers = (machine: SchedulerMachine | undefined): boolean =>
   machine?.status === 'ready' && (machine.engineDown ?? machine.diskReadOnly ?? false)
 
-function setMember(set: Set<string>, key: string, isMember: boolean): void {
-  if (isMember) set.add(key)
+function addOrDelete(set: Set<string>, key: string, shouldContain: boolean): void {
+  if (shouldContain) set.add(key)
   else set.delete(key)
 }

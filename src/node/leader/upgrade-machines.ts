@@ -20,7 +20,7 @@ import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { MemberReport, QuorumReport } from './quorum-report.ts'
 
 /** A lag of up to this many entries is normal replication delay. */
-const behindEntriesMax = 64
+const lagEntriesMax = 64
 
 export interface UpgradeRecords {
   readonly machines: readonly MachineRecord[]
@@ -49,17 +49,17 @@ export function toUpgradeMachines(
     const report = reportOf.get(id)
     const isUpgraded = upgrade !== undefined && releases.get(id) === upgrade.to.sha256
     const isBehind =
-      report !== undefined && (!report.answers || report.behindEntries > behindEntriesMax)
-    const hasEngine = !conditions.some(({ type }) => type === 'EngineReady')
+      report !== undefined && (!report.isReachable || report.lagEntries > lagEntriesMax)
+    const isEngineReachable = !conditions.some(({ type }) => type === 'EngineReady')
     const role = roleOf(report, quorum.leader)
-    return [{ id, name, status, isUpgraded, isBehind, hasEngine, role }]
+    return [{ id, name, status, isUpgraded, isBehind, isEngineReachable, role }]
   })
 }
 
 function roleOf(report: MemberReport | undefined, leader: number): UpgradeMachine['role'] {
   if (report === undefined) return 'worker'
   if (report.memberId === leader) return 'leader'
-  return report.votes ? 'voter' : 'standby'
+  return report.isVoter ? 'voter' : 'standby'
 }
 
 export interface ImageMachine extends UpgradeMachine {

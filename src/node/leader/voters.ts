@@ -54,7 +54,7 @@ export function isEligibleVoter(
   settings: ClusterSettingsRecord | undefined,
 ): boolean {
   const isNewEnough = featureLevel >= (settings?.featureLevel ?? firstFeatureLevel)
-  const isDurable = durable || settings?.volatileVoters === true
+  const isDurable = durable || settings?.disklessVoters === true
   return admission?.roleCeiling === 'voter' && isDurable && isNewEnough
 }
 

@@ -30,8 +30,8 @@ import {
 } from './messages.ts'
 
 /** A machine that sends nothing for this long while it reads past lines counts as hanging. */
-const silenceMsMax = 3000
-/** Enough to search a container's whole output on a busy machine. */
+const idleTimeoutMs = 3000
+/** The timeout of a read: enough to search a container's whole output on a busy machine. */
 const readMsMax = 120_000
 const retryMs = 1000
 /** The reason of a failure may come from a worker. */
@@ -118,7 +118,7 @@ export class LogSource {
     const { unit } = this
     const request = { unit, filter, tail, sizeMax, previous, generationMin: this.#generationMin }
     const hanging = new AbortController()
-    let timer = clock.after(silenceMsMax, () => hanging.abort())
+    let timer = clock.after(idleTimeoutMs, () => hanging.abort())
     const found = new LastLines(tail, sizeMax)
     let hasMore = false
     try {
@@ -131,7 +131,7 @@ export class LogSource {
       )) {
         if (clock.monotonicMs() - this.#context.startedMs > readMsMax) hanging.abort()
         timer.cancel()
-        timer = clock.after(silenceMsMax, () => hanging.abort())
+        timer = clock.after(idleTimeoutMs, () => hanging.abort())
         this.#advance(batch)
         found.add(batch.lines)
         hasMore ||= batch.isAfterGap === true

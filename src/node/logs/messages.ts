@@ -23,7 +23,7 @@ export const grepLengthMax = 200
 export const positionsMax = 16
 /** The lines in the copy of a run. */
 export const copiedLinesMax = 100
-/** Enough for `copiedLinesMax` truncated lines of any characters, before compression. */
+/** The size limit of a copy: enough for `copiedLinesMax` truncated lines of any characters, before compression. */
 export const copyBytesMax = 1_500_000
 
 const natural = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })

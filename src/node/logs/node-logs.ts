@@ -52,7 +52,7 @@ import { SyslogProgress } from './syslog-progress.ts'
 const batchesAheadMax = 2
 const holderTimeoutMs = 2000
 /** A connection for output is closed when the other machine has been silent for this long. */
-const silenceMsMax = 2500
+const idleTimeoutMs = 2500
 const handshakesMax = 32
 /** The readers of this machine's units at the same time. Each takes a socket to the engine, or a journalctl. */
 const readersMax = 2048
@@ -226,7 +226,7 @@ export class NodeLogs implements LogAccess {
   }
 
   async #open(machine: string): Promise<CallStream> {
-    const calls = await this.#options.core().connections.openTransferTo(machine, silenceMsMax)
+    const calls = await this.#options.core().connections.openTransferTo(machine, idleTimeoutMs)
     if (calls.closed) throw new JangadaError('JGD_UNREACHABLE', 'the connection is closed')
     calls.closeWhenIdle()
     return calls

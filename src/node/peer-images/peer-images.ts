@@ -37,7 +37,7 @@ const transfersMax = 2
 const freeShareMin = 0.1
 const locateTimeoutMs = 2000
 /** The longest silence of a source. It includes the time in which its engine prepares the archive. */
-export const silenceMsMax = 120_000
+export const idleTimeoutMs = 120_000
 const copyMsMax = 3_600_000
 /** While the sources are busy, a machine waits this long for them, or for new sources. */
 const busyMsMax = 60_000
@@ -170,7 +170,7 @@ export class PeerImages {
       clock.after(ms, () => timeout.abort(new Error(`the copy from ${sourceName} takes too long`)))
     const calls = await core().connections.openTransferTo(machine)
     const total = abortAfter(copyMsMax)
-    let silence = abortAfter(silenceMsMax)
+    let silence = abortAfter(idleTimeoutMs)
     async function* archive(): AsyncGenerator<Uint8Array> {
       let bytes = 0
       const items = calls.streamingCall('image.read', { name, id, architecture }, signal)
@@ -180,7 +180,7 @@ export class PeerImages {
         bytes += chunk.length
         options.onProgress(`${Math.round(bytes / 1e6)} MB copied from ${sourceName}`)
         yield chunk
-        silence = abortAfter(silenceMsMax)
+        silence = abortAfter(idleTimeoutMs)
       }
       silence.cancel()
       signal.throwIfAborted()

@@ -102,7 +102,8 @@ export class PowerController {
   async #advanceAll(): Promise<void> {
     const machines = this.#machines
     const all = machines.map(({ value }) => value)
-    const timeoutMs = 1000 * (this.#settings?.powerOnSeconds ?? defaults.powerOnSeconds)
+    const timeoutMs =
+      1000 * (this.#settings?.powerOnTimeoutSeconds ?? defaults.powerOnTimeoutSeconds)
     this.#wakes.observe(all)
     const facts = new PowerFactsReader(timeSlicedReader(this.#options.context))
     let senders: WakeSenders<MachineRecord> | undefined

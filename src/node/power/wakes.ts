@@ -115,7 +115,7 @@ export class Wakes {
     waking: number,
   ): Promise<void> {
     const { clock, store } = this.#options.context
-    const allowed = Math.max(0, this.#backoff.wakingMax(clock.monotonicMs()) - waking)
+    const allowed = Math.max(0, this.#backoff.concurrentWakeupsMax(clock.monotonicMs()) - waking)
     for (const { machine, why } of wanted.slice(0, allowed)) {
       const stored = await readLocalRecord(store, machines, machine)
       if (stored?.value.status !== 'lost' || stored.value.power?.state !== 'off') continue

@@ -40,7 +40,7 @@ export interface StoreAccess {
    * whole revisions. A batch without events only says which revision the watch has reached. Changes wait for a
    * slow reader in a queue of limited size. When the queue is full, the reader gets the next changes
    * from the store's history. Ends when `signal` aborts. Rejects with JGD_COMPACTED when the history
-   * no longer goes back far enough (the error's details have `floor`, the oldest revision that is
+   * no longer goes back far enough (the error's details have `compactRevision`, the oldest revision that is
    * kept): list again and watch from there.
    */
   watch(request: WatchRequest, signal: AbortSignal): AsyncIterable<EventBatch>

@@ -335,5 +335,5 @@ function bytesOf({ events }: EventBatch): number {
 const compactedError = (from: Revision, compactRevision: Revision): JangadaError =>
   new JangadaError('JGD_COMPACTED', `the store no longer has revision ${from}`, {
     hint: 'list the range again and watch from the revision of that list',
-    details: { floor: compactRevision },
+    details: { compactRevision },
   })

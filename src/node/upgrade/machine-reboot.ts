@@ -26,7 +26,8 @@ export interface MachineRebootOptions {
   readonly bootId: string
   /** Undefined while the node starts. */
   readonly agent: () =>
-    Pick<Agent, 'hasEngine' | 'unitStates' | 'stopUnits' | 'startUnits' | 'busyUnits'> | undefined
+    | Pick<Agent, 'isEngineReachable' | 'unitStates' | 'stopUnits' | 'startUnits' | 'busyUnits'>
+    | undefined
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -69,7 +70,7 @@ export class MachineReboot {
       bootId,
       state: work?.state ?? 'working',
       reason: work?.reason ?? '',
-      hasEngine: agent?.hasEngine ?? false,
+      isEngineReachable: agent?.isEngineReachable ?? false,
       activeUnits: activeStates.slice(0, reportedUnitsMax).map(({ unit }) => unit),
     }
   }

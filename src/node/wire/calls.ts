@@ -30,7 +30,7 @@ export interface CallStreamOptions {
   readonly methods: CallMethods
   readonly clock: Clock
   /** The stream is closed when the peer has sent nothing for this long. Pings are sent every 300 ms. */
-  readonly silenceMsMax: number
+  readonly idleTimeoutMs: number
   readonly onClose?: (cause: Error | undefined) => void
 }
 
@@ -79,7 +79,7 @@ export class CallStream {
   readonly #stream: Stream
   readonly #methods: CallMethods
   readonly #clock: Clock
-  readonly #silenceMsMax: number
+  readonly #idleTimeoutMs: number
   readonly #onClose: CallStreamOptions['onClose']
   readonly #reader = new FrameReader()
   readonly #outgoing = new Map<number, OutgoingCall | OutgoingStreamingCall>()
@@ -96,8 +96,8 @@ export class CallStream {
   #lastAnswersTimer: Timer | undefined
 
   constructor(handshake: HandshakeResult, options: CallStreamOptions) {
-    const { methods, clock, silenceMsMax, onClose } = options
-    this.#silenceMsMax = silenceMsMax
+    const { methods, clock, idleTimeoutMs, onClose } = options
+    this.#idleTimeoutMs = idleTimeoutMs
     this.#methods = methods
     this.#clock = clock
     this.#onClose = onClose
@@ -419,7 +419,7 @@ export class CallStream {
       const silentMs = nowMs - this.#receivedAtMs
       // If this timer is late, the process has stalled and could not read what the peer sent meanwhile.
       this.#stalledMs += nowMs - dueMs
-      if (silentMs - this.#stalledMs > this.#silenceMsMax || (isIdle && this.#closesWhenIdle)) {
+      if (silentMs - this.#stalledMs > this.#idleTimeoutMs || (isIdle && this.#closesWhenIdle)) {
         this.#stream.close()
         return
       }

@@ -24,7 +24,7 @@ import { acceptHello, type HandshakeResult, type HandshakeRules, offerHello } fr
 import { type Hello, wireFormat } from './hello.ts'
 
 /** How long the peer of a call stream may be silent. */
-const silenceLimitsMs = {
+const idleTimeoutsMs = {
   /**
    * Three or four unanswered pings. A worker watches its placements through a member on another machine. If that
    * machine dies, its units are placed elsewhere after a second, perhaps on this worker. By then the worker must have
@@ -95,7 +95,7 @@ export class PeerConnections {
   async listen(address: StreamAddress): Promise<number> {
     this.#listener = await this.#listenOn(address, (stream) => {
       void acceptHello(stream, this.#options.clock, {
-        timeoutMs: silenceLimitsMs.accepted,
+        timeoutMs: idleTimeoutsMs.accepted,
         createHello: (peerHello) =>
           this.#createHello(peerHello?.purpose ?? 'calls', peerHello?.memberId ?? 0),
         refusalOf: (peerHello, { peer }) =>
@@ -151,12 +151,12 @@ export class PeerConnections {
    */
   async openTransferTo(
     machine: string,
-    silenceMsMax = silenceLimitsMs.transfer,
+    idleTimeoutMs = idleTimeoutsMs.transfer,
   ): Promise<CallStream> {
     const { methods, clock } = this.#options
     try {
       const handshake = await this.#connect(machine, 'calls', 0)
-      return new CallStream(handshake, { methods, clock, silenceMsMax })
+      return new CallStream(handshake, { methods, clock, idleTimeoutMs })
     } catch (error) {
       throw unreachableError(this.#addressText(machine), error)
     }
@@ -229,7 +229,7 @@ export class PeerConnections {
       if (this.#callStreams.get(machine) === opening) this.#callStreams.delete(machine)
     }
     const { methods, clock } = this.#options
-    const options = { methods, clock, silenceMsMax: silenceLimitsMs.opened, onClose: forget }
+    const options = { methods, clock, idleTimeoutMs: idleTimeoutsMs.opened, onClose: forget }
     const retryAtMs = clock.monotonicMs() + attemptEveryMs
     const opening = connecting.then(
       (handshake) => new CallStream(handshake, options),
@@ -260,7 +260,7 @@ export class PeerConnections {
 
   /**
    * The machine has just connected from `remoteAddress`. If the cached call stream goes to a different address, that
-   * address may be gone, and this side would not notice until `silenceLimitsMs.opened` has passed. So the next
+   * address may be gone, and this side would not notice until `idleTimeoutsMs.opened` has passed. So the next
    * call opens a new stream. The old one closes when its last request has ended.
    */
   async #replaceOutdatedStream(machine: string, remoteAddress: string): Promise<void> {
@@ -405,7 +405,7 @@ export class PeerConnections {
     const calls = new CallStream(handshake, {
       methods,
       clock,
-      silenceMsMax: silenceLimitsMs.accepted,
+      idleTimeoutMs: idleTimeoutsMs.accepted,
       onClose: () => {
         this.#accepted.delete(calls)
         if (stream.endedByPeer) onPeerEnded?.(stream.peer)

@@ -29,7 +29,7 @@ const kinds = [
   'readResponse',
 ] as const satisfies readonly FramedMessage['kind'][]
 
-/** Enough for any message without entries. */
+/** An upper bound on the size of a message without entries. */
 const shortMessageBytes = 64
 
 export function encodeRaftMessage(message: FramedMessage): Uint8Array {

@@ -10,12 +10,15 @@ const manager = { path: '/org/freedesktop/systemd1', interface: `${destination}.
 const properties = 'org.freedesktop.DBus.Properties'
 /** The default of systemd's own clients. A reload can take seconds on a busy machine. */
 const callTimeoutMs = 25_000
-/** The system bus allows 128 unanswered calls on one connection. */
+/** The limit on in-flight calls, well below the 128 that the system bus allows on one connection. */
 const callsMax = 32
-/** `si_code` of a process that has exited by itself. */
-const exitedByItself = 1
+/** `CLD_EXITED`: the `si_code` of a process that has exited by itself. */
+const cldExited = 1
 
-/** Whether systemd is process 1, by the test of sd_booted(3), and has a system bus. Early in a boot, only its unit exists. */
+/**
+ * Whether systemd is process 1, by the test of sd_booted(3), and has a system bus. Early in a boot, `dbus.socket`
+ * is installed but the socket may not exist yet.
+ */
 export const hasSystemd = (): boolean =>
   existsSync('/run/systemd/system') &&
   [busSocket, '/lib/systemd/system/dbus.socket'].some((file) => existsSync(file))
@@ -42,7 +45,10 @@ export class SystemdManager {
   #calls = 0
   readonly #waitingCalls: (() => void)[] = []
 
-  /** `onChange` gets a unit whose status was read before, or undefined when signals may have been lost. */
+  /**
+   * `onChange` is called when a watched unit changes, or with undefined when signals may have been lost.
+   * Reading a unit's status starts the watch.
+   */
   constructor(onChange: (unit: string | undefined) => void, signal: AbortSignal) {
     this.#onChange = onChange
     this.#signal = signal
@@ -58,7 +64,7 @@ export class SystemdManager {
     })
   }
 
-  /** False also for a name that systemd finds invalid. */
+  /** False if the unit is not found or its name is invalid. */
   async canLoad(name: string): Promise<boolean> {
     try {
       const path = await this.call<string>('LoadUnit', name)
@@ -79,13 +85,13 @@ export class SystemdManager {
     })
     const type = name.slice(name.lastIndexOf('.') + 1)
     const section = type.charAt(0).toUpperCase() + type.slice(1)
-    const ofService = (property: string): Promise<number> =>
+    const readServiceProperty = (property: string): Promise<number> =>
       type === 'service' ? this.#get(path, section, property) : Promise.resolve(0)
     const [result, restarts, exitKind, exitCode] = await Promise.all([
       this.#get<string>(path, section, 'Result'),
-      ofService('NRestarts'),
-      ofService('ExecMainCode'),
-      ofService('ExecMainStatus'),
+      readServiceProperty('NRestarts'),
+      readServiceProperty('ExecMainCode'),
+      readServiceProperty('ExecMainStatus'),
     ])
     return {
       loadError: unit.LoadState === 'loaded' ? undefined : unit.LoadError[1] || unit.LoadState,
@@ -96,7 +102,7 @@ export class SystemdManager {
       invocationId: Buffer.from(unit.InvocationID).toString('hex'),
       lastRunUs: Number(unit.InactiveExitTimestampMonotonic),
       restarts,
-      exitCode: exitKind === exitedByItself ? exitCode : undefined,
+      exitCode: exitKind === cldExited ? exitCode : undefined,
       isConditionUnmet: unit.ConditionTimestampMonotonic > 0n && !unit.ConditionResult,
     }
   }

@@ -8,7 +8,7 @@ import { rackError, until } from '../../../src/tools/rack/until.ts'
 /** When all agents have done only periodic work for this long, the change is complete. */
 const idleMs = 2000
 const pollMs = 500
-const idleTimeoutMs = 120_000
+const settleTimeoutMs = 120_000
 const answerTimeoutMs = 30_000
 
 interface Counters {
@@ -82,8 +82,8 @@ export async function waitUntilIdle(rack: Rack): Promise<ActivityCounters> {
     const nowMs = clock.monotonicMs()
     if (activityBetween(before, now).length > 0) [before, sinceMs] = [now, nowMs]
     if (nowMs - sinceMs >= idleMs) return now
-    if (nowMs - startedMs < idleTimeoutMs) continue
-    throw rackError(`agents are still active after ${idleTimeoutMs / 1000} s`)
+    if (nowMs - startedMs < settleTimeoutMs) continue
+    throw rackError(`agents are still active after ${settleTimeoutMs / 1000} s`)
   }
 }
 

@@ -71,7 +71,7 @@ t.test('the quorum is at risk only when a silent voter leaves no reserve', async
   const isAtRisk = (count: number, silent: number): boolean => {
     const voters = Array.from({ length: count }, (_, at) => ({
       name: `n${at}`,
-      answers: at >= silent,
+      isReachable: at >= silent,
     }))
     return problemsOf(quorumAtRisk, { voters }).length > 0
   }

@@ -60,13 +60,15 @@ const anyText = fc
 t.test('any text reaches the container unchanged', (t) => {
   const keys =
     'environment: {A: "$TEXT"}, labels: {a: "$TEXT"}, command: ["$TEXT", b, "$TEXT"], healthcheck: {test: "$TEXT"}'
-  const arrives = (text: string): boolean => {
+  const isPassedUnchanged = (text: string): boolean => {
     const { Env, Labels, Cmd, Healthcheck } = web(keys, { shell: { TEXT: text } }).container()
     const expected = [[`A=${text}`], text, [text, 'b', text], ['CMD-SHELL', text]]
     return JSON.stringify([Env, Labels?.['a'], Cmd, Healthcheck?.Test]) === JSON.stringify(expected)
   }
   const examples = specialTexts.map((text): [string] => [text])
-  t.doesNotThrow(() => fc.assert(fc.property(anyText, arrives), { numRuns: 120, examples }))
+  t.doesNotThrow(() =>
+    fc.assert(fc.property(anyText, isPassedUnchanged), { numRuns: 120, examples }),
+  )
   t.end()
 })
 

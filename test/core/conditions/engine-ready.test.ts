@@ -1,10 +1,10 @@
 import t from 'tap'
 import {
   updateEngineState,
-  engineRelapseMs,
-  engineSilentMs,
-  engineSteadyMs,
-  engineSteadyMsMax,
+  engineFailureResetMs,
+  engineResponseTimeoutMs,
+  engineRecoveryMs,
+  engineRecoveryMsMax,
   type EngineState,
   initialEngineState,
   requiredSteadyMs,
@@ -41,29 +41,35 @@ class Engine {
 t.test('an engine that restarts stays ready; an engine that hangs does not', async (t) => {
   const engine = new Engine()
   t.ok(engine.isReadyAfterAnswering(10_000))
-  t.ok(engine.isReadyAfterHanging(engineSilentMs - 5000), 'a restart takes no longer than this')
+  t.ok(
+    engine.isReadyAfterHanging(engineResponseTimeoutMs - 5000),
+    'a restart takes no longer than this',
+  )
   t.ok(engine.isReadyAfterAnswering(1000))
-  t.ok(engine.isReadyAfterHanging(engineSilentMs - 5000), 'the earlier silence does not count')
+  t.ok(
+    engine.isReadyAfterHanging(engineResponseTimeoutMs - 5000),
+    'the earlier silence does not count',
+  )
   t.notOk(engine.isReadyAfterHanging(5000))
   t.match(engine.state.finding, {
-    reason: 'EngineSilent',
+    reason: 'EngineUnresponsive',
     message: /"docker version".*restart docker/,
   })
-  t.notOk(engine.isReadyAfterAnswering(engineSteadyMs / 2), 'it has not answered for long enough')
-  t.ok(engine.isReadyAfterAnswering(engineSteadyMs))
+  t.notOk(engine.isReadyAfterAnswering(engineRecoveryMs / 2), 'it has not answered for long enough')
+  t.ok(engine.isReadyAfterAnswering(engineRecoveryMs))
   t.equal(engine.state.finding, undefined)
 })
 
 t.test('an engine that hangs repeatedly must answer for longer each time', async (t) => {
   const engine = new Engine()
   for (const failures of [1, 2, 3]) {
-    t.notOk(engine.isReadyAfterHanging(engineSilentMs))
+    t.notOk(engine.isReadyAfterHanging(engineResponseTimeoutMs))
     t.equal(engine.state.failures, failures)
     t.notOk(engine.isReadyAfterAnswering(requiredSteadyMs(failures) - 2000))
     t.ok(engine.isReadyAfterAnswering(2000))
   }
-  t.equal(requiredSteadyMs(100), engineSteadyMsMax)
-  engine.isReadyAfterAnswering(engineRelapseMs)
-  engine.isReadyAfterHanging(engineSilentMs)
+  t.equal(requiredSteadyMs(100), engineRecoveryMsMax)
+  engine.isReadyAfterAnswering(engineFailureResetMs)
+  engine.isReadyAfterHanging(engineResponseTimeoutMs)
   t.equal(engine.state.failures, 1, 'old failures are forgotten')
 })

@@ -12,7 +12,7 @@ const office = link('eth0', 1, '192.168.0.5')
 const card = link('eth1', 2, '10.0.0.5')
 const vlan = link('vlan7', 2, '10.77.0.150')
 
-t.test('a netbooted machine uses the link that it booted from as its boot link', (t) => {
+t.test('a netbooted machine serves network boot on the interface it booted from', (t) => {
   const links = [office, card, vlan]
   const { mac } = card
   t.equal(findBootLink(links, { server: ip('10.77.0.10'), mac }), vlan, 'a VLAN on the card')

@@ -121,7 +121,7 @@ for (const flag of dockerFlags) {
   const args = [`--${flag.name}`, ...(value === undefined ? [] : [value])]
   const resultWithoutFlag = dockerRun([...base, 'busybox'])
   const result = dockerRun([...base, ...args, 'busybox'])
-  if (flag.handling.kind === 'carried') {
+  if (flag.handling.kind === 'passedToEngine') {
     t.notSame(result, resultWithoutFlag, `--${flag.name} changes the container`)
     t.notOk(Array.isArray(result), `--${flag.name} is accepted: ${JSON.stringify(result)}`)
   } else if (flag.handling.kind === 'refused') {

@@ -52,11 +52,11 @@ for (const [section = '', key = '', example] of keyRows) {
 }
 
 t.test('the lists of flags and their reasons agree with the parser', async (t) => {
-  const carriedText = /Carried into[^:]*:([^|]*?)\n\n/s.exec(text)?.[1] ?? ''
-  const carried = [...carriedText.matchAll(/`--([a-z0-9-]+)`/g)].map((match) => match[1] ?? '')
+  const passedText = /Passed to the engine in[^:]*:([^|]*?)\n\n/s.exec(text)?.[1] ?? ''
+  const passed = [...passedText.matchAll(/`--([a-z0-9-]+)`/g)].map((match) => match[1] ?? '')
   const flagsHandledAs = (kind: string): readonly string[] =>
     dockerFlags.filter((flag) => flag.handling.kind === kind).map((flag) => flag.name)
-  t.same(carried.toSorted(), flagsHandledAs('carried'))
+  t.same(passed.toSorted(), flagsHandledAs('passedToEngine'))
   const flagRows = rows.filter(([cell]) => cell?.startsWith('`--'))
   t.same(
     flagRows.map(([cell]) => withoutBackquotes(cell).slice(2)).toSorted(),

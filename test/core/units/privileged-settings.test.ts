@@ -99,7 +99,7 @@ t.test('no flag is missing from the lists of privileged and harmless flags', asy
   const short = new Map(dockerFlags.map(({ name, short: letter }) => [name, `-${letter} `]))
   const missing = dockerFlags.filter(
     ({ name, handling }) =>
-      handling.kind === 'carried' &&
+      handling.kind === 'passedToEngine' &&
       !withoutExample.test(name) &&
       !text.includes(`--${name}`) &&
       !text.includes(short.get(name) ?? ''),
@@ -151,7 +151,7 @@ t.test('the address of the machine does not need the right "privileged"', async 
   t.same(settingsOf(withFlags('-p ${COREOS_PRIVATE_IPV4}:80:80 -e COREOS_PUBLIC_IPV4')), [])
 })
 
-t.test('the settings of a template are those of its instances', async (t) => {
+t.test('privileged settings are checked after %i is expanded', async (t) => {
   t.same(settingsOf(withFlags('-v /srv/%i:/d'), 'web@.service'), ['2: --volume=/srv/instance:/d'])
   const network = withFlags('--network=%i')
   t.same(settingsOf(network, 'web@.service'), [])

@@ -11,7 +11,7 @@ const report: MachineReport = {
   bootId: 'first',
   state: 'ready',
   reason: '',
-  hasEngine: true,
+  isEngineReachable: true,
   activeUnits: ['db.service'],
 }
 const machine = { name: 'n2', status: 'ready', bootId: 'first', rootImage: 'old' } as const
@@ -88,10 +88,13 @@ t.test(
   'a machine is upgraded when its engine answers and its units are active again',
   async (t) => {
     t.same(nextTurnStep(rebooted), { kind: 'complete' })
-    t.match(nextTurnStep({ ...rebooted, report: { ...rebooted.report, hasEngine: false } }), {
-      kind: 'wait',
-      why: /engine/,
-    })
+    t.match(
+      nextTurnStep({ ...rebooted, report: { ...rebooted.report, isEngineReachable: false } }),
+      {
+        kind: 'wait',
+        why: /engine/,
+      },
+    )
     const withoutUnit = { ...rebooted, report: { ...rebooted.report, activeUnits: [] } }
     t.match(nextTurnStep(withoutUnit), { kind: 'wait', why: 'db.service is not active on n2' })
     t.match(nextTurnStep({ ...withoutUnit, waitedMs: rebootMsMax }), { kind: 'fail' })

@@ -12,7 +12,7 @@ const machine = (name: string, changes: Partial<UpgradeMachine> = {}): UpgradeMa
   status: 'ready',
   role: 'worker',
   isBehind: false,
-  hasEngine: true,
+  isEngineReachable: true,
   isUpgraded: false,
   ...changes,
 })
@@ -51,9 +51,13 @@ t.test('the upgrade waits while any machine is unhealthy', async (t) => {
   const step = (machines: readonly UpgradeMachine[]) => nextUpgradeStep(running, machines)
   t.match(step(changed(last, { status: 'lost' })), { kind: 'wait', why: 'n10 is lost' })
   t.match(step(changed(third, { isBehind: true })), { kind: 'wait', why: /n3 does not have/ })
-  const withoutEngine = { isUpgraded: true, hasEngine: false }
+  const withoutEngine = { isUpgraded: true, isEngineReachable: false }
   t.match(step(changed(second, withoutEngine)), { kind: 'wait', why: /engine of n2/ })
-  t.match(step(changed(second, { hasEngine: false })), { kind: 'upgrade' }, 'it was down before')
+  t.match(
+    step(changed(second, { isEngineReachable: false })),
+    { kind: 'upgrade' },
+    'it was down before',
+  )
   // The operator has continued without this machine. It still counts as a voter.
   const withoutThird = { ...running, absent: [third.id] }
   const machines = changed(third, { status: 'lost', isBehind: true })

@@ -17,9 +17,9 @@ const table = [
 
 const member = (name: string, extra: Partial<QuorumMember> = {}): QuorumMember => ({
   name,
-  answers: true,
+  isReachable: true,
   silentMs: 0,
-  behindMs: 0,
+  lagMs: 0,
   isAtLeast: false,
   ...extra,
 })
@@ -32,16 +32,20 @@ for (const row of table) {
       t.equal(toleratedFailures(row.voters), row.toleratedFailures)
       for (let lost = 0; lost <= row.voters; lost += 1) {
         const voters = Array.from({ length: row.voters }, (_, at) =>
-          member(`n${at + 1}`, { answers: at >= lost }),
+          member(`n${at + 1}`, { isReachable: at >= lost }),
         )
-        const { canLose, summary } = describeQuorum(voters, [])
-        t.equal(canLose, row.toleratedFailures - lost)
+        const { failureTolerance, summary } = describeQuorum(voters, [])
+        t.equal(failureTolerance, row.toleratedFailures - lost)
         const promise =
-          canLose > 0 ? `can lose ${canLose}` : canLose === 0 ? 'can lose none' : 'writes wait for'
+          failureTolerance > 0
+            ? `can lose ${failureTolerance}`
+            : failureTolerance === 0
+              ? 'can lose none'
+              : 'writes wait for'
         t.ok(summary.includes(promise), summary)
         t.equal(
           hasQuorumWithout(row.voters, lost),
-          canLose >= 0,
+          failureTolerance >= 0,
           `Raft gives the same result with ${lost} lost`,
         )
       }
@@ -72,20 +76,20 @@ t.test('the quorum is described in words', (t) => {
     voters: readonly QuorumMember[],
     standbys: readonly QuorumMember[] = [],
   ): string => describeQuorum(voters, standbys).summary
-  const [n1, n2, n3] = [member('n1'), member('n2', { behindMs: 1234 }), member('n3')]
+  const [n1, n2, n3] = [member('n1'), member('n2', { lagMs: 1234 }), member('n3')]
   t.equal(summaryOf([n1]), '1 voter, can lose none')
   t.equal(summaryOf([n1, n2, n3]), '3 voters, can lose 1; n2 is 1.2 s behind')
   t.equal(summaryOf([n1, n3, n3], [member('n4')]), '3 voters, can lose 1; 1 standby')
-  const silent = member('n2', { answers: false, silentMs: 125_000 })
+  const silent = member('n2', { isReachable: false, silentMs: 125_000 })
   t.equal(
     summaryOf([n1, silent, n3]),
     '3 voters, 2 answer, can lose none; n2 has not answered for 2 min',
   )
   t.equal(
-    summaryOf([n1, silent, member('n3', { answers: false })]),
+    summaryOf([n1, silent, member('n3', { isReachable: false })]),
     '3 voters, 1 answers, writes wait for 1 more; n2 has not answered for 2 min; n3 does not answer',
   )
-  const far = member('n2', { behindMs: 61_000, isAtLeast: true })
+  const far = member('n2', { lagMs: 61_000, isAtLeast: true })
   t.equal(summaryOf([n1, far, n3]), '3 voters, can lose 1; n2 is at least 1 min behind')
   t.match(describeQuorum([n1, n3], [], true).summary, /a change of the voters is in progress/)
   t.end()

@@ -228,11 +228,11 @@ t.test('responses from a deposed leader are ignored', async (t) => {
   fixture.answer = () => Promise.resolve({ term: 5, verdict: 'ok' })
   fixture.agent.start()
   await fixture.time.runFor(1_000)
-  const acknowledged = fixture.agent.acknowledgedMs
+  const acknowledged = fixture.agent.lastAckedSentAtMs
   t.ok(acknowledged !== undefined && acknowledged > 0)
   fixture.answer = () => Promise.resolve({ term: 4, verdict: 'ok' })
   await fixture.time.runFor(5_000)
-  t.ok((fixture.agent.acknowledgedMs ?? Infinity) <= (acknowledged ?? 0) + 250)
+  t.ok((fixture.agent.lastAckedSentAtMs ?? Infinity) <= (acknowledged ?? 0) + 250)
 })
 
 t.test('a machine registers when it starts, and when the leader asks', async (t) => {

@@ -95,7 +95,7 @@ t.test('data in an anonymous volume is reported once, before it is lost', async 
   await fixture.time.runFor(10_000)
   const reported = (await fixture.events()).filter(({ kind }) => kind.startsWith('unit.'))
   t.match(reported, [
-    { kind: 'unit.unnamed-volume', unit: 'db.service', message: /-v NAME:\/var\/lib\/db/ },
+    { kind: 'unit.anonymous-volume', unit: 'db.service', message: /-v NAME:\/var\/lib\/db/ },
   ])
   t.equal(reported.length, 1)
 })

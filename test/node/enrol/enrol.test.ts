@@ -106,11 +106,11 @@ t.test('a node whose clock is known to be wrong tells new machines the right tim
   const { machineId: id } = cluster.context
   const conditions = [{ ...clockCondition, sinceMs: 1, clockAheadMs }]
   await recordMachine(cluster, factsOf(1), 'a'.repeat(64), 'ready', { id, conditions })
-  const rightMs = cluster.context.clock.wallMs()
+  const correctMs = cluster.context.clock.wallMs()
   cluster.shiftWall(clockAheadMs)
   const newToken = await tokenFor(cluster)
   const { wallMs } = await join(cluster, newToken, factsOf(2))
-  t.ok(Math.abs(wallMs - rightMs) < 60_000)
+  t.ok(Math.abs(wallMs - correctMs) < 60_000)
   // By the wrong clock, the token from before the shift has expired.
   await t.rejects(join(cluster, token, factsOf(3)), { code: 'JGD_TOKEN_EXPIRED' })
 })

@@ -72,7 +72,7 @@ t.test(
     await saveSecret(context, 'password', { value: utf8('hunter2'), units: undefined })
     const { key: stolen } = await context.clusterKeys.requireCa()
     for (const _ of [1, 2]) {
-      t.same(await rotate(cluster), { isStarted: true })
+      t.same(await rotate(cluster), { isNewRotation: true })
       t.same(await openRegistry(context, registry), login)
       t.equal(await readSecret(), 'password\0hunter2')
       const secondRotation = rotateCa(context, { force: true })
@@ -94,7 +94,7 @@ t.test(
 t.test('simultaneous requests to rotate the CA cause one rotation', async (t) => {
   const cluster = await startCluster(t)
   const outcomes = await Promise.all([rotate(cluster), rotate(cluster), rotate(cluster)])
-  t.equal(outcomes.filter(({ isStarted }) => isStarted).length, 1)
+  t.equal(outcomes.filter(({ isNewRotation }) => isNewRotation).length, 1)
   t.equal((await readCa(cluster.access)).value.previous?.length, 1)
   const { certificatePem } = (await readCa(cluster.access)).value
   t.equal((await cluster.context.clusterKeys.requireCa()).certificatePem, certificatePem)
@@ -118,7 +118,7 @@ t.test('a machine that becomes a voter during a rotation gets the new keys', asy
       return access.transact(transaction)
     },
   }
-  t.same(await rotateCa({ ...context, store }, { force: false }), { isStarted: true })
+  t.same(await rotateCa({ ...context, store }, { force: false }), { isNewRotation: true })
   const voter = new ClusterKeys({ machineId: idOf(facts), key, store: access, crypto })
   t.equal(
     (await voter.requireCa()).key.keyHash,

@@ -11,7 +11,7 @@ import { decideAndCommit } from '../../../src/node/cluster-state/record-access.t
 import { decideRemove, decideRerun, decideStop, findJob } from '../../../src/node/jobs/decisions.ts'
 import { storeTable } from '../../../src/node/jobs/tables.ts'
 import { state as unitState } from '../api/fixture.ts'
-import { countOwnResults, Farm } from './farm.ts'
+import { verifyAndCountResults, Farm } from './farm.ts'
 
 async function keysOf({ store }: Farm, key: string): Promise<string[]> {
   const { items } = await listAll(store, { key, rangeEnd: prefixEnd(key) }, 'local')
@@ -26,9 +26,9 @@ t.test('every row has one result while machines and leaders come and go', async 
     if (round % 5 === 0) farm.changeLeader()
   }
   t.has(farm.status, { state: 'succeeded', done: 3000, running: 0, waiting: 0 })
-  t.equal(await countOwnResults(farm), 3000)
+  t.equal(await verifyAndCountResults(farm), 3000)
   t.ok(farm.status!.interruptions > 0)
-  t.ok(farm.mostUnits <= 200, 'only the rows that run, or have just ended, are units')
+  t.ok(farm.peakUnitCount <= 200, 'only the rows that run, or have just ended, are units')
   t.ok((await keysOf(farm, jobPacks.prefix)).length < 40, 'small packs are merged')
 })
 
@@ -61,7 +61,7 @@ t.test('workers that take no copy block a job until one of them does', async (t)
   t.match(await farm.finish(900_000), { done: 0, isBlocked: true, message: /w1 took no .*Next: / })
   farm.blobs.copies = 2
   t.has(await farm.finish(60_000), { state: 'succeeded', done: 1 })
-  t.equal(await countOwnResults(farm), 1)
+  t.equal(await verifyAndCountResults(farm), 1)
 })
 
 t.test('a worker whose release has no jobs blocks a job until it has left', async (t) => {
@@ -167,7 +167,11 @@ for (const [ending, state, given] of [
       decideRerun(farm.context, await findJob(store, 'farm')),
     )
     t.has(await farm.finish(), { state: 'succeeded' })
-    t.same([await countOwnResults(farm), farm.starts.length], [40, 40], 'no row has run twice')
+    t.same(
+      [await verifyAndCountResults(farm), farm.starts.length],
+      [40, 40],
+      'no row has run twice',
+    )
   })
 }
 
@@ -258,7 +262,7 @@ t.test('a transaction whose outcome is unknown neither loses nor repeats a resul
     throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'no answer')
   }
   t.has(await farm.finish(), { state: 'succeeded', done: 300 })
-  t.equal(await countOwnResults(farm), 300)
+  t.equal(await verifyAndCountResults(farm), 300)
   t.equal(farm.starts.length, 300)
 })
 
@@ -298,7 +302,7 @@ t.test('a slow reader finds the results of packs that were merged meanwhile', as
   for await (const { row } of results) rows.push(row)
   t.same([rows.length, new Set(rows).size], [100, 100])
   farm.blobs.stored.clear()
-  await t.rejects(countOwnResults(farm), { message: /no member has the result of row 1 / })
+  await t.rejects(verifyAndCountResults(farm), { message: /no member has the result of row 1 / })
 })
 
 t.test('no instance becomes a host unit', async (t) => {
@@ -315,7 +319,7 @@ t.test('a row whose unit somebody has deleted from the store runs again', async 
   await farm.time.runFor(100)
   farm.store.put({ kind: 'delete', key: units.key('farm@2.service') })
   t.has(await farm.finish(), { state: 'succeeded' })
-  t.equal(await countOwnResults(farm), 10)
+  t.equal(await verifyAndCountResults(farm), 10)
 })
 
 t.test('only the machine of an instance can report its result', async (t) => {
@@ -349,7 +353,7 @@ t.test('a job tolerates the allowed failures, and starts no new rows beyond them
     await farm.start(100, { failuresAllowed })
     t.has(await farm.finish(3_600_000), { state })
     t.equal(farm.starts.length < 40, state === 'failed')
-    t.equal(await countOwnResults(farm), farm.starts.length, 'running rows have finished')
+    t.equal(await verifyAndCountResults(farm), farm.starts.length, 'running rows have finished')
   }
 })
 

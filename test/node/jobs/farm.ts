@@ -22,7 +22,7 @@ import { logTo, noMetrics } from '../../sim/logs-and-metrics.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { memoryBlobs } from './memory-blobs.ts'
 
-/** As long as an agent waits before it asks whether the leader still has its report. */
+/** The interval at which an agent asks whether the leader still has its report. */
 const askEveryMs = 2000
 const name = 'farm'
 const crypto = simulatedCrypto(new SeededRandom(1))
@@ -46,7 +46,7 @@ export class Farm {
   /** The simulated time of each container start. */
   readonly starts: number[] = []
   /** The maximum number of units that the store has had at a time. */
-  mostUnits = 0
+  peakUnitCount = 0
   runMs = (): number => this.random.integer(1000, 20_000)
   exitCodeOf = (_row: number): number => 0
   readonly #lost = new Set<string>()
@@ -113,7 +113,7 @@ export class Farm {
     this.#leader = this.#elect()
   }
 
-  /** Moves the machine's units, and takes the machine back after `forMs`. */
+  /** Marks the machine as lost for `forMs`, and reschedules its units. */
   loseMachine(machine: string, forMs: number): void {
     this.#lost.add(machine)
     for (const { unit } of this.runs.filter((run) => run.machine === machine)) {
@@ -135,7 +135,7 @@ export class Farm {
       machines: () => this.workers ?? [],
       processors: () => 2 * this.machines.length,
       readyMembers: () => (this.workers === undefined ? 3 : 1),
-      requireMaySubmit: requireInstanceAllowed,
+      authorizeSubmit: requireInstanceAllowed,
     })
     controller.start()
     return { controller, abort }
@@ -152,7 +152,7 @@ export class Farm {
         else if (unit?.desired === 'launched') this.#place(unit)
         else this.store.put(...this.#unplace(unitName))
       }
-      this.mostUnits = Math.max(this.mostUnits, this.#runs.size)
+      this.peakUnitCount = Math.max(this.peakUnitCount, this.#runs.size)
     }
   }
 
@@ -206,12 +206,13 @@ export class Farm {
 }
 
 /** Resolves with the number of results. Throws unless they are those of the rows 1, 2, 3… */
-export async function countOwnResults(farm: Farm): Promise<number> {
+export async function verifyAndCountResults(farm: Farm): Promise<number> {
   let count = 0
   for await (const { row, files } of farm.results()) {
     count += 1
     const text = Buffer.from(files[0]?.bytes ?? []).toString()
-    if (row !== count || text !== String(row)) throw new Error(`row ${count} has no own result`)
+    if (row !== count || text !== String(row))
+      throw new Error(`row ${count} has a missing or wrong result`)
   }
   return count
 }

@@ -36,7 +36,7 @@ t.test('conditions are still recorded after a write conflict', async (t) => {
   const silent = {
     type: 'EngineReady',
     status: false,
-    reason: 'EngineSilent',
+    reason: 'EngineUnresponsive',
     message: 'm',
   } as const
   const heartbeat = {

@@ -256,7 +256,7 @@ class TestCluster {
     this.#reports.set(placementKeyOf(placed.value), {
       isInDesiredState,
       isDown: !isInDesiredState && random.chance(0.3),
-      isContentConfirmed: random.chance(0.7),
+      isFileHashReported: random.chance(0.7),
       isWaiting: !isInDesiredState && random.chance(0.5),
     })
   }
@@ -298,7 +298,7 @@ class TestCluster {
       const unknown = {
         isInDesiredState: false,
         isDown: false,
-        isContentConfirmed: false,
+        isFileHashReported: false,
         isWaiting: true,
       }
       return { placement, ...(this.#reports.get(placementKeyOf(placement.value)) ?? unknown) }
@@ -338,7 +338,7 @@ class TestCluster {
     if (count < decisions.length) return
     const changedKeys = new Set(decisions.map(placementKeyOf))
     const outdated = updater.placementUpdates((placement) =>
-      planWrites.updateOf(placement, changedKeys),
+      planWrites.computeUpdate(placement, changedKeys),
     )
     for (const { then } of runWithoutPause(outdated)) this.#write(...then)
   }

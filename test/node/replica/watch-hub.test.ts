@@ -237,7 +237,10 @@ t.test(
     const error = await (async () => {
       for await (const { revision: at } of watch) reached = at
     })().catch((cause: unknown) => cause)
-    t.match(error, { code: 'JGD_COMPACTED', details: { floor: fixture.store.compactRevision } })
+    t.match(error, {
+      code: 'JGD_COMPACTED',
+      details: { compactRevision: fixture.store.compactRevision },
+    })
     t.ok(reached > 1 && reached < fixture.store.compactRevision, `it got changes up to ${reached}`)
   },
 )

@@ -16,8 +16,8 @@ import { SimulatedStreams, SimulatedEndpoints } from '../../sim/streams.ts'
 
 t.test('frames are read completely, however the bytes are split', (t) => {
   const random = new SeededRandom(3)
-  const frames = [0, 1, 5, 70_000, 3].map((length, at) => ({
-    kind: at,
+  const frames = [0, 1, 5, 70_000, 3].map((length, index) => ({
+    kind: index,
     payload: random.bytes(length),
   }))
   const bytes = concat(frames.map(({ kind, payload }) => encodeFrame(kind, payload)))
@@ -67,7 +67,7 @@ async function connectedPeers(methods: CallMethods) {
   const make = async (
     host: string,
     machineId: string,
-    own: CallMethods,
+    servedMethods: CallMethods,
   ): Promise<PeerConnections> => {
     const key = await crypto.generateKey()
     const clock = new SimulatedClock(time, random.fork())
@@ -104,7 +104,7 @@ async function connectedPeers(methods: CallMethods) {
         fromRecord: () => '10.0.0.1',
         fromPeersFile: () => [],
       }),
-      methods: own,
+      methods: servedMethods,
       onRaftStream: (handshake) => handshake.stream.close(),
     })
   }
@@ -129,7 +129,7 @@ async function stall(
   await time.runFor(1000)
 }
 
-t.test('a refused peer gets the answers to its earlier calls, and nothing else', async (t) => {
+t.test('a peer that is being disconnected gets only its pending responses', async (t) => {
   const { promise: refusal, resolve: refuse } = Promise.withResolvers<void>()
   const executed: unknown[] = []
   const write = (body: unknown): Promise<unknown> => refusal.then(() => executed.push(body))
@@ -242,7 +242,7 @@ t.test('a slow reader slows a streaming call down, and memory stays bounded', as
   )
 })
 
-t.test('a peer that loses power is noticed without a FIN; its calls end as unknown', async (t) => {
+t.test('calls to a peer that loses power without a FIN have an unknown outcome', async (t) => {
   const { time, network, calls } = await connectedPeers({
     calls: new Map([['hang', () => new Promise(() => undefined)]]),
     streamingCalls: new Map(),
@@ -273,7 +273,7 @@ t.test('a transfer continues after its source has stalled for seconds', async (t
   t.ok(transfer.closed, 'a transfer ends too when its source is gone')
 })
 
-t.test('a machine keeps sending while it receives a long response', async (t) => {
+t.test('a machine keeps sending keepalives while it receives a long response', async (t) => {
   const random = new SeededRandom(12)
   const time = new SimulatedTime(random.fork())
   const clock = new SimulatedClock(time, random.fork())
@@ -291,7 +291,7 @@ t.test('a machine keeps sending while it receives a long response', async (t) =>
   const handshake = { stream, hello: {}, attach } as unknown as ConstructorParameters<
     typeof CallStream
   >[0]
-  const calls = new CallStream(handshake, { methods: neverCalled, clock, silenceMsMax: 1200 })
+  const calls = new CallStream(handshake, { methods: neverCalled, clock, idleTimeoutMs: 1200 })
   // Part of a frame arrives every 50 ms. The peer's pings are queued behind this frame, so they trigger no pongs.
   const frame = encodeFrame(0, new Uint8Array(100_000))
   for (let part = 0; part < 40; part += 1) {

@@ -35,7 +35,7 @@ export const diskFaults = {
     tools.log(machine, `loses power, and gets a copy of the disk of ${original.name}`)
     tools.memberRiskLimit.recordLoss(machine)
     machine.losePower()
-    machine.cloneDisk(original, { hardware: false })
+    machine.cloneDisk(original, { copyUuid: false })
     restorePowerLater(tools, machine)
     tools.endLater(20 * secondMs, () => rejoinAsNewMachine(tools, machine))
     return true

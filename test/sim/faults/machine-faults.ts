@@ -84,7 +84,7 @@ export const machineFaults = {
   'clock step': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     const byMs = Math.round((2 * tools.random.fraction() - 1) * hourMs)
     tools.log(machine, `its clock is stepped by ${byMs} ms`)
-    machine.stepWall(byMs)
+    machine.stepWallClock(byMs)
     return true
   },
   /**
@@ -100,10 +100,10 @@ export const machineFaults = {
       machine.losePower()
       restorePowerLater(tools, machine)
     }
-    machine.stepWall(byMs)
+    machine.stepWallClock(byMs)
     tools.endLater(20 * secondMs, () => {
       tools.log(machine, 'its clock is corrected')
-      machine.stepWall(-byMs)
+      machine.stepWallClock(-byMs)
     })
     return true
   },

@@ -25,7 +25,7 @@ export function healthyContainers({ records, machines }: SimulatedCluster): Inva
       const owner = readLabels(container.labels)
       if (owner === undefined) return
       // The machine is about to reboot for an upgrade, or to be switched off.
-      if (machine.process?.agent?.keepsUnitsStopped === true) return
+      if (machine.process?.agent?.isKeepingUnitsStopped === true) return
       const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container.id)
       if (owner.fenceGraceMs !== undefined && isFenced) return
       if (hasTimedOut(records, container, machine)) return
@@ -64,7 +64,7 @@ function hasTimedOut(
 
 /** True when the fencer has killed the container, or the fencing deadline has passed. */
 function isPastDeadline({ process, fencer }: SimulatedMachine, id: string): boolean {
-  const sentMs = process?.agent?.acknowledgedMs
+  const sentMs = process?.agent?.lastAckedSentAtMs
   const ageMs = sentMs === undefined ? Infinity : (process?.clock.monotonicMs() ?? 0) - sentMs
   return fencer.fenced.has(id) || ageMs >= fenceMs
 }
@@ -90,7 +90,7 @@ class AcknowledgementGaps {
   update(): void {
     for (let at = 0; at < this.#machines.length; at += 1) {
       const { process, engine } = this.#machines[at]!
-      const sentMs = process?.agent?.acknowledgedMs
+      const sentMs = process?.agent?.lastAckedSentAtMs
       const previousMs = this.#newest[at]
       if (sentMs === previousMs) continue
       this.#newest[at] = sentMs

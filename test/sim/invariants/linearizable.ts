@@ -93,8 +93,8 @@ function check(
         `${summary}, although ${knownRevision} was known`,
       )
       const previousRevision = committed.getAt(key, outcome.revision)?.modRevision ?? 0
-      const isRight = request.kind === 'swap' && previousRevision !== request.expected
-      assertHolds(isRight, name, `${summary}; the key was last changed at ${previousRevision}`)
+      const isCorrect = request.kind === 'swap' && previousRevision !== request.expected
+      assertHolds(isCorrect, name, `${summary}; the key was last changed at ${previousRevision}`)
       return
     }
     case 'failed': {

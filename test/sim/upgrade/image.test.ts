@@ -21,7 +21,7 @@ import {
   request,
   startUnit,
   unitFile,
-  waitUntilEachRunsOnce,
+  waitUntilEachHasOneCopy,
 } from '../unit-helpers.ts'
 
 const memberSizes = { segmentBytes: 65_536 }
@@ -124,7 +124,7 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   await startUnit(cluster, 'pinned.service', unitFile(`MachineID=${worker.id}`))
   await startUnit(cluster, 'data.service', unitFile('', { flags: '-v data:/data' }))
   await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
-  await waitUntilEachRunsOnce(cluster, 'web.service', 'pinned.service', 'data.service')
+  await waitUntilEachHasOneCopy(cluster, 'web.service', 'pinned.service', 'data.service')
   await cluster.runUntil(() => machinesRunning(cluster, 'everywhere.service').length === 4, limitMs)
   const dataMachines = machinesRunning(cluster, 'data.service')
   await request(cluster, 'POST', `/v1/machines/${second.id}/drain`, {})
@@ -174,7 +174,7 @@ t.test('a machine reboots only after the instance of a job has finished there', 
   const cluster = await startCluster(31, 4, [3])
   const worker = cluster.machines[3]!
   await startJob(cluster, 'long', { file: jobFile('sleep 10', '', `MachineID=${worker.id}`) })
-  await waitUntilEachRunsOnce(cluster, 'long@1.service')
+  await waitUntilEachHasOneCopy(cluster, 'long@1.service')
   await startUpgrade(cluster)
   t.ok(await cluster.runUntil(() => recordOf(cluster, worker).drain !== undefined, 8000))
   t.ok(recordOf(cluster, worker).drain?.jobsDeadlineMs, 'the wait has a time limit')
@@ -297,7 +297,7 @@ t.test('a machine does not reboot while the other machines are drained', async (
   for (const { id } of cluster.machines.slice(0, 3))
     await request(cluster, 'POST', `/v1/machines/${id}/drain`, {})
   await startUnit(cluster, 'web.service', unitFile(''))
-  await waitUntilEachRunsOnce(cluster, 'web.service')
+  await waitUntilEachHasOneCopy(cluster, 'web.service')
   await startUpgrade(cluster)
   await cluster.runFor(5000)
   t.match((await read(cluster)).upgrade, { reason: /web.service has not moved away/ })
@@ -364,16 +364,16 @@ t.test('units stop before the reboot, and start again if the reboot fails', asyn
     'db.service',
     unitFile(`MachineID=${worker.id}`, { service: 'Restart=no' }),
   )
-  await waitUntilEachRunsOnce(cluster, 'db.service')
+  await waitUntilEachHasOneCopy(cluster, 'db.service')
   systemOf(worker).rebootError = new Error('systemd does not answer')
   await startUpgrade(cluster)
   t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /cannot reboot/)
   t.equal(systemOf(worker).containersAtReboot, 0)
-  await waitUntilEachRunsOnce(cluster, 'db.service')
+  await waitUntilEachHasOneCopy(cluster, 'db.service')
 
   systemOf(worker).rebootError = undefined
   await request(cluster, 'POST', '/v1/upgrade/resume')
   await waitFor(cluster, 'done')
   t.match(systemOf(worker), { containersAtReboot: 0, reboots: 1 })
-  await waitUntilEachRunsOnce(cluster, 'db.service')
+  await waitUntilEachHasOneCopy(cluster, 'db.service')
 })

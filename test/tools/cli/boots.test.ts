@@ -253,7 +253,10 @@ t.test(
       [[ids.n3, { macs: [macs.n5], addresses: ['10.88.0.150'] }]],
       'the nearest node sends the packet',
     )
-    t.match(out, /^n3 has sent Wake-on-LAN packets to 52:54:00:00:00:05 on eth1\n[^]* boots, after/)
+    t.match(
+      out,
+      /^n3 has sent Wake-on-LAN packets to 52:54:00:00:00:05 on eth1\n[^]* started booting after/,
+    )
     t.equal(code, 0)
 
     t.comment('a machine that is on, and one that does not react')

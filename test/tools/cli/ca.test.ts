@@ -79,7 +79,7 @@ t.test('an interrupted ca rotate resumes waiting when it is run again', async (t
     code: 0,
     out: /^The last rotation still goes on, so no other one was started\n/,
   })
-  t.match(await jangada('ca rotate --json', { sleep }), { code: 0, out: /"isStarted": true/ })
+  t.match(await jangada('ca rotate --json', { sleep }), { code: 0, out: /"isNewRotation": true/ })
 })
 
 t.test('tokens from before the rotation are marked', async (t) => {

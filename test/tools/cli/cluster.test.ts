@@ -109,12 +109,12 @@ t.test(
 
 t.test('a ready machine with a problem is shown with that problem', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
-  const silent = { type: 'EngineReady', status: false, reason: 'EngineSilent' } as const
+  const silent = { type: 'EngineReady', status: false, reason: 'EngineUnresponsive' } as const
   const conditions = [{ ...silent, message: 'restart docker', sinceMs: 1 }]
   node.store.put(machine(ids.n2, 'n2', { conditions }))
   t.match((await jangada('machines')).out, /n2 +ready, EngineReady=false\n/)
   t.match(JSON.parse((await jangada('machines --json')).out).machines[1], { conditions })
-  t.match((await jangada('status')).out, /n2: EngineReady=false \(EngineSilent\)/)
+  t.match((await jangada('status')).out, /n2: EngineReady=false \(EngineUnresponsive\)/)
   await node.ask('PUT', '/v1/units/a.service', { file: unitFile(), desired: 'launched' })
   t.match((await jangada('why a')).out, /n2 .*container engine of the machine does not answer/)
   node.store.put(placement('a.service', ids.n2))

@@ -21,13 +21,13 @@ import { type TestCluster, makeTestCluster } from './fixture.ts'
 
 const memberReport = (id: number, extra: Partial<MemberReport> = {}): MemberReport => ({
   memberId: id,
-  votes: true,
-  answers: true,
+  isVoter: true,
+  isReachable: true,
   silentMs: 0,
-  behindMs: 0,
-  // `behindMs` is exact, not a lower bound.
+  lagMs: 0,
+  // `lagMs` is exact, not a lower bound.
   isAtLeast: false,
-  behindEntries: 0,
+  lagEntries: 0,
   ...extra,
 })
 
@@ -93,18 +93,18 @@ const requestedRole = async (cluster: TestCluster, id: string): Promise<string |
 t.test('quorum shows how many voters the cluster can lose', async (t) => {
   const report = reportOf(
     memberReport(1),
-    memberReport(2, { behindMs: 1200, behindEntries: 7 }),
+    memberReport(2, { lagMs: 1200, lagEntries: 7 }),
     memberReport(3),
   )
   const { jangada } = await threeVoters(t, report)
   t.match(await jangada('quorum'), { code: 0, out: '3 voters, can lose 1; n2 is 1.2 s behind\n' })
   t.match((await jangada('quorum --full')).out, /2 +n2 +voter +- +- +1\.2s +7/)
-  const { canLose, members: rows } = JSON.parse((await jangada('quorum --json')).out)
-  t.same([canLose, rows.length], [1, 3])
+  const { failureTolerance, members: rows } = JSON.parse((await jangada('quorum --json')).out)
+  t.same([failureTolerance, rows.length], [1, 3])
 })
 
 t.test('quorum exits with 1 while writes wait, with or without a leader', async (t) => {
-  const offline = { answers: false, silentMs: 3000 }
+  const offline = { isReachable: false, silentMs: 3000 }
   const { jangada } = await threeVoters(
     t,
     reportOf(memberReport(1), memberReport(2, offline), memberReport(3, offline)),
@@ -131,7 +131,7 @@ t.test('a different number of voters can be requested', async (t) => {
     code: 0,
     out: /the requested number of voters is 5/,
   })
-  t.match((await cluster.jangada('events')).out, /5 voters instead of 3/)
+  t.match((await cluster.jangada('events')).out, /voters changed from 3 to 5/)
   t.match(await cluster.jangada('quorum --voters 4'), { code: 2, err: /1, 3, 5 or 7/ })
   const { status, value } = await cluster.node.ask('PATCH', '/v1/quorum', { voters: 4 })
   t.match({ status, value }, { status: 400, value: { error: { code: 'JGD_BAD_REQUEST' } } })
@@ -313,14 +313,14 @@ t.test(
     cluster.node.store.put(machine('4'.repeat(32) as never, 'n4', inMemory))
     t.match(await cluster.jangada('members promote n4'), { code: 1, err: /state in memory/ })
     // The exit code is 1 because this node does not know of a leader. The setting is stored.
-    t.match(await cluster.jangada('quorum --volatile'), { code: 1, out: /^3 voters/ })
+    t.match(await cluster.jangada('quorum --diskless'), { code: 1, out: /^3 voters/ })
     t.match((await cluster.jangada('events')).out, /machines without a disk may vote/)
     t.match(
       await cluster.jangada('members promote n4'),
       { code: 0 },
       'machines without a disk may vote now',
     )
-    await cluster.jangada('quorum --no-volatile')
+    await cluster.jangada('quorum --no-diskless')
     t.match((await cluster.jangada('events')).out, /only machines with a disk may vote/)
     t.match(await cluster.jangada('members promote n9'), { code: 1, err: /no machine n9/ })
   },

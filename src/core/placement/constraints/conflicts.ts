@@ -25,7 +25,7 @@ export const conflicts: Constraint<ConflictObstacle> = {
     const found = refusingNeighbour(unit.name, state, cluster, ({ rules }) => matching(rules, unit))
     return found && { kind: 'conflict', with: found.by, pattern: found.reason, by: 'other' }
   },
-  refusedNamePatterns: ({ rules }) => rules.conflicts,
+  conflictPatterns: ({ rules }) => rules.conflicts,
   describe({ with: other, pattern, by }) {
     const whose = by === 'self' ? 'this unit' : other
     return `Conflicts: ${other} is there (pattern ${pattern} of ${whose})`

@@ -37,7 +37,7 @@ export interface Constraint<O extends { readonly kind: string }> {
    * Only for rules between the units of one machine: the name patterns of the units that this unit may exclude from
    * its machine. When a unit with such a name is placed, its `obstacle` also considers this unit.
    */
-  refusedNamePatterns?(unit: SchedulerUnit): readonly string[]
+  conflictPatterns?(unit: SchedulerUnit): readonly string[]
 
   /**
    * Only for rules with `atPlacement` that are also checked after the file of a placed unit has changed: the
@@ -116,9 +116,9 @@ export function refusingNeighbour<T>(
   cluster: SchedulerView,
   reasonOf: (other: SchedulerUnit) => T | undefined,
 ): { readonly by: UnitName; readonly reason: T } | undefined {
-  if (state.refusingUnits.size === 0 || !cluster.patterns.matchAny(name)) return undefined
+  if (state.unitsWithConflicts.size === 0 || !cluster.patterns.matchAny(name)) return undefined
   let first: { readonly by: UnitName; readonly reason: T } | undefined
-  for (const other of state.refusingUnits) {
+  for (const other of state.unitsWithConflicts) {
     if (other.name === name || (first !== undefined && first.by < other.name)) continue
     const reason = reasonOf(other)
     if (reason !== undefined) first = { by: other.name, reason }

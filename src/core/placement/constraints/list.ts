@@ -135,7 +135,7 @@ export function obstacleAfterChange(
 ): Obstacle | undefined {
   for (const constraint of orderedConstraints) {
     const obstacle =
-      constraint.refusedNamePatterns === undefined
+      constraint.conflictPatterns === undefined
         ? constraint.obstacleAfterChange?.(unit, state, cluster, before)
         : constraint.obstacle(unit, state, cluster)
     if (obstacle !== undefined) return obstacle
@@ -144,14 +144,14 @@ export function obstacleAfterChange(
 }
 
 const neighbourConstraints = orderedConstraints.filter(
-  (each) => each.refusedNamePatterns !== undefined,
+  (each) => each.conflictPatterns !== undefined,
 )
 
 /** The name patterns of the units that this unit may exclude from its machine. */
-export function refusedNamePatterns(unit: SchedulerUnit): readonly string[] {
+export function conflictPatterns(unit: SchedulerUnit): readonly string[] {
   let names: readonly string[] = []
   for (const constraint of neighbourConstraints) {
-    const patterns = constraint.refusedNamePatterns?.(unit) ?? []
+    const patterns = constraint.conflictPatterns?.(unit) ?? []
     if (patterns.length > 0) names = names.length === 0 ? patterns : [...names, ...patterns]
   }
   return names
@@ -172,7 +172,7 @@ const constraintOf = ({ kind }: Obstacle): AnyConstraint =>
 
 /** Whether other units on the machine cause the obstacle, so that it ends when they leave. */
 export const isCausedByNeighbours = (obstacle: Obstacle): boolean =>
-  constraintOf(obstacle).refusedNamePatterns !== undefined
+  constraintOf(obstacle).conflictPatterns !== undefined
 
 export const remedyFor = (obstacle: Obstacle, context: RemedyContext): string | undefined =>
   constraintOf(obstacle).remedy?.(obstacle, context)

@@ -76,7 +76,7 @@ function pathTo(name: string, predecessors: ReadonlyMap<string, string>): string
 }
 
 /** Keyed by unit: the units that name it in `MachineOf=`. */
-export class MachineOfDependents {
+export class ColocatedDependents {
   readonly #byPeer = new Map<string, Set<UnitName>>()
 
   dependentsOf(peer: string): Iterable<UnitName> {

@@ -25,10 +25,10 @@ export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
   titles: { maxPerMachine: 'MaxPerMachine' },
   obstacle(unit, state, cluster) {
     const ownLimit = unit.rules.maxPerMachine
-    // Another instance may set the limit: `patterns` are the `refusedNamePatterns` of all units.
+    // Another instance may set the limit: `patterns` are the `conflictPatterns` of all units.
     const mayBeLimited =
       ownLimit !== undefined ||
-      (state.refusingUnits.size > 0 && cluster.patterns.matchAny(unit.name))
+      (state.unitsWithConflicts.size > 0 && cluster.patterns.matchAny(unit.name))
     if (!mayBeLimited || unit.endedOn !== undefined) return undefined
     const template = templateOf(unit.name)
     if (template === undefined) return undefined
@@ -38,7 +38,7 @@ export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
     const by = max === ownLimit ? 'self' : 'other'
     return { kind: 'maxPerMachine', template, max, others: others.length, by }
   },
-  refusedNamePatterns({ name, rules }) {
+  conflictPatterns({ name, rules }) {
     const template = templateOf(name)
     if (template === undefined || rules.maxPerMachine === undefined) return []
     return [`${template.replaceAll('\\', '\\\\')}*`]

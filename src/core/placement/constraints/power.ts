@@ -1,5 +1,5 @@
 /**
- * No unit is placed on a machine that is being switched off. A machine that is off counts as lost in plans.
+ * No unit is placed on a machine that is being switched off. The scheduler treats a machine that is off like a lost one.
  * `../wake-plan.ts` decides whether to wake it. Only `../explain.ts` produces the obstacles `machineOff` and
  * `machineWaking`.
  */

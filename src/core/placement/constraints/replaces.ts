@@ -27,7 +27,7 @@ export const replaces: Constraint<ReplacedObstacle> = {
     )
     return found && { kind: 'replaced', by: found.by, pattern: found.reason }
   },
-  refusedNamePatterns: ({ rules }) => rules.replaces,
+  conflictPatterns: ({ rules }) => rules.replaces,
   describe: ({ by, pattern }) => `Replaces: ${by} replaces it there (pattern ${pattern})`,
   remedy: ({ by }) => `add a machine, or unload ${by}`,
   violation({ name, rules }, { units, replacesRelation }) {

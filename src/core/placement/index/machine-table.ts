@@ -156,7 +156,7 @@ export class MachineTable {
   }
 
   /** Call this after machines were added or removed. */
-  forgetPositions(): void {
+  invalidateOrder(): void {
     this.#order = undefined
     this.#metadataIndex = undefined
   }

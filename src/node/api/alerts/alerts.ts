@@ -16,7 +16,7 @@ import type { ApiContext } from '../context.ts'
 import { readUnitVisibility, type Rights, rightsOf } from '../rights.ts'
 import { type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import {
   type AlertsAnswer,
   alertsAnswerSchema,
@@ -107,7 +107,7 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
 
 async function listAlerts(context: ApiContext, rights: Rights): Promise<AlertsAnswer> {
   const store = timeSlicedReader(context)
-  const stale = stalenessOf(await viewOrUnreachable(context))
+  const stale = stalenessOf(await readMemberView(context))
   const { items, revision } = await listAll(store, alerts.range, 'local')
   const all = items.flatMap((item) => alerts.read(item)?.value ?? [])
   const { isVisible } = await readUnitVisibility(

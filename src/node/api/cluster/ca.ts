@@ -43,8 +43,8 @@ export const caRoutes = (context: ApiContext): Route[] => [
     handler: async ({ body: { force = false } }): Promise<CaRotated> => {
       await requireUpgradedMachines(context)
       const author = context.author?.()
-      const { isStarted } = await context.rotateCa({ force, ...(author && { author }) })
-      return { isStarted, ...(await readAnswer(context)) }
+      const { isNewRotation } = await context.rotateCa({ force, ...(author && { author }) })
+      return { isNewRotation, ...(await readAnswer(context)) }
     },
   }),
 ]

@@ -24,7 +24,7 @@ import { serverSentEvents, type Shape } from '../responses.ts'
 import { readVisibleEvents, type Rights, rightsOf } from '../rights.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
 import { eventRow, publicEventRow, stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 
 const eventsDefault = 100
 const eventsMax = 1000
@@ -133,7 +133,7 @@ export async function listEvents(
   rights: Rights,
   query: Type.Static<typeof listQuery>,
 ): Promise<EventsAnswer> {
-  const stale = stalenessOf(await viewOrUnreachable(context))
+  const stale = stalenessOf(await readMemberView(context))
   const matches = await matcherOf(context, rights, query)
   const { limit = query.since === undefined ? eventsDefault : eventsMax } = query
   // A limit to some machines hides further events, and only the units' records can tell which.

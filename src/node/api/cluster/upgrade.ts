@@ -62,7 +62,7 @@ import {
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route, uploadOf } from '../route.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import { readAndRequireFeature } from './feature-level.ts'
 
 /** More than ten times the size of a binary. */
@@ -383,7 +383,7 @@ async function readRows(
     members: (await listRecords(store, members, 'local')).map(({ value }) => value),
     upgraded: (await listRecords(store, upgradedMachines, 'local')).map(({ value }) => value),
   }
-  const { leader, voters } = await viewOrUnreachable(context)
+  const { leader, voters } = await readMemberView(context)
   // Only the leader knows whether the members answer. The order does not depend on it.
   const quorum: QuorumReport = {
     leader: leader ?? 0,
@@ -392,12 +392,12 @@ async function readRows(
     pendingChange: '',
     members: records.members.map(({ memberId }) => ({
       memberId,
-      votes: voters.some((voter) => voter === memberId),
-      answers: true,
+      isVoter: voters.some((voter) => voter === memberId),
+      isReachable: true,
       silentMs: 0,
-      behindMs: 0,
+      lagMs: 0,
       isAtLeast: false,
-      behindEntries: 0,
+      lagEntries: 0,
     })),
   }
   const all = toUpgradeMachines(records, upgrade, quorum)

@@ -463,7 +463,11 @@ export interface KeysPage {
   readonly hasMore: boolean
   /** The key that the query names. A long value is cut. */
   readonly selected:
-    | (KeyItem & { readonly value: string; readonly isBase64: boolean; readonly isCut: boolean })
+    | (KeyItem & {
+        readonly value: string
+        readonly isBase64: boolean
+        readonly isTruncated: boolean
+      })
     | undefined
 }
 

@@ -5,7 +5,7 @@ import { noAccessProblem } from '../../../core/trust/token-limits.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import {
   hasJobAccess,
-  requireMaySubmit,
+  authorizeSubmit,
   requireFileSubmitterMaySubmit,
   type Rights,
 } from '../rights.ts'
@@ -42,7 +42,7 @@ export function requireMayRerun(
 export function requireInstanceAllowed(owner: JobRights, parsed: ParsedFile): void {
   const { isPrivileged, limits, submitterLimits, secrets } = owner
   const { name, secrets: used } = parsed.spec
-  requireMaySubmit({ isPrivileged, limits, mayUseHostUnits: false, isMonitor: false }, parsed, name)
+  authorizeSubmit({ isPrivileged, limits, mayUseHostUnits: false, isMonitor: false }, parsed, name)
   const submitter = submitterLimits && {
     isPrivileged,
     mayUseHostUnits: false,

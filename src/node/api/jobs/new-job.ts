@@ -17,7 +17,7 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { blobsOf } from '../projects/blobs.ts'
 import {
-  requireMaySubmit,
+  authorizeSubmit,
   requireFileSubmitterMaySubmit,
   restoreRights,
   type Rights,
@@ -62,7 +62,7 @@ export async function checkNewJob(
   await requireBlocks(context, given)
   const firstRow = await new TableReader(blobsOf(context), given).read(1, signal)
   const parsed = parseSample(sampleInstance(name, given, firstRow), file, fileName)
-  requireMaySubmit(sender, parsed, fileName)
+  authorizeSubmit(sender, parsed, fileName)
   const submitter = await readSubmitter(context, sender, job)
   requireFileSubmitterMaySubmit(submitter, parsed, fileName)
   await requireFeaturesOf(context, parsed)

@@ -11,7 +11,7 @@ import type { Listing } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { hasJobAccess, type Rights } from '../rights.ts'
 import { stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import { requireJobAccess } from './access.ts'
 import type { JobAnswer, JobsAnswer, JobSummary } from './answers.ts'
 import { requireJobName, settingsOf } from './new-job.ts'
@@ -55,7 +55,7 @@ export async function findAccessibleJob(
 }
 
 export async function readListing(context: ApiContext): Promise<Listing> {
-  const view = await viewOrUnreachable(context)
+  const view = await readMemberView(context)
   return { revision: view.revision, stale: stalenessOf(view) }
 }
 

@@ -12,7 +12,7 @@ import { decideLabels, labelNameMax, labelValueMax } from './labels.ts'
 import { findMachine, findByIdOrName } from './find-machine.ts'
 import { type Rights, rightsOf, visibleTo } from '../rights.ts'
 import { machineDetails, stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
 import {
   admissionAnswerSchema,
@@ -133,7 +133,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
 ]
 
 async function listMachines(context: ApiContext, rights: Rights): Promise<MachinesAnswer> {
-  const view = await viewOrUnreachable(context)
+  const view = await readMemberView(context)
   const { visible: records } = visibleTo(rights, await readClusterWithFiles(context))
   return {
     revision: records.revision,

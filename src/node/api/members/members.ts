@@ -22,7 +22,7 @@ import type { ApiContext } from '../context.ts'
 import { requireFeature } from '../cluster/feature-level.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { memberRows, stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
 import { leaderAnswerSchema } from '../operation-answers.ts'
 
@@ -79,7 +79,7 @@ export const memberRoutes = (context: ApiContext): Route[] => [
 ]
 
 async function listMembers(context: ApiContext): Promise<MembersAnswer> {
-  const view = await viewOrUnreachable(context)
+  const view = await readMemberView(context)
   const records = await readCluster(context.store)
   const preferences = await readPreferences(context.store)
   const members = memberRows(records, view).map((row): MemberDetails => {
@@ -155,9 +155,9 @@ function requireAbleToVote(
       hint: 'join it again with a token from "jangada token --voter"',
     })
   }
-  if (!durable && records.settings?.volatileVoters !== true) {
+  if (!durable && records.settings?.disklessVoters !== true) {
     throw new JangadaError('JGD_CONFLICT', `${name} keeps its state in memory and may not vote`, {
-      hint: 'promote a machine with a disk, or allow it: see --volatile in "jangada quorum --help"',
+      hint: 'promote a machine with a disk, or allow it: see --diskless in "jangada quorum --help"',
     })
   }
 }
@@ -174,7 +174,7 @@ export function requireReplacement(
       id !== leaving.id &&
       status === 'ready' &&
       roleCeiling === 'voter' &&
-      (durable || records.settings?.volatileVoters === true) &&
+      (durable || records.settings?.disklessVoters === true) &&
       preferences.get(id) !== 'worker',
   )
   const votersAfterwards = largestOdd(

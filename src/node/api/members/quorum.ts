@@ -1,4 +1,4 @@
-/** The state of the quorum as text, and the number of voters. */
+/** The routes of `/v1/quorum`: read the state of the quorum, and change the voter settings. */
 import * as Type from 'typebox'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { firstFeatureLevel } from '../../../core/records/features.ts'
@@ -19,14 +19,14 @@ import {
 import type { ApiContext } from '../context.ts'
 import { requireFeature } from '../cluster/feature-level.ts'
 import { memberRows, stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
 
 const votingSchema = Type.Object({
   voters: Type.Optional(
     Type.Union([Type.Literal(1), Type.Literal(3), Type.Literal(5), Type.Literal(7)]),
   ),
-  volatile: Type.Optional(
+  diskless: Type.Optional(
     Type.Boolean({ description: 'Whether machines that keep their state in memory may vote.' }),
   ),
 })
@@ -60,7 +60,7 @@ export const quorumRoutes = (context: ApiContext): Route[] => [
 
 async function readQuorum(context: ApiContext): Promise<QuorumAnswer> {
   const report = await requestReport(context)
-  const view = await viewOrUnreachable(context)
+  const view = await readMemberView(context)
   const records = await readCluster(context.store)
   const rows = memberRows(records, view)
   const common = {
@@ -94,9 +94,9 @@ function answerFromReport(rows: readonly MemberRow[], report: QuorumReport): Quo
     name: nameOf(each.memberId),
     ...each,
   })
-  const voters = members.filter(({ votes }) => votes)
-  const standbys = members.filter(({ votes }) => !votes)
-  const { summary, majority, canLose } = describeQuorum(
+  const voters = members.filter(({ isVoter }) => isVoter)
+  const standbys = members.filter(({ isVoter }) => !isVoter)
+  const { summary, majority, failureTolerance } = describeQuorum(
     voters.map(toQuorumMember),
     standbys.map(toQuorumMember),
     isJoint,
@@ -104,18 +104,18 @@ function answerFromReport(rows: readonly MemberRow[], report: QuorumReport): Quo
   const toRow = (each: MemberReport): QuorumRow => ({
     id: each.memberId,
     name: nameOf(each.memberId),
-    role: each.votes ? 'voter' : 'learner',
+    role: each.isVoter ? 'voter' : 'learner',
     isLeader: each.memberId === leader,
-    answers: each.answers,
+    isReachable: each.isReachable,
     silentMs: each.silentMs,
-    behindMs: each.behindMs,
-    behindEntries: each.behindEntries,
+    lagMs: each.lagMs,
+    lagEntries: each.lagEntries,
   })
   return {
     summary,
     voters: voters.length,
     majority,
-    canLose,
+    failureTolerance,
     pendingChange,
     members: members.map(toRow),
   }
@@ -125,7 +125,7 @@ function answerWithoutLeader(rows: readonly MemberRow[]): QuorumState {
   const voters = rows.filter(({ role }) => role === 'voter').length
   const majority = voters === 0 ? 0 : majorityOf(voters)
   const members = rows.map(({ id, name, role }): QuorumRow => {
-    const unknown = { answers: null, silentMs: null, behindMs: null, behindEntries: null }
+    const unknown = { isReachable: null, silentMs: null, lagMs: null, lagEntries: null }
     return { id, name, role, isLeader: false, ...unknown }
   })
   const summary =
@@ -133,7 +133,7 @@ function answerWithoutLeader(rows: readonly MemberRow[]): QuorumState {
       ? 'no member answers: the state of the quorum is unknown'
       : `${voters === 1 ? '1 voter' : `${voters} voters`}; this node knows no leader: writes wait ` +
         `until ${majority} of them reach each other`
-  return { summary, voters, majority, canLose: null, pendingChange: '', members }
+  return { summary, voters, majority, failureTolerance: null, pendingChange: '', members }
 }
 
 async function setVoting(
@@ -145,17 +145,17 @@ async function setVoting(
     if (stored === undefined) {
       throw new JangadaError('JGD_NOT_FOUND', 'cannot read the settings of the cluster')
     }
-    const { voters: votersBefore, volatileVoters: volatileBefore = false } = stored.value
-    const { voters = votersBefore, volatile: volatileVoters = volatileBefore } = changes
+    const { voters: votersBefore, disklessVoters: disklessBefore = false } = stored.value
+    const { voters = votersBefore, diskless: disklessVoters = disklessBefore } = changes
     const messages = [
       ...(voters === votersBefore
         ? []
-        : [`the cluster should have ${voters} voters instead of ${votersBefore}`]),
-      ...(volatileVoters === volatileBefore ? [] : [describeVolatile(volatileVoters)]),
+        : [`the target number of voters changed from ${votersBefore} to ${voters}`]),
+      ...(disklessVoters === disklessBefore ? [] : [describeDisklessVoting(disklessVoters)]),
     ]
     if (messages.length === 0) return { compare: [], then: [], value: undefined }
-    if (volatileVoters) requireFeature(await readCluster(context.store), 'volatileVoters')
-    const record = { ...stored.value, voters, volatileVoters }
+    if (disklessVoters) requireFeature(await readCluster(context.store), 'disklessVoters')
+    const record = { ...stored.value, voters, disklessVoters }
     const toEvent = (message: string): Operation =>
       putEvent(context, { kind: 'voters.target-changed', severity: 'info', message })
     return {
@@ -167,7 +167,7 @@ async function setVoting(
   return readQuorum(context)
 }
 
-const describeVolatile = (volatile: boolean): string =>
-  volatile
+const describeDisklessVoting = (diskless: boolean): string =>
+  diskless
     ? 'machines without a disk may vote: if a majority of the voters fails at the same time, writes can be lost'
     : 'only machines with a disk may vote'

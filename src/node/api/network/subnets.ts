@@ -32,7 +32,7 @@ import { badRequest } from '../errors.ts'
 import { type SubnetRow, type SubnetsAnswer, subnetsAnswerSchema } from '../operation-answers.ts'
 import { type Route, route } from '../route.ts'
 
-/** Enough for every subnet of a large site. Each change reads all of them. */
+/** The limit on subnets: enough for a large site. Each change reads all of them. */
 const subnetsMax = 1000
 
 const changesSchema = Type.Object({

@@ -40,7 +40,7 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
-import { describeHostUnit, requireMaySubmit, type Rights } from '../rights.ts'
+import { describeHostUnit, authorizeSubmit, type Rights } from '../rights.ts'
 import {
   decideDesired,
   decideDestroy,
@@ -158,7 +158,7 @@ function requireMaySubmitUnusedFiles(
   for (const service of newVersions(services, before)) {
     if (used.has(versionIdOf(service))) continue
     const parsed = parseService(project, service)
-    requireMaySubmit(rights, parsed, parsed.spec.name)
+    authorizeSubmit(rights, parsed, parsed.spec.name)
   }
 }
 

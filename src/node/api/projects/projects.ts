@@ -22,7 +22,7 @@ import { badRequest } from '../errors.ts'
 import { type Rights, rightsOf } from '../rights.ts'
 import { type Route, route } from '../route.ts'
 import { stalenessOf, unitRows } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import {
   type DeploymentAnswer,
   deploymentAnswerSchema,
@@ -203,7 +203,7 @@ async function listProjects(
   context: ApiContext,
   onlyName: string | undefined,
 ): Promise<ProjectsAnswer> {
-  const view = await viewOrUnreachable(context)
+  const view = await readMemberView(context)
   const all = await listRecords(context.store, projects, 'local')
   const records = await readClusterWithFiles(context)
   const rowsByUnit = Map.groupBy(unitRows(records), ({ name }) => name)

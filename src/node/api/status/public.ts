@@ -12,7 +12,7 @@ import {
 import type { ApiContext } from '../context.ts'
 import { type ApiListener, type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
 import { type Rights, rightsOf, visibleTo } from '../rights.ts'
-import { type StatusSnapshot, StatusSource, viewOrUnreachable } from './status.ts'
+import { type StatusSnapshot, StatusSource, readMemberView } from './status.ts'
 import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'
 
@@ -106,7 +106,7 @@ const bootFileRoutes = (context: ApiContext): Route[] =>
 
 /** 503 tells a load balancer that this node has no quorum. */
 async function answerHealth(context: ApiContext, reply: ApiReply): Promise<HealthAnswer> {
-  const { role, leader, hasQuorum } = await viewOrUnreachable(context)
+  const { role, leader, hasQuorum } = await readMemberView(context)
   reply.code(hasQuorum ? 200 : 503).headers(noStore)
   return { ok: hasQuorum, role, leader: leader ?? null, hasQuorum }
 }

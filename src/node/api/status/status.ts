@@ -91,7 +91,7 @@ const unreachableView: MemberView = {
 }
 
 /** As `StoreAccess.view`, but returns `unreachableView` when no member answers. */
-export async function viewOrUnreachable(context: ApiContext): Promise<MemberView> {
+export async function readMemberView(context: ApiContext): Promise<MemberView> {
   try {
     return await context.store.view()
   } catch (error) {

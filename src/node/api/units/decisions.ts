@@ -32,7 +32,7 @@ import type { StoreContext } from '../context.ts'
 import {
   describeHostUnit,
   requireAccess,
-  requireMaySubmit,
+  authorizeSubmit,
   requireFileSubmitterMaySubmit,
   restoreRights,
   type Rights,
@@ -191,7 +191,7 @@ export async function decideNew(
   desired: DesiredState,
 ): Promise<UnitDecision> {
   const parsed = parseNewFile(name, source)
-  requireMaySubmit(rights, parsed, source.fileName)
+  authorizeSubmit(rights, parsed, source.fileName)
   const { spec, options } = parsed
   const hash = unitHash(options)
   const submitter = source.record

@@ -28,7 +28,7 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type PlanAnswer, planAnswerSchema, type PlanRow } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { isTemplate, stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import {
   otherContentError,
   hasContent,
@@ -42,7 +42,7 @@ import {
 } from './decisions.ts'
 import {
   requireAccess,
-  requireMaySubmit,
+  authorizeSubmit,
   requireFileSubmitterMaySubmit,
   type Rights,
   rightsOf,
@@ -104,7 +104,7 @@ export const planRoutes = (context: ApiContext): Route[] => [
       responses: { 200: planAnswerSchema },
     },
     handler: async ({ body, caller }): Promise<PlanAnswer> => {
-      const view = await viewOrUnreachable(context)
+      const view = await readMemberView(context)
       const records = await readClusterWithFiles(context)
       const rights = planningRights(caller)
       const rows = await rowsOf(context, rights, records, body)
@@ -281,7 +281,7 @@ function recordOf(
   if (found !== undefined && !replace) {
     throw otherContentError(name.name, found.hash, hash)
   }
-  requireMaySubmit(rights, parsed, fileName)
+  authorizeSubmit(rights, parsed, fileName)
   requireFileSubmitterMaySubmit(submitterOfCopy(template, hash), parsed, fileName)
   if (!areHostUnitsOn) refuseHostUnit(parsed.spec, fileName)
   return {

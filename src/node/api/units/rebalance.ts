@@ -20,7 +20,7 @@ import {
 import type { ApiContext } from '../context.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import { requireAccess, type Rights, rightsOf, visibleTo } from '../rights.ts'
 import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
@@ -74,7 +74,7 @@ async function listMoves(
   rights: Rights,
   max: number,
 ): Promise<RebalanceAnswer> {
-  const view = await viewOrUnreachable(context)
+  const view = await readMemberView(context)
   const records = await readClusterWithFiles(context)
   const nameOf = (id: string): string => records.machines.get(id)?.name ?? id.slice(0, 8)
   const search = rebalanceYielding(await snapshotOf(records, context.clock), max)

@@ -28,7 +28,7 @@ import {
 import type { ApiContext } from '../context.ts'
 import { requireAccess, type Rights, rightsOf, visibleTo, type VisibleRecords } from '../rights.ts'
 import { isTemplate, monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
 
 const filteredRead = { method: 'GET', access: 'read', limitedTokens: 'filtered' } as const
@@ -98,7 +98,7 @@ async function readVisible(
   unit = '',
 ): Promise<{ readonly records: VisibleRecords; readonly listing: Listing }> {
   if (unit !== '') requireAccess(rights, unit)
-  const view = await viewOrUnreachable(context)
+  const view = await readMemberView(context)
   const all = await readClusterWithFiles(context)
   return {
     records: visibleTo(rights, all),

@@ -11,7 +11,7 @@ import { findMachine } from '../machines/find-machine.ts'
 import { type UsageAnswer, usageAnswerSchema, type UsageRow } from '../operation-answers.ts'
 import { type Rights, rightsOf, visibleTo } from '../rights.ts'
 import { stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import * as Type from 'typebox'
 import { type Route, route } from '../route.ts'
 
@@ -41,7 +41,7 @@ async function readUsage(
   rights: Rights,
   requestedMachine: string | undefined,
 ): Promise<UsageAnswer> {
-  const view = await viewOrUnreachable(context)
+  const view = await readMemberView(context)
   const all = await readClusterWithFiles(context)
   const { visible: records, isVisible } = visibleTo(rights, all)
   const targets =

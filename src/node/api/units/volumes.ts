@@ -17,7 +17,7 @@ import type { ApiContext } from '../context.ts'
 import { findByIdOrName } from '../machines/find-machine.ts'
 import { rightsOf, visibleTo } from '../rights.ts'
 import { stalenessOf } from '../rows.ts'
-import { viewOrUnreachable } from '../status/status.ts'
+import { readMemberView } from '../status/status.ts'
 import * as Type from 'typebox'
 import { type Route, route } from '../route.ts'
 import { volumesForgottenSchema } from '../operation-answers.ts'
@@ -40,7 +40,7 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
       responses: { 200: volumesAnswerSchema },
     },
     handler: async ({ caller }): Promise<VolumesAnswer> => {
-      const view = await viewOrUnreachable(context)
+      const view = await readMemberView(context)
       const all = await readClusterWithFiles(context)
       const { visible: records } = visibleTo(rightsOf(caller), all)
       const { revision } = records

@@ -59,13 +59,13 @@ const rotate = defineCommand({
     const rotated = await node.rotateCa({ force })
     if (!json) {
       environment.printLines(
-        rotated.isStarted
+        rotated.isNewRotation
           ? `The cluster has a new CA, with the key hash ${rotated.keyHash}\n`
           : 'The last rotation still goes on, so no other one was started\n',
       )
     }
     const answer = await waitForCertificates(args, node, rotated)
-    if (json) printJson(environment, { ...answer, isStarted: rotated.isStarted })
+    if (json) printJson(environment, { ...answer, isNewRotation: rotated.isNewRotation })
     if (answer.isRotating) {
       environment.stderr(['interrupted; the rotation goes on', 'next: jangada ca show'])
       setExitCode(interruptedCode)

@@ -454,7 +454,7 @@ export interface CaRotated {
     hasNewCertificate: boolean
   }[]
   /** False when a previous rotation is still in progress. */
-  isStarted: boolean
+  isNewRotation: boolean
 }
 
 export interface ChangeMachineLabelsRequest {
@@ -477,7 +477,7 @@ export interface ChangeProfileRequest {
 export interface ChangeQuorumRequest {
   voters?: 1 | 3 | 5 | 7
   /** Whether machines that keep their state in memory may vote. */
-  volatile?: boolean
+  diskless?: boolean
 }
 
 export interface ChangeSettingsRequest {
@@ -1540,7 +1540,7 @@ export interface MachineConditionRow {
   type: string
   /** False for `EngineReady` and `ClockInSync`, true for all other types. */
   status: boolean
-  /** A machine-readable reason, such as `EngineSilent`. */
+  /** A machine-readable reason, such as `EngineUnresponsive`. */
   reason: string
   /** When the condition began. In Unix milliseconds. */
   sinceMs: number
@@ -1566,7 +1566,7 @@ export interface MachineDetails {
     type: string
     /** False for `EngineReady` and `ClockInSync`, true for all other types. */
     status: boolean
-    /** A machine-readable reason, such as `EngineSilent`. */
+    /** A machine-readable reason, such as `EngineUnresponsive`. */
     reason: string
     /** When the condition began. In Unix milliseconds. */
     sinceMs: number
@@ -2356,7 +2356,7 @@ export interface QuorumAnswer {
   /** The number of voters that must agree. */
   majority: number
   /** How many voters may still fail; negative while writes wait, null without a leader. */
-  canLose: number | null
+  failureTolerance: number | null
   /** The feature level of the cluster. */
   featureLevel: number
   /** The change that the leader cannot make yet; empty when nothing waits. */
@@ -2375,13 +2375,13 @@ export interface QuorumRow {
   /** The member is the leader. */
   isLeader: boolean
   /** Whether the member answers the leader. */
-  answers: boolean | null
+  isReachable: boolean | null
   /** How long the member has been silent; 0 while it answers. */
   silentMs: number | null
   /** The age of the oldest write that the member lacks; 0 for none. */
-  behindMs: number | null
+  lagMs: number | null
   /** The number of log entries that the member lacks. */
-  behindEntries: number | null
+  lagEntries: number | null
 }
 
 /** The units that would be placed better elsewhere. */

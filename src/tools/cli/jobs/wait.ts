@@ -13,7 +13,7 @@ import { ProgressLine, progressText, stateColour } from './progress.ts'
 const pollMs = { short: 100, usual: 500 }
 /** A machine that has lost power closes no connection. */
 const answerMsMax = 15_000
-/** Enough for a reboot of the node's machine. */
+/** The longest outage to wait for: enough for a reboot of the node's machine. */
 const outageMsMax = 300_000
 /** The first and the longest pause before a job without progress is examined. */
 const stallMs = { first: 2000, max: 60_000 }

@@ -34,8 +34,8 @@ const on = defineCommand({
         ['$0 power on 52:54:00:12:34:56', 'A machine that has not joined yet'],
       ])
       .epilogue(
-        'A node on the link of the machine sends the packet. Wake-on-LAN must be enabled in the firmware of the ' +
-          'machine. A power-off that still waits for units is cancelled. The exit code is 1 if the machine does not boot in time.',
+        'Another machine on the same LAN sends the packet. Wake-on-LAN must be enabled in the firmware of the ' +
+          'machine. This command cancels a pending power-off. The exit code is 1 if the machine does not boot in time.',
       ),
   handler: async (args) => {
     const { environment, machine, block, json, setExitCode } = args
@@ -47,9 +47,9 @@ const on = defineCommand({
     }
     if (isReady) print(`${name} is on and ready`)
     else print(`${sender} has sent Wake-on-LAN packets to ${name} on ${links.join(', ')}`)
-    const hasBooted = isReady || (block && (await waitForBoot(args, node, answer, print)))
-    if (json) printJson(environment, { ...answer, hasBooted })
-    if (block && !hasBooted) setExitCode(1)
+    const hasStartedBooting = isReady || (block && (await waitForBoot(args, node, answer, print)))
+    if (json) printJson(environment, { ...answer, hasStartedBooting })
+    if (block && !hasStartedBooting) setExitCode(1)
   },
 })
 
@@ -70,7 +70,7 @@ async function waitForBoot(
   while (passedMs() < timeout && !environment.signal.aborted) {
     if (await hasBegunToBoot(node, answer)) {
       print(
-        `${name} boots, after ${durationText(passedMs())}. To follow it: jangada boots --follow`,
+        `${name} started booting after ${durationText(passedMs())}. To follow it: jangada boots --follow`,
       )
       return true
     }

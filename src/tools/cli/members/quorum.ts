@@ -15,8 +15,8 @@ const columns: readonly Column<QuorumRow>[] = [
   { name: 'role', cell: ({ role }) => role },
   { name: 'leader', cell: ({ isLeader }) => (isLeader ? 'leader' : '') },
   { name: 'silent', cell: ({ silentMs }) => secondsText(silentMs) },
-  { name: 'behind', cell: ({ behindMs }) => secondsText(behindMs) },
-  { name: 'entries', isExtra: true, cell: ({ behindEntries }) => String(behindEntries ?? '?') },
+  { name: 'behind', cell: ({ lagMs }) => secondsText(lagMs) },
+  { name: 'entries', isExtra: true, cell: ({ lagEntries }) => String(lagEntries ?? '?') },
 ]
 
 export const quorum = defineCommand({
@@ -27,9 +27,9 @@ export const quorum = defineCommand({
       .options({
         ...tableOptions,
         voters: wholeNumber('Number of voters to keep: 1, 3, 5 or 7'),
-        volatile: {
+        diskless: {
           type: 'boolean',
-          describe: 'Allow machines without a disk to vote; --no-volatile forbids it again',
+          describe: 'Allow machines without a disk to vote; --no-diskless forbids it again',
         },
       })
       .example([
@@ -39,12 +39,12 @@ export const quorum = defineCommand({
       .epilogue(
         'A cluster of 3 voters survives the loss of 1, one of 5 the loss of 2, and one of 7 the loss of 3. ' +
           '--full lists the members. The exit code is 1 while writes are blocked.\n\n' +
-          'With --volatile, machines that were admitted as voters may vote even if they keep their state in ' +
+          'With --diskless, machines that were admitted as voters may vote even if they keep their state in ' +
           'memory. The cluster prefers machines with disks. If a majority of the voters then loses power at ' +
           'the same time, all data of the cluster is lost.',
       ),
   handler: async (args) => {
-    const { environment, volatile, full, json, setExitCode } = args
+    const { environment, diskless, full, json, setExitCode } = args
     const voters = voterCounts.find((count) => count === args.voters)
     if (voters !== args.voters) {
       throw usageError(
@@ -54,9 +54,9 @@ export const quorum = defineCommand({
     }
     const node = openNode(args)
     const answer =
-      voters === undefined && volatile === undefined
+      voters === undefined && diskless === undefined
         ? await node.getQuorum()
-        : await node.changeQuorum({ voters, volatile })
+        : await node.changeQuorum({ voters, diskless })
     if (json) printJson(environment, answer)
     else {
       environment.printLines(`${answer.summary}\n`)
@@ -66,6 +66,6 @@ export const quorum = defineCommand({
       }
       if (full) printTable(args, columns, answer.members)
     }
-    if (answer.canLose === null || answer.canLose < 0) setExitCode(1)
+    if (answer.failureTolerance === null || answer.failureTolerance < 0) setExitCode(1)
   },
 })

@@ -75,7 +75,7 @@ t.test('when its file changes, a unit stays if it still fits, and moves if it do
     {
       unit: unit('a.service').name,
       machine: id(1),
-      ...(hasNewFile && { needsBeforeChange: noNeeds }),
+      ...(hasNewFile && { previousNeeds: noNeeds }),
     },
   ]
   const machinesFor = (gibs: number, hasNewFile: boolean) =>
@@ -100,7 +100,7 @@ t.test(
       names.map((name) => ({
         unit: unit(name).name,
         machine: id(1),
-        needsBeforeChange: { ...noNeeds, memoryBytes },
+        previousNeeds: { ...noNeeds, memoryBytes },
       }))
     const names = ['web@1.service', 'web@2.service', 'web@3.service', 'web@4.service']
     const grown = {
@@ -125,8 +125,8 @@ t.test('a unit whose new file needs no additional capacity stays, even on a full
   const web = unit('web.service', { replaces: ['neighbour.service'] }, true, {
     memoryBytes: 2 * gib,
   })
-  const needsBeforeChange = { ...noNeeds, memoryBytes: 2 * gib }
-  const placement = { unit: web.name, machine: id(1), needsBeforeChange }
+  const previousNeeds = { ...noNeeds, memoryBytes: 2 * gib }
+  const placement = { unit: web.name, machine: id(1), previousNeeds }
   const stoppingUnit = {
     unit: unit('gone.service').name,
     machine: id(1),
@@ -147,7 +147,7 @@ t.test('a unit whose new file needs no additional capacity stays, even on a full
   )
   const placements = [
     { unit: neighbour.name, machine: id(1) },
-    { ...placement, needsBeforeChange: noNeeds },
+    { ...placement, previousNeeds: noNeeds },
   ]
   const replacing = plan({ machines: [machine(1)], units: [web, neighbour], placements })
   t.match(

@@ -41,11 +41,11 @@ t.test('if a new file causes a conflict, its own unit leaves and the others stay
   for (const priority of [10, 50, 95]) {
     const toy = unit('toy.service', { priority, conflicts: ['bank.*', 'shop.*'] })
     const units = [bank, shop, toy]
-    // `needsBeforeChange` says that the unit's file has changed since the unit was placed.
+    // `previousNeeds` says that the unit's file has changed since the unit was placed.
     const placements = units.map(({ name }) => ({
       unit: name,
       machine: id(1),
-      ...(name === toy.name && { needsBeforeChange: noNeeds }),
+      ...(name === toy.name && { previousNeeds: noNeeds }),
     }))
     const { where } = applyPlan({ machines: [machine(1)], units, placements })
     t.same(where, { 'bank.service': [1], 'shop.service': [1] })

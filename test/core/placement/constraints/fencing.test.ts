@@ -76,7 +76,7 @@ t.test('a unit that follows a fenced unit moves with it', (t) => {
 t.test('after its file changes, a fenced unit leaves a machine without a fencer', (t) => {
   const old = { ...machine(1), cannotFence: true as const }
   const db = unit('db.service', { fencing: 'stop' })
-  const placement = { unit: db.name, machine: id(1), needsBeforeChange: noNeeds, fence: running }
+  const placement = { unit: db.name, machine: id(1), previousNeeds: noNeeds, fence: running }
   const { decisions } = plan({ machines: [old, machine(2)], units: [db], placements: [placement] })
   t.match(decisions, [{ kind: 'stopFirst', reason: { obstacle: { kind: 'noFencer' } } }])
   t.end()

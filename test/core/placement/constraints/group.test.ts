@@ -141,7 +141,7 @@ t.test(
 )
 
 t.test('a unit that joins a group moves to it, and the group keeps running', async (t) => {
-  const placements = [on(1, app, { needsBeforeChange: noNeeds }), on(2, db)]
+  const placements = [on(1, app, { previousNeeds: noNeeds }), on(2, db)]
   t.same(decisionsOf({ machines: threeMachines, units: [app, db], placements }), [
     'unplace app 1',
     'place app 2',
@@ -153,7 +153,7 @@ t.test('a unit waits if its volume and its group cannot be on one machine', asyn
   const { where, after } = applyPlan({
     machines: threeMachines,
     units: [joining, dbWithData],
-    placements: [on(1, joining, { needsBeforeChange: noNeeds }), on(2, db)],
+    placements: [on(1, joining, { previousNeeds: noNeeds }), on(2, db)],
     volumes: [{ name: 'files', machine: id(1) }, ...dataOn(2)],
   })
   t.same(where, { 'db.service': [2] })

@@ -77,8 +77,8 @@ t.test('a limit set by one instance also applies to instances that set no limit'
 
 t.test('if a new file lowers the limit, the surplus instances leave, the last ones first', (t) => {
   const units = [1, 2, 3, 4].map((n) => web(n, 2))
-  // `needsBeforeChange` says that the unit's file has changed since the unit was placed.
-  const placements = placementsOn(1, units).map((each) => ({ ...each, needsBeforeChange: noNeeds }))
+  // `previousNeeds` says that the unit's file has changed since the unit was placed.
+  const placements = placementsOn(1, units).map((each) => ({ ...each, previousNeeds: noNeeds }))
   const { where } = applyPlan({ machines: [machine(1)], units, placements })
   t.same(where, { 'web@1.service': [1], 'web@2.service': [1] })
   const moved = applyPlan({ machines: [machine(1), machine(2)], units, placements })
@@ -86,7 +86,7 @@ t.test('if a new file lowers the limit, the surplus instances leave, the last on
 
   const onlyFirstLimited = [web(1, 1), web(2), web(3)]
   const changedPlacements = placementsOn(1, onlyFirstLimited).map((each, at) =>
-    at === 0 ? { ...each, needsBeforeChange: noNeeds } : each,
+    at === 0 ? { ...each, previousNeeds: noNeeds } : each,
   )
   const result = applyPlan({
     machines: [machine(1)],
@@ -108,7 +108,7 @@ t.test('an instance that has ended does not count until it is started again', (t
   t.same(first.where, { 'web@1.service': [1], 'web@2.service': [1] })
   // A unit that is started again is checked like one whose file has changed.
   const placements = first.after.placements.map((each) =>
-    each.unit === ended.name ? { ...each, needsBeforeChange: noNeeds } : each,
+    each.unit === ended.name ? { ...each, previousNeeds: noNeeds } : each,
   )
   const again = applyPlan({ ...first.after, units: [web(1, 1), web(2, 1)], placements })
   t.same(again.where, { 'web@2.service': [1] })

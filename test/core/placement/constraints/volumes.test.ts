@@ -18,7 +18,7 @@ t.test(
     const placements = units.map(({ name }, at) => ({
       unit: name,
       machine: id(at + 1),
-      ...(at > 0 && { needsBeforeChange: noNeeds }),
+      ...(at > 0 && { previousNeeds: noNeeds }),
     }))
     const volumes = [{ name: 'data', machine: id(1) }]
     const { where } = applyPlan({ machines: threeMachines, units, placements, volumes })
@@ -27,7 +27,7 @@ t.test(
     const fresh = applyPlan({
       machines: threeMachines,
       units,
-      placements: placements.map((each) => ({ ...each, needsBeforeChange: noNeeds })),
+      placements: placements.map((each) => ({ ...each, previousNeeds: noNeeds })),
     })
     t.equal(
       new Set(Object.values(fresh.where).flat()).size,
@@ -43,7 +43,7 @@ t.test('a changed unit with a new volume moves to a machine that has room for th
   const neighbour = unit('neighbour.service', {}, true, { memoryBytes: 2 * gib })
   const placements = [
     { unit: neighbour.name, machine: id(1) },
-    { unit: db.name, machine: id(1), needsBeforeChange: { ...noNeeds, memoryBytes: gib } },
+    { unit: db.name, machine: id(1), previousNeeds: { ...noNeeds, memoryBytes: gib } },
   ]
   const { where } = applyPlan({ machines: threeMachines, units: [db, neighbour], placements })
   t.same(where, { 'db.service': [2], 'neighbour.service': [1] })
@@ -60,7 +60,7 @@ t.test('a newly added volume is not bound to a machine until its unit is known t
   const web = unit('web.service', { metadata: { disk: ['ssd'] } }, true, uses)
   const machines = [machine(1), machine(2, { disk: 'ssd' })]
   const placements = [
-    { unit: agent.name, machine: id(2), needsBeforeChange: noNeeds },
+    { unit: agent.name, machine: id(2), previousNeeds: noNeeds },
     { unit: unit('holder.service').name, machine: id(1) },
   ]
   const holder = unit('holder.service', { conflicts: ['agent.service'] })

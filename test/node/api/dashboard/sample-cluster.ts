@@ -320,12 +320,12 @@ function inventedAnswers(machines: number): Partial<ApiContext> {
       (_, at) => size * (1 + Math.sin(at / 14 + size) / 3 + noise(at + size) / 8),
     )
   const member = {
-    votes: true,
-    answers: true,
+    isVoter: true,
+    isReachable: true,
     silentMs: 0,
-    behindMs: 0,
+    lagMs: 0,
     isAtLeast: false,
-    behindEntries: 0,
+    lagEntries: 0,
   }
   const mac = parseMac('52:54:00:00:00:0e')!
   const boot = withStep(undefined, mac, { kind: 'discover', client: 'pxe' }, clock.wallMs())

@@ -268,7 +268,7 @@ t.test("a later row cannot give a limited token another team's secret", async (t
     const instance = firstAttempt(job, '1.1', [{ row: 2, values: { KEY } }])
     const state = { desired: 'launched', submittedMs: 0 } as const
     const unit = unitOf(job.spec, 'web-load@2.service', instance, state)
-    return findUnitProblem({ requireMaySubmit: requireInstanceAllowed }, job, unit)
+    return findUnitProblem({ authorizeSubmit: requireInstanceAllowed }, job, unit)
   }
   t.equal(problemWith('own'), undefined)
   t.match(problemWith('shared'), 'may not use the secret shared')

@@ -137,7 +137,7 @@ t.test(
     t.match(await slowClient.next(), `"revision":${r + 2},`, 'the changes that were already queued')
     const end = await slowClient.next()
     t.match(end, /^error \{"code":"JGD_COMPACTED"/)
-    t.match(end, `"floor":${r + 5}`)
+    t.match(end, `"compactRevision":${r + 5}`)
     t.equal(await slowClient.next(), undefined)
     for (const query of ['', 'key=a&prefix=b', 'key=', 'key=a&revision=0']) {
       t.equal((await Client.open(t, node, query)).refusal?.code, 'JGD_BAD_REQUEST', query)

@@ -132,7 +132,7 @@ function selectedKey(source: PageSource, { key, modRevision }: KvItem): KeysPage
     ...keyItem(item),
     value: value.slice(0, valueLengthMax),
     isBase64: encoding === 'base64',
-    isCut: value.length > valueLengthMax,
+    isTruncated: value.length > valueLengthMax,
   }
 }
 

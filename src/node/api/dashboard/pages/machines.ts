@@ -132,15 +132,15 @@ export function membersPage(source: PageSource): MembersPage {
       return {
         ...{ id, address, state, machine: { id: machineId, name } },
         role: roles.get(machineId) ?? 'standby',
-        health: state !== 'ready' ? 'bad' : report?.answers === false ? 'waiting' : 'good',
+        health: state !== 'ready' ? 'bad' : report?.isReachable === false ? 'waiting' : 'good',
         progress: report === undefined ? '' : progressOf(report),
       }
     }),
   }
 }
 
-function progressOf({ answers, silentMs, behindEntries }: QuorumRow): string {
-  if (answers === null) return ''
-  if (!answers) return `silent for ${Math.round((silentMs ?? 0) / 1000)} s`
-  return behindEntries === 0 ? 'up to date' : `${behindEntries} entries behind`
+function progressOf({ isReachable, silentMs, lagEntries }: QuorumRow): string {
+  if (isReachable === null) return ''
+  if (!isReachable) return `silent for ${Math.round((silentMs ?? 0) / 1000)} s`
+  return lagEntries === 0 ? 'up to date' : `${lagEntries} entries behind`
 }

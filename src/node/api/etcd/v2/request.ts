@@ -1,4 +1,7 @@
-/** Parses a request below `/v2/keys`. The fields are checked in etcd's order, so the same mistake is reported first. */
+/**
+ * Parses a request below `/v2/keys`. The fields are checked in etcd's order, so a request with several mistakes
+ * gets the error that etcd would return.
+ */
 import { fromUtf8 } from '../../../../base/bytes.ts'
 import {
   parsePath,
@@ -11,7 +14,7 @@ import { maxLeaseTtlMs } from '../../../../core/store/types.ts'
 import type { HttpRequest } from '../exchange.ts'
 import { V2Error } from './errors.ts'
 
-/** Far more than the API has. Parsing a million empty fields would block the event loop. */
+/** The limit on form fields, far above any valid request. Parsing a million empty fields would block the event loop. */
 const fieldsMax = 1000
 
 export const keysUrl = '/v2/keys'
@@ -47,7 +50,7 @@ export function parseKeysRequest(request: HttpRequest, method: KeysRequest['meth
   const prevIndex = readNumber(form, 'prevIndex', 'invalidIndex')
   const waitIndex = readNumber(form, 'waitIndex', 'invalidIndex')
   const recursive = flag('recursive')
-  // Lists are always sorted.
+  // Validate `sorted` but ignore its value: lists are always sorted.
   flag('sorted')
   const [wait, dir, quorum, stream] = [flag('wait'), flag('dir'), flag('quorum'), flag('stream')]
   if (wait && method !== 'GET') {
@@ -71,7 +74,7 @@ export function parseKeysRequest(request: HttpRequest, method: KeysRequest['meth
   return { method, path, value, dir, ttl, refresh, noValueOnSuccess, ...conditions, ...reading }
 }
 
-/** A field in the body overrides the same field in the query. A body of any other type is ignored, as in etcd. */
+/** A field in the body overrides the same field in the query. A body that is not a URL-encoded form is ignored, as in etcd. */
 function formOf({ method, contentType, body, query }: HttpRequest): URLSearchParams {
   const hasForm =
     (method === 'PUT' || method === 'POST') &&

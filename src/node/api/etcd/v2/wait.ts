@@ -49,8 +49,8 @@ export async function startOfWait(
     return revision(waitIndex)
   } catch (error) {
     if (!isJangadaError(error, 'JGD_COMPACTED')) throw error
-    const { floor } = error.details as { readonly floor: number }
-    const cause = `the requested history has been cleared [${floor + 1}/${waitIndex}]`
+    const { compactRevision } = error.details as { readonly compactRevision: number }
+    const cause = `the requested history has been cleared [${compactRevision + 1}/${waitIndex}]`
     throw new V2Error('historyCleared', cause, latest.revision)
   }
 }

@@ -261,9 +261,14 @@ class Watch {
   async #fail(error: unknown): Promise<void> {
     if (!isJangadaError(error, 'JGD_COMPACTED')) throw error
     const { node, client, send } = this.#call
-    const { floor } = error.details as { readonly floor: number }
+    const { compactRevision } = error.details as { readonly compactRevision: number }
     const header = node.header(client, 0)
-    await send({ header, watchId: this.#id, canceled: true, compactRevision: BigInt(floor) })
+    await send({
+      header,
+      watchId: this.#id,
+      canceled: true,
+      compactRevision: BigInt(compactRevision),
+    })
   }
 }
 
