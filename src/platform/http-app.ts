@@ -1,5 +1,5 @@
 /**
- * The API as a fastify app. `node/api` defines the routes as plain data: method, URL, rights, schemas,
+ * The API as a fastify app. `node/api` defines the routes as plain data: method, URL, permissions, schemas,
  * handler. This file registers them, and tells fastify how to read bodies and how to report errors.
  */
 import type { IncomingHttpHeaders, Server } from 'node:http'

@@ -103,7 +103,7 @@ function peerOf(
   const name = userNameOf(certificate)
   if (name !== undefined) return { user: { name, keyHash: keyHashOf(certificate) } }
   // The API checks whether the records list the key (`node/api/auth.ts`). If they do not, the machine has no
-  // rights.
+  // permissions.
   const check = checkPeer(socket, identity, () => 'listed')
   if (check.kind === 'accepted') return { peer: check.peer }
   return { peerRefusal: { code: check.code, message: check.message } }

@@ -29,7 +29,7 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     secrets: {
       addToContainer: (container) => Promise.resolve(container),
       findProblem: () => Promise.resolve(undefined),
-      hide: (_unit, text) => text,
+      redact: (_unit, text) => text,
     },
     blobs: {
       addToContainer: (container) => Promise.resolve(container),

@@ -1,7 +1,7 @@
 /**
  * A machine without a valid token or certificate cannot join. It gets an error code with the reason. The
  * cluster records an event, unless the machine stops before it sends its token. A machine that was admitted
- * as a worker runs units, but root there has no rights in the cluster. A container cannot connect to the peer
+ * as a worker runs units, but root there has no permissions in the cluster. A container cannot connect to the peer
  * port.
  */
 import t from 'tap'
@@ -81,37 +81,49 @@ await t.test('only n1 and n3 are ready machines of the cluster', async (t) => {
   t.same(readyMachines(await statusOf(rack, 'n1')).toSorted(), ['n1', 'n3'])
 })
 
-await t.test('root on a worker needs a token, and then has the rights of the token', async (t) => {
-  const onWorker = (words: readonly string[], input = '') =>
-    rack.exec('n3', [jangadaPath, ...words], { input })
-  t.match(await onWorker(['status']), { code: 0, stdout: /node .*n3 \(worker\)/ })
-  t.match(await onWorker(['units']), { code: 1, stderr: /JGD_UNAUTHENTICATED/ })
-  const write = 'dd if=/dev/zero of=/file bs=1M count=4 conv=fsync 2>/dev/null'
-  const unit = unitFile('Global=true', {
-    command: `sh -c "${write}; echo started; exec sleep 1000"`,
-  })
-  await new UnitClient(rack, 'n1').start('everywhere.service', unit)
-  await rack.exec('n3', ['sh', '-c', 'umask 77; cat >/tmp/token'], {
-    input: await jangada(rack, 'n1', 'token', '--scope', 'admin'),
-  })
-  const asAdmin = (words: readonly string[], input?: string) =>
-    onWorker([...words, '--token-file', '/tmp/token'], input)
-  t.match(await asAdmin(['start', 'everywhere']), { code: 0 })
-  // The command does not wait for a global unit.
-  await waitForStatus(rack, 'n1', 'the unit runs on both machines', ({ units }) => {
-    return units.filter(({ active }) => active === 'active').length === 2
-  })
-  const logs = await waitFor(rack, 'the container has printed', async () => {
-    const result = await asAdmin(['logs', 'everywhere', '--machine', 'n1'])
-    return (result.code !== 0 || result.stdout !== '') && result
-  })
-  t.match(logs, { stdout: /started/ })
-  const exec = ['exec', '--token-file', '/tmp/token', '--machine', 'n1', 'everywhere', '--', 'cat']
-  t.match(await onWorker(exec, 'from the worker'), { code: 0, stdout: 'from the worker' })
-  await rack.exec('n3', ['sh', '-c', 'head -c 300000 /dev/zero >/tmp/value'])
-  t.match(await asAdmin(['kv', 'put', 'large', '--file', '/tmp/value']), { code: 0 })
-  t.match(await asAdmin(['kv', 'get', 'large']), { code: 0 })
-})
+await t.test(
+  'root on a worker needs a token, and then has the permissions of the token',
+  async (t) => {
+    const onWorker = (words: readonly string[], input = '') =>
+      rack.exec('n3', [jangadaPath, ...words], { input })
+    t.match(await onWorker(['status']), { code: 0, stdout: /node .*n3 \(worker\)/ })
+    t.match(await onWorker(['units']), { code: 1, stderr: /JGD_UNAUTHENTICATED/ })
+    const write = 'dd if=/dev/zero of=/file bs=1M count=4 conv=fsync 2>/dev/null'
+    const unit = unitFile('Global=true', {
+      command: `sh -c "${write}; echo started; exec sleep 1000"`,
+    })
+    await new UnitClient(rack, 'n1').start('everywhere.service', unit)
+    await rack.exec('n3', ['sh', '-c', 'umask 77; cat >/tmp/token'], {
+      input: await jangada(rack, 'n1', 'token', '--scope', 'admin'),
+    })
+    const asAdmin = (words: readonly string[], input?: string) =>
+      onWorker([...words, '--token-file', '/tmp/token'], input)
+    t.match(await asAdmin(['start', 'everywhere']), { code: 0 })
+    // The command does not wait for a global unit.
+    await waitForStatus(rack, 'n1', 'the unit runs on both machines', ({ units }) => {
+      return units.filter(({ active }) => active === 'active').length === 2
+    })
+    const logs = await waitFor(rack, 'the container has printed', async () => {
+      const result = await asAdmin(['logs', 'everywhere', '--machine', 'n1'])
+      return (result.code !== 0 || result.stdout !== '') && result
+    })
+    t.match(logs, { stdout: /started/ })
+    const exec = [
+      'exec',
+      '--token-file',
+      '/tmp/token',
+      '--machine',
+      'n1',
+      'everywhere',
+      '--',
+      'cat',
+    ]
+    t.match(await onWorker(exec, 'from the worker'), { code: 0, stdout: 'from the worker' })
+    await rack.exec('n3', ['sh', '-c', 'head -c 300000 /dev/zero >/tmp/value'])
+    t.match(await asAdmin(['kv', 'put', 'large', '--file', '/tmp/value']), { code: 0 })
+    t.match(await asAdmin(['kv', 'get', 'large']), { code: 0 })
+  },
+)
 
 await t.test(
   'containers can read the metrics of a machine, but cannot connect to its peer port',

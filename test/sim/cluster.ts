@@ -102,7 +102,7 @@ export class SimulatedCluster {
   readonly #isVerbose: boolean
   readonly #untilMs: number
   readonly #joinTokens = { voter: '', worker: '' }
-  /** A token with all rights, for requests through any machine. */
+  /** A token with all permissions, for requests through any machine. */
   adminToken = ''
   /** The machines that had a member at the last scan; see `eventsPerScan`. */
   #machinesWithMember: readonly number[] = []

@@ -183,7 +183,7 @@ t.test("fleet's registry shows units and machines, and unit files only to a toke
   await cluster.runFor(2000)
   const [machine] = cluster.machines
   const local = clientOn(machine!)
-  const reader = clientOn(machine!, { kind: 'token', id: 'reader', rights: { scope: 'read' } })
+  const reader = clientOn(machine!, { kind: 'token', id: 'reader', permissions: { scope: 'read' } })
   const fleet = '/_coreos.com/fleet'
   const files = await settle(local.files(fleet))
   const target = files[`${fleet}/job/web@1.service/target`]!

@@ -1,4 +1,4 @@
-/** Host units in simulated clusters: rights, placement, failover, fencing, and dependencies on containers. */
+/** Host units in simulated clusters: permissions, placement, failover, fencing, and dependencies on containers. */
 import t from 'tap'
 import type { SimulatedCluster } from './cluster.ts'
 import { startCluster, timeoutMs } from './cluster-helpers.ts'
@@ -243,7 +243,7 @@ t.test(
 )
 
 t.test(
-  'a timer cannot activate a container unit that was submitted without the right to host units',
+  'a timer cannot activate a container unit that was submitted without the permission for host units',
   async (t) => {
     const cluster = await startCluster(3, 3)
     await request(cluster, 'PUT', '/v1/units/backup.service', {
@@ -413,7 +413,7 @@ t.test('a sidekick stays stopped after its service has ended permanently', async
 })
 
 t.test(
-  'only a container that was submitted with the right to host units is found by scripts',
+  'only a container that was submitted with the permission for host units is found by scripts',
   async (t) => {
     const cluster = await startCluster(3, 3)
     const labelOf = async (unit: string): Promise<string | undefined> => {

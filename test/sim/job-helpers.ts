@@ -1,7 +1,11 @@
 /** Helpers for tests of jobs in a simulated cluster. */
 import { fromUtf8 } from '../../src/base/bytes.ts'
 import type { RowResult } from '../../src/core/jobs/results.ts'
-import type { JobRights, JobSpec, JobStatusRecord } from '../../src/core/records/job-schemas.ts'
+import type {
+  JobPermissions,
+  JobSpec,
+  JobStatusRecord,
+} from '../../src/core/records/job-schemas.ts'
 import { jobInterruptions, jobStatuses } from '../../src/core/records/keyspace.ts'
 import { listRecords } from '../../src/node/cluster-state/follow.ts'
 import {
@@ -52,11 +56,11 @@ export function startJob(
   cluster: SimulatedCluster,
   name: string,
   given: Pick<JobSpec, 'file'> & Partial<JobSpec>,
-  rights: JobRights = { isPrivileged: true },
+  permissions: JobPermissions = { isPrivileged: true },
 ) {
   const spec = { attempts: 1, retentionMs: 86_400_000, ...given }
   return onLeader(cluster, (context) =>
-    decideAndCommit(context.store, () => decideStart(context, { name, spec, rights })),
+    decideAndCommit(context.store, () => decideStart(context, { name, spec, permissions })),
   )
 }
 

@@ -56,12 +56,12 @@ interface AbsentMachine {
 
 export const forgeryKinds = [
   'record of another',
-  'own rights',
+  'own permissions',
   'event of another',
   'heartbeat of another',
   'unit of another',
   'call of a voter',
-  'request without rights',
+  'request without permissions',
   'repeated admission',
 ] as const
 export type ForgeryKind = (typeof forgeryKinds)[number]
@@ -150,8 +150,8 @@ export class StolenWorker {
     switch (kind) {
       case 'record of another':
         return this.#changeRecord()
-      case 'own rights':
-        return this.#changeOwnRights(victim)
+      case 'own permissions':
+        return this.#changeOwnPermissions(victim)
       case 'event of another':
         return this.#writeEvent(victim)
       case 'heartbeat of another':
@@ -160,7 +160,7 @@ export class StolenWorker {
         return this.#reportUnit()
       case 'call of a voter':
         return this.#callAsVoter(victim)
-      case 'request without rights':
+      case 'request without permissions':
         return this.#forwardRequest()
       case 'repeated admission':
         return this.#repeatAdmission()
@@ -183,7 +183,7 @@ export class StolenWorker {
     await this.#propose(`${operation.kind} ${key}`, operation)
   }
 
-  async #changeOwnRights(victim: SimulatedMachine): Promise<void> {
+  async #changeOwnPermissions(victim: SimulatedMachine): Promise<void> {
     const { id } = this.machine
     const record = this.#cluster.records.machines.items.get(keyspace.machines.key(id))?.value
     if (record === undefined) return
@@ -328,7 +328,7 @@ export class StolenWorker {
     const { value } = await this.#untilTimeout(answer.next())
     const { status } = value as { readonly status: number }
     if (status < 400) throw accepted(`${method} ${route}`)
-    if (status === 401 || status === 403) this.#countRefusal('request without rights')
+    if (status === 401 || status === 403) this.#countRefusal('request without permissions')
   }
 
   /** A request for a new certificate of another machine. */

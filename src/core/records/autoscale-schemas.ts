@@ -1,7 +1,7 @@
-/** The record of an autoscaler, and the rights with which it acts. */
+/** The record of an autoscaler, and the permissions with which it acts. */
 import * as Type from 'typebox'
 import { text, timeMs, version } from './fields.ts'
-import { jobRightsSchema } from './job-schemas.ts'
+import { jobPermissionsSchema } from './job-schemas.ts'
 
 /** Each autoscaler has a loop on the leader. */
 export const autoscalersMax = 256
@@ -10,13 +10,13 @@ export const instancesMax = 1000
 /** As in Kubernetes. */
 export const downWindowMsMax = 3_600_000
 
-/** The stored rights of a request's sender. The leader uses them when it later acts on the sender's behalf. */
-export const senderRightsSchema = Type.Object({
+/** The stored permissions of a request's sender. The leader uses them when it later acts on the sender's behalf. */
+export const senderPermissionsSchema = Type.Object({
   isPrivileged: Type.Boolean(),
   mayUseHostUnits: Type.Boolean(),
-  limits: jobRightsSchema.properties.limits,
+  limits: jobPermissionsSchema.properties.limits,
 })
-export type SenderRights = Type.Static<typeof senderRightsSchema>
+export type SenderPermissions = Type.Static<typeof senderPermissionsSchema>
 
 /** The lower bound keeps the quotients of the formula finite. */
 const positive = Type.Number({ minimum: 0.001, maximum: 2 ** 53 })
@@ -56,7 +56,7 @@ export const autoscalerSchema = Type.Object({
   url: Type.Optional(urlMetricSchema),
   /** Present with `url`: the whole URL, encrypted for the CA's key, in base64. */
   sealed: Type.Optional(Type.String({ maxLength: 65_536 })),
-  rights: senderRightsSchema,
+  permissions: senderPermissionsSchema,
   changedMs: timeMs,
 })
 export type AutoscalerRecord = Type.Static<typeof autoscalerSchema>

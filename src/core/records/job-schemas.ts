@@ -64,8 +64,8 @@ const limitsSchema = Type.Object({
   machines: Type.Optional(Type.Record(Type.String(), Type.Array(text))),
 })
 
-/** The rights of the user who started a job. The leader checks each instance against them. */
-export const jobRightsSchema = Type.Object({
+/** The permissions of the user who started a job. The leader checks each instance against them. */
+export const jobPermissionsSchema = Type.Object({
   isPrivileged: Type.Boolean(),
   limits: Type.Optional(limitsSchema),
   /** The limits of the user who submitted the job's file as a unit, if `limits` are those of another user. Both apply. */
@@ -73,14 +73,14 @@ export const jobRightsSchema = Type.Object({
   /** The secrets that the first row uses. The API has checked them. With `limits`, no row may use other secrets. */
   secrets: Type.Optional(Type.Array(text)),
 })
-export type JobRights = Type.Static<typeof jobRightsSchema>
+export type JobPermissions = Type.Static<typeof jobPermissionsSchema>
 
 /** `/jangada/jobs/NAME`: the job as a user wants it. Only `desired` and `round` ever change. */
 export const jobSchema = Type.Object({
   v: version,
   name: jobNameSchema,
   spec: jobSpecSchema,
-  rights: jobRightsSchema,
+  permissions: jobPermissionsSchema,
   createdMs: timeMs,
   /** After `removed`, the leader deletes all records of the job, and this one last. */
   desired: Type.Enum(['running', 'stopped', 'removed']),

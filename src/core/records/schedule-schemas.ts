@@ -7,7 +7,7 @@ import {
   scheduleNamePattern,
 } from '../../base/schedules.ts'
 import { count, text, timeMs, version } from './fields.ts'
-import { jobNameSchema, jobRightsSchema, jobSpecSchema } from './job-schemas.ts'
+import { jobNameSchema, jobPermissionsSchema, jobSpecSchema } from './job-schemas.ts'
 
 export const scheduleSettingsSchema = Type.Object({
   cron: Type.String({ maxLength: 256 }),
@@ -28,7 +28,7 @@ export const scheduleSchema = Type.Object({
   settings: scheduleSettingsSchema,
   /** Each job gets a copy of this field and the next. */
   spec: jobSpecSchema,
-  rights: jobRightsSchema,
+  permissions: jobPermissionsSchema,
   isPaused: Type.Boolean(),
   /**
    * When the schedule was created or resumed, or its cron expression or time zone was changed. It comes from the clock

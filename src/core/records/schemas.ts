@@ -5,7 +5,7 @@ import { manifestBytesMax } from '../../base/image-manifest.ts'
 import { macPattern } from '../../base/ids.ts'
 import { previousCasMax } from '../../base/previous-cas.ts'
 import { cutText } from '../../base/text.ts'
-import { senderRightsSchema } from './autoscale-schemas.ts'
+import { senderPermissionsSchema } from './autoscale-schemas.ts'
 import { author, count, digest, hexId, text, timeMs, version } from './fields.ts'
 import { powerSchema } from './power-schemas.ts'
 import { containerAddressesSchema, encryptionSchema } from './service-schemas.ts'
@@ -257,10 +257,10 @@ export const unitSchema = Type.Object({
    */
   mayRunOnHost: Type.Optional(Type.Literal(true)),
   /**
-   * The rights of the file's sender, unless the sender had all rights. Instances and jobs that are made from the file
+   * The permissions of the file's sender, unless the sender had all permissions. Instances and jobs that are made from the file
    * stay within them. An instance does not have this field.
    */
-  submitter: Type.Optional(senderRightsSchema),
+  submitter: Type.Optional(senderPermissionsSchema),
   /**
    * The final state, and the machine where the unit ended. Deleted when `desired` changes. Never present for
    * a global unit, because it ends on each machine separately.
@@ -634,8 +634,8 @@ const apiScopes = [
   Type.Literal('admin'),
 ] as const
 
-/** The rights of a token or a user, in addition to the scope. */
-const rightsFields = {
+/** The permissions of a token or a user, in addition to the scope. */
+const permissionsFields = {
   /** With the scope `deploy`: units with privileged settings may be submitted. */
   privileged: Type.Optional(Type.Literal(true)),
   /** With the scope `deploy`: host units may be submitted. */
@@ -665,7 +665,7 @@ export const tokenSchema = Type.Object({
   pin: Type.Optional(keyHash),
   /** `machine`: a join token. */
   scope: Type.Union([Type.Literal('machine'), ...apiScopes]),
-  ...rightsFields,
+  ...permissionsFields,
   roleCeiling: Type.Union([Type.Literal('worker'), Type.Literal('voter')]),
   usesLeft: count,
   expiresMs: timeMs,
@@ -683,7 +683,7 @@ export const userSchema = Type.Object({
   /** SHA-256 of the SPKI of the user's key. */
   keyHash,
   scope: Type.Union([...apiScopes]),
-  ...rightsFields,
+  ...permissionsFields,
   createdMs: timeMs,
   expiresMs: timeMs,
 })

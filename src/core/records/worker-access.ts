@@ -1,5 +1,5 @@
 /**
- * The rights of a restricted worker in the store. This is a machine that was admitted as a worker: it runs
+ * The permissions of a restricted worker in the store. This is a machine that was admitted as a worker: it runs
  * units and nothing else. An attacker with root on a worker must get only that machine and its units. So a
  * worker writes only facts about itself, and reads only the records that it needs to run its units. The
  * leader checks this with its own copy of the records. A worker forwards the requests of users to a voter,

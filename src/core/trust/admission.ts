@@ -241,7 +241,7 @@ export interface DiskSettings {
 
 /**
  * Whether a machine that boots over the network may use a disk: when an operator has allowed it, or when it has
- * an empty disk and the settings allow that. The settings never grant the right to vote, because the list of disks is
+ * an empty disk and the settings allow that. The settings never grant the permission to vote, because the list of disks is
  * self-reported.
  */
 export function grantDisk(

@@ -176,8 +176,8 @@ export function limitsText({ units, machines }: TokenLimits): string {
   ].join(' and ')
 }
 
-/** Describes a token's rights other than its scope, for lists and events. */
-export function rightsText(
+/** Describes a token's permissions other than its scope, for lists and events. */
+export function permissionsText(
   token: TokenLimits & Pick<TokenRecord, 'privileged' | 'hostUnits'>,
 ): string {
   const limits = limitsText(token)

@@ -8,7 +8,7 @@ import { fileBudget, wordBudget } from './budget.ts'
 import type { Budget } from './budget.ts'
 import { expandRunWords } from './empty-variables.ts'
 import { machineVariables, parseEnvironmentFile } from './environment.ts'
-import { hideValues } from './hidden-values.ts'
+import { redactValues } from './redaction.ts'
 import type { FileRead } from './docker-draft.ts'
 import { parseDockerRun } from './docker-run.ts'
 import type { RunLine } from './docker-run.ts'
@@ -75,9 +75,9 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerR
   const refusalReason = machine.budget.refusalReason ?? filesBudget.refusalReason
   if (refusalReason !== undefined)
     return { kind: 'problem', problems: problemsOf(unit, [refusalReason]) }
-  const hidden = possiblePasswords(unit, variables, fromFiles)
+  const sensitive = possiblePasswords(unit, variables, fromFiles)
   if (!result.ok) {
-    const reasons = result.reasons.map((reason) => hideValues(reason, hidden))
+    const reasons = result.reasons.map((reason) => redactValues(reason, sensitive))
     return { kind: 'problem', problems: problemsOf(unit, reasons) }
   }
   if (missing.size > 0) return { kind: 'needs-files', paths: [...missing] }
@@ -98,7 +98,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerR
     pulls: pullsBeforeStart(unit, resolver),
     secrets,
     blobMounts,
-    hiddenValues: hidden.filter((value) => !container.Image.includes(value)),
+    sensitiveValues: sensitive.filter((value) => !container.Image.includes(value)),
     unsafeEmptyVariables,
   }
 }

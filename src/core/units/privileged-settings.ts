@@ -1,6 +1,6 @@
 /**
  * Finds the settings that give a unit access to its host or to other units' data: host mounts, devices,
- * host namespaces and others. Only a token with the right `privileged` may submit such a unit.
+ * host namespaces and others. Only a token with the permission `privileged` may submit such a unit.
  *
  * The rules follow the `baseline` level of the Kubernetes Pod Security Standards, with two differences.
  * Host ports other than Jangada's own are allowed, because a unit is reached through them, and the scheduler assigns them. The rules also
@@ -64,7 +64,7 @@ const defaultCapabilities: ReadonlySet<string> = new Set([
 const harmlessSecurityOption = /^(?:no-new-privileges(?:[:=]true)?|apparmor[:=]docker-default)$/
 
 /**
- * Other log drivers connect to addresses and sockets, and read files, with the rights of the engine. If no driver
+ * Other log drivers connect to addresses and sockets, and read files, with the permissions of the engine. If no driver
  * is set, the engine uses its default driver, whose options are not known here.
  */
 const localLogDrivers: ReadonlySet<string> = new Set(['', 'json-file', 'local', 'journald', 'none'])
@@ -87,7 +87,7 @@ const networkSettings = effectOf(
   'remove the flag',
 )
 const device = effectOf('gives the container a device of its machine')
-const hostRights = effectOf('gives the container rights on its machine')
+const hostPermissions = effectOf('gives the container permissions on its machine')
 const confinement = effectOf('changes how the container is confined')
 const mountOptions = effectOf('mounts with options of its own')
 const enginePlugin = effectOf('lets a plugin of the engine decide what the container reaches')
@@ -186,11 +186,11 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
   CapAdd: (names) =>
     names.flatMap((name) => {
       const isDefault = defaultCapabilities.has(name.toUpperCase().replace(/^CAP_/, ''))
-      return useIf(!isDefault, 'cap-add', name, hostRights)
+      return useIf(!isDefault, 'cap-add', name, hostPermissions)
     }),
   CapDrop: none,
   GroupAdd: none,
-  Privileged: (on) => useIf(on, 'privileged', '', hostRights),
+  Privileged: (on) => useIf(on, 'privileged', '', hostPermissions),
   ReadonlyRootfs: none,
   SecurityOpt: (options) =>
     options.flatMap((option) =>

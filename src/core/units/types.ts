@@ -260,7 +260,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
    * flag more permissive than intended. Without this field, such a unit is refused.
    */
   readonly mayUseEmptyVariables?: true
-  /** Copied from the unit's record: its sender had the right to submit host units. */
+  /** Copied from the unit's record: its sender had the permission to submit host units. */
   readonly mayRunOnHost?: true
 }
 
@@ -315,10 +315,10 @@ export type ContainerResult =
       /** The agent unpacks these blobs and adds their mounts to `container`. */
       readonly blobMounts: readonly BlobMount[]
       /**
-       * Values from environment files that may be passwords. Messages must not quote them (`hideValues`).
+       * Values from environment files that may be passwords. Messages must not quote them (`redactValues`).
        * Values in the image's name are left out, because everybody who may list units sees that name.
        */
-      readonly hiddenValues: readonly string[]
+      readonly sensitiveValues: readonly string[]
       /**
        * Messages about empty variables that make a flag more permissive than intended. Empty unless the unit
        * has `mayUseEmptyVariables`, because any other unit is refused in that case.

@@ -47,7 +47,7 @@ import { VolumeGuard } from './volume-guard.ts'
 import { PreviousRuns } from './previous-runs.ts'
 import { stopNoticeTimeoutMsMin, HeartbeatLoop } from './heartbeat.ts'
 import { type MachineFacts, register } from './register.ts'
-import { readStoredUnitNames, readReportedStates, RemovedPlacements } from './remembered-units.ts'
+import { readStoredUnitNames, readReportedStates, RemovedPlacements } from './stored-units.ts'
 import { Reports } from './reports.ts'
 import { historyAfterStart, type StartAction, type StartOutcome } from './starts.ts'
 import { StuckContainers } from './stuck-containers.ts'
@@ -191,7 +191,7 @@ export class Agent {
     void this.#resources.addresses.run()
     void this.#retryUntilDone('cannot read the last unit states', async () => {
       // The first report may quote the output of a container. Load the secrets before it, so that they can be
-      // hidden there.
+      // redacted there.
       await this.#unitSecrets.load()
       this.#previousStates = await readReportedStates(this.#options.store, this.#options.machineId)
       this.#reconcile('placements')
@@ -335,7 +335,7 @@ export class Agent {
       permits: new Permits({ ...options, onChange: () => this.#reconcile('placements') }),
       jobInstances: new JobInstances({
         ...options,
-        hide: (...args) => this.#unitSecrets.hide(...args),
+        redact: (...args) => this.#unitSecrets.redact(...args),
       }),
       unused: new UnusedResources({ ...options, removeUnused }),
     }
@@ -344,7 +344,7 @@ export class Agent {
   #createLastOutputLines(): LastOutputLines {
     return new LastOutputLines({
       ...this.#options,
-      hide: (unit, text) => this.#unitSecrets.hide(unit, text),
+      redact: (unit, text) => this.#unitSecrets.redact(unit, text),
       onChange: () => this.#reconcile('work'),
     })
   }
@@ -636,13 +636,13 @@ export class Agent {
       nextMs === Infinity ? undefined : clock.after(nextMs - nowMs, () => this.#reconcile('clock'))
   }
 
-  /** Hides secrets in the output of health checks, which the state of a unit quotes. */
+  /** Redacts secrets in the output of health checks, which the state of a unit quotes. */
   #withoutSecrets(containers: readonly ContainerFacts[]): readonly ContainerFacts[] {
     return containers.map((container) => {
       const { health } = container
       const unit = ownerOf(container)?.unit
       if (health === undefined || unit === undefined) return container
-      const output = this.#unitSecrets.hide(unit, health.output)
+      const output = this.#unitSecrets.redact(unit, health.output)
       return { ...container, health: { ...health, output } }
     })
   }

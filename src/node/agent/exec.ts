@@ -54,7 +54,7 @@ export type ExecCommand = Type.Static<typeof execCommandSchema>
 const checkStart = checker(
   Type.Object({
     unit: Type.String({ maxLength: 256 }),
-    /** The hash of the unit file that the sender's rights were checked against. */
+    /** The hash of the unit file that the sender's permissions were checked against. */
     hash: Type.Optional(Type.String({ maxLength: 256 })),
     /** A secret that only the caller knows. */
     session: Type.String({ minLength: 32, maxLength: 32 }),

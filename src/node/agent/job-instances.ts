@@ -73,8 +73,8 @@ export interface JobInstancesOptions {
   readonly resultDirectories: ResultDirectories
   readonly jobReports: JobReports
   readonly specOf: (unit: UnitName, hash: string) => ContainerUnitSpec | undefined
-  /** Hides the unit's secrets in its output. */
-  readonly hide: (unit: UnitName, text: string) => string
+  /** Redacts the unit's secrets in its output. */
+  readonly redact: (unit: UnitName, text: string) => string
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -291,15 +291,15 @@ export class JobInstances {
 
   /** The output is empty if the engine cannot provide it, for example with `--log-driver none`. */
   async #readOutput(unit: UnitName, id: string): Promise<string> {
-    const { containers, clock, log, hide } = this.#options
+    const { containers, clock, log, redact } = this.#options
     const timeout = new AbortController()
     const timer = clock.after(outputTimeoutMs, () => timeout.abort())
     const last = new LastLines(outputLinesMax, Infinity)
     try {
       const options = { tail: outputLinesMax, follow: false }
       for await (const lines of containers.logs(id, options, timeout.signal)) {
-        // Hide secrets before a line is cut, because a part of a secret would not be recognised.
-        const cut = (text: string): string => hide(unit, text).slice(-jobLimits.outputLength)
+        // Redact secrets before a line is cut, because a part of a secret would not be recognised.
+        const cut = (text: string): string => redact(unit, text).slice(-jobLimits.outputLength)
         last.add(lines.map((line) => ({ ...line, text: cut(line.text) })))
       }
     } catch (error) {
@@ -307,7 +307,7 @@ export class JobInstances {
     } finally {
       timer.cancel()
     }
-    const text = hide(unit, last.lines.map((line) => `${line.text}\n`).join(''))
+    const text = redact(unit, last.lines.map((line) => `${line.text}\n`).join(''))
     return text.slice(-jobLimits.outputLength).toWellFormed()
   }
 

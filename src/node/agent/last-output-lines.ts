@@ -21,8 +21,8 @@ export interface LastOutputLinesOptions {
   readonly containers: Pick<Containers, 'logs'>
   readonly clock: Clock
   readonly log: Log
-  /** Hides the unit's secrets in its output. */
-  readonly hide: (unit: UnitName, text: string) => string
+  /** Redacts the unit's secrets in its output. */
+  readonly redact: (unit: UnitName, text: string) => string
   /** Called when the message that `explain` returns for a unit has changed. */
   readonly onChange: () => void
 }
@@ -72,7 +72,7 @@ export class LastOutputLines {
   }
 
   async #readLine(unit: UnitName, line: LastLine): Promise<void> {
-    const { containers, clock, log, hide, onChange } = this.#options
+    const { containers, clock, log, redact, onChange } = this.#options
     const timeout = new AbortController()
     const timer = clock.after(logsTimeoutMs, () => timeout.abort())
     const last = new LastLines(linesToRead, Infinity)
@@ -88,8 +88,8 @@ export class LastOutputLines {
     } finally {
       timer.cancel()
     }
-    // Hide secrets before truncating the line, because a truncated secret would not be recognised.
-    const text = lastLineOf(hide(unit, last.lines.map((each) => each.text).join('\n')))
+    // Redact secrets before truncating the line, because a truncated secret would not be recognised.
+    const text = lastLineOf(redact(unit, last.lines.map((each) => each.text).join('\n')))
     if (text === line.text) return
     line.text = text
     onChange()

@@ -109,7 +109,7 @@ export class PlacedUnits implements RangeCopy {
     return this.#fileOf(unit, hash)?.asHostUnit?.()
   }
 
-  /** The units that a container unit requires, if its sender had the right to start host units. */
+  /** The units that a container unit requires, if its sender had the permission to start host units. */
   mayStart(unit: UnitName, hash: string): readonly string[] {
     const spec = this.specOf(unit, hash)
     return spec?.mayRunOnHost ? [...spec.dependencies.requires, ...spec.dependencies.bindsTo] : []

@@ -17,7 +17,7 @@ import type {
   UnitHistory,
   Work,
 } from '../../core/reconcile/types.ts'
-import { hideValues } from '../../core/units/hidden-values.ts'
+import { redactValues } from '../../core/units/redaction.ts'
 import { defaultTimeoutMs } from '../../core/units/service.ts'
 import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -81,7 +81,7 @@ export interface StartsOptions extends ContainerContext {
     report: (message: string) => void,
     signal: AbortSignal,
   ) => Promise<void>
-  readonly secrets: Pick<UnitSecrets, 'addToContainer' | 'findProblem' | 'hide'>
+  readonly secrets: Pick<UnitSecrets, 'addToContainer' | 'findProblem' | 'redact'>
   readonly blobs: Pick<UnitBlobs, 'addToContainer' | 'unpack'>
   readonly jobInstances: Pick<JobInstances, 'addToContainer'>
   readonly networks: Pick<UnitNetworks, 'create'>
@@ -240,8 +240,8 @@ export class Starts {
         return { kind: 'failed', timedOut: true, isImageFailure: isPulling, message }
       }
       if (isJangadaError(error, 'JGD_ENGINE_DOWN')) return { kind: 'engine-down' }
-      const reason = hideValues(describeError(error), ready?.hiddenValues ?? [])
-      const message = this.#options.secrets.hide(action.unit, reason)
+      const reason = redactValues(describeError(error), ready?.sensitiveValues ?? [])
+      const message = this.#options.secrets.redact(action.unit, reason)
       // The engine refused the start, perhaps because a container that is being stopped still holds a port.
       if (isJangadaError(error, 'JGD_BAD_REQUEST') && (wasStopping || isStoppingContainers())) {
         report('preparing', `waits until units that are being stopped here have ended: ${message}`)

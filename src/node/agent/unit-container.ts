@@ -11,7 +11,7 @@ import type { Action } from '../../core/reconcile/types.ts'
 import { containerFor } from '../../core/units/container.ts'
 import { containerInMode } from '../../core/units/docker-setters.ts'
 import { environmentFileBytesMax } from '../../core/units/environment.ts'
-import { hideValues } from '../../core/units/hidden-values.ts'
+import { redactValues } from '../../core/units/redaction.ts'
 import type { ContainerResult, ContainerUnitSpec } from '../../core/units/types.ts'
 import type { Host } from '../../ports/host.ts'
 
@@ -55,7 +55,7 @@ export async function containerForStart(
  * the containers by the names that the agent gave them.
  */
 function withLinks(
-  { container, hiddenValues }: ReadyContainer,
+  { container, sensitiveValues }: ReadyContainer,
   engineContainerName: ContainerContext['engineContainerName'],
 ): ContainerSpec {
   const { Links } = container.HostConfig ?? {}
@@ -65,14 +65,14 @@ function withLinks(
     const engineName = engineContainerName(name)
     if (engineName !== undefined) return `${engineName}:${alias}`
     const reason = `--link ${link}: no unit on this machine runs a container named ${name}`
-    throw new JangadaError('JGD_UNIT_UNSUPPORTED', hideValues(reason, hiddenValues))
+    throw new JangadaError('JGD_UNIT_UNSUPPORTED', redactValues(reason, sensitiveValues))
   })
   return { ...container, HostConfig: { ...container.HostConfig, Links: links } }
 }
 
 /** Replaces the names in `--volumes-from`, as `withLinks` does in links. */
 function withVolumesFrom(
-  { container, hiddenValues }: ReadyContainer,
+  { container, sensitiveValues }: ReadyContainer,
   { engineContainerName }: ContainerContext,
 ): ContainerSpec {
   const VolumesFrom = container.HostConfig?.VolumesFrom?.map((source) => {
@@ -80,7 +80,7 @@ function withVolumesFrom(
     const engineName = engineContainerName(name)
     if (engineName !== undefined) return [engineName, ...mode].join(':')
     const reason = `--volumes-from ${source}: no unit on this machine runs a container named ${name}`
-    throw new JangadaError('JGD_UNIT_UNSUPPORTED', hideValues(reason, hiddenValues))
+    throw new JangadaError('JGD_UNIT_UNSUPPORTED', redactValues(reason, sensitiveValues))
   })
   if (VolumesFrom === undefined) return container
   return { ...container, HostConfig: { ...container.HostConfig, VolumesFrom } }

@@ -8,7 +8,7 @@ import type { ContainerSpec, Mount } from '../../base/container-spec.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import { parseEnvironmentFile } from '../../core/units/environment.ts'
-import { hideSecrets } from '../../core/units/hidden-values.ts'
+import { redactSecrets } from '../../core/units/redaction.ts'
 import type { SecretUse } from '../../core/units/secret-uses.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -113,14 +113,14 @@ export class UnitSecrets {
     }
   }
 
-  /** Hides the unit's secrets in a text that other machines and users will read. */
-  hide(unit: string, text: string): string {
+  /** Redacts the unit's secrets in a text that other machines and users will read. */
+  redact(unit: string, text: string): string {
     const values = this.#lastValues.get(unit)
     if (values === undefined) return text
     const secrets = [...values.values()].map(fromUtf8)
     // A secret may be an environment file, and a program may print individual values from it.
     const variables = secrets.flatMap(parseEnvironmentFile).map(([, value]) => value)
-    return hideSecrets(text, [...secrets, ...variables])
+    return redactSecrets(text, [...secrets, ...variables])
   }
 
   async #open(unit: UnitName, uses: readonly SecretUse[]): Promise<Values> {

@@ -636,8 +636,8 @@ export const caRotatedSchema = component('CaRotated', 'The CA after a request to
 })
 export type CaRotated = Shape<typeof caRotatedSchema>
 
-/** The rights that a token or a user has in addition to the scope. */
-export const rightsFields = fieldsOf(records.userSchema, {
+/** The permissions that a token or a user has in addition to the scope. */
+export const permissionsFields = fieldsOf(records.userSchema, {
   privileged: 'With the scope `deploy`: units with privileged settings may be submitted.',
   hostUnits: 'With the scope `deploy`: host units may be submitted.',
   units: 'Patterns of unit names. If set, access is limited to matching units.',
@@ -656,7 +656,7 @@ const tokenRowSchema = component('TokenRow', 'A token, without its secret.', {
     roleCeiling: 'For a join token: the highest role of the machines that join with it.',
     usesLeft: 'For a join token: the number of machines that may still join with it.',
   }),
-  ...rightsFields,
+  ...permissionsFields,
   ...lifetimeFields,
   namesEarlierCa: flag('The token pins a CA that has since been replaced. The token still works.'),
 })
@@ -677,7 +677,7 @@ export type TokenCreated = Shape<typeof tokenCreatedSchema>
 
 const userRowSchema = component('UserRow', 'A person or program with a certificate.', {
   ...fieldsOf(records.userSchema, { name: 'The name of the user.', scope: 'The scope.' }),
-  ...rightsFields,
+  ...permissionsFields,
   ...lifetimeFields,
 })
 export type UserRow = Shape<typeof userRowSchema>

@@ -1,4 +1,4 @@
-/** The HTTP API of one node, as the web server needs it: routes, rights and errors. */
+/** The HTTP API of one node, as the web server needs it: routes, permissions and errors. */
 import { alertRoutes } from './alerts/alerts.ts'
 import { autoscalerRoutes } from './autoscalers/autoscalers.ts'
 import type { ApiContext } from './context.ts'
@@ -49,7 +49,7 @@ import { authorize } from './auth.ts'
 import { codedError, notFound } from './errors.ts'
 import { dashboardRoutes } from './dashboard/routes.ts'
 import { fleetApi } from './fleet/fleet.ts'
-import type { ApiClient, Caller, RouteGroup, RouteRights } from './route.ts'
+import type { ApiClient, Caller, RouteGroup, RoutePermissions } from './route.ts'
 import { upToDateMs } from '../replica/freshness-check.ts'
 import { RecentCopy } from '../replica/recent-copy.ts'
 import { OpenRequests } from './open-requests.ts'
@@ -68,8 +68,8 @@ export interface Api {
    */
   readonly groups: readonly RouteGroup[]
   readonly compileSchema: typeof compileSchema
-  /** Identifies the client. Rejects when it may not use a route with these rights. */
-  authorize(client: ApiClient, rights: RouteRights): Promise<Caller>
+  /** Identifies the client. Rejects when it may not use a route with these permissions. */
+  authorize(client: ApiClient, permissions: RoutePermissions): Promise<Caller>
 }
 
 const mainRoutes = [
@@ -164,12 +164,12 @@ export function checkedAccess(
 ): Pick<Api, 'authorize'> & { readonly openRequests: OpenRequests } {
   const copy = new RecentCopy(context.store, context.clock)
   return {
-    authorize: async (client, rights) => {
+    authorize: async (client, permissions) => {
       const { bearer, user, peer } = client
       // On a restricted worker, the voter that answers the request checks its sender.
-      const isCheckedHere = rights.access !== 'open' && context.apiForwarder?.() === undefined
+      const isCheckedHere = permissions.access !== 'open' && context.apiForwarder?.() === undefined
       if (isCheckedHere && (bearer ?? user ?? peer) !== undefined) await copy.refresh(upToDateMs)
-      return authorize(context, client, rights)
+      return authorize(context, client, permissions)
     },
     openRequests: new OpenRequests({
       clock: context.clock,

@@ -50,7 +50,7 @@ export const recordingRevisions = (store: StoreAccess): StoreAccess => ({
 export function currentAuthor(machineName: string): Author | undefined {
   const caller = currentWrites.getStore()?.caller
   if (caller?.kind === 'root') return { kind: 'root', name: machineName }
-  return caller && 'rights' in caller ? { kind: caller.kind, name: caller.id } : undefined
+  return caller && 'permissions' in caller ? { kind: caller.kind, name: caller.id } : undefined
 }
 
 type AuditContext = Pick<ApiContext, 'audit' | 'clock'>
@@ -205,7 +205,7 @@ function claimedIdentity({ bearer, user }: ApiClient): Pick<AuditEntry, 'caller'
   return id === undefined ? { caller: 'anonymous' } : { caller: 'token', id }
 }
 
-/** Records a request whose sender could not prove who it is, or has too few rights. */
+/** Records a request whose sender could not prove who it is, or has too few permissions. */
 export function recordRefusal(context: AuditContext, request: FailedRequest, error: unknown): void {
   const result = resultOf(error)
   const { client } = request

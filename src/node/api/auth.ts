@@ -1,4 +1,4 @@
-/** Authorization: identifies the client and checks its rights. */
+/** Authorization: identifies the client and checks its permissions. */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { admissions, machines, members, users } from '../../core/records/keyspace.ts'
 import { isListedKey } from '../../core/trust/admission.ts'
@@ -11,14 +11,14 @@ import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { authorizeBearer } from '../enrol/tokens.ts'
 import type { ApiContext } from './context.ts'
-import type { ApiClient, Caller, ClientRights, RouteRights } from './route.ts'
+import type { ApiClient, Caller, ClientPermissions, RoutePermissions } from './route.ts'
 
 /**
  * Resolves with the verified sender. Rejects with JGD_UNAUTHENTICATED, JGD_FORBIDDEN, JGD_TOKEN_INVALID,
  * JGD_TOKEN_EXPIRED, JGD_CERTIFICATE_EXPIRED, JGD_KEY_UNKNOWN or JGD_WRONG_CLUSTER.
  *
  * Requests on the socket come from root, and may do everything. There are two exceptions: a request with a
- * token has only the rights of the token, and on a machine that was admitted as a worker, root has no rights
+ * token has only the permissions of the token, and on a machine that was admitted as a worker, root has no permissions
  * in the cluster.
  *
  * The certificate of a machine gives access only to routes with `access: 'machine'`, such as its renewal. A machine
@@ -27,7 +27,7 @@ import type { ApiClient, Caller, ClientRights, RouteRights } from './route.ts'
 export async function authorize(
   context: ApiContext,
   client: ApiClient,
-  { access, isNeverForwarded, limitedTokens = 'refused' }: RouteRights,
+  { access, isNeverForwarded, limitedTokens = 'refused' }: RoutePermissions,
 ): Promise<Caller> {
   if (access === 'open') return { kind: 'anonymous' }
   if (access === 'machine') return authorizeMachine(context, client)
@@ -37,7 +37,7 @@ export async function authorize(
   if (isThisMachineRestrictedWorker && !(isRoot && isNeverForwarded === true)) {
     // This machine forwards the request to a voter, which checks the token.
     if (bearer !== undefined && isNeverForwarded !== true) return { kind: 'anonymous' }
-    throw isRoot ? noRightsOnWorkerError(access) : await cannotCheckError(context)
+    throw isRoot ? noPermissionsOnWorkerError(access) : await cannotCheckError(context)
   }
   // A restricted worker cannot check tokens, so it ignores a token that root sends.
   if (isRoot && (bearer === undefined || isThisMachineRestrictedWorker)) return { kind: 'root' }
@@ -46,14 +46,14 @@ export async function authorize(
       throw isRoot ? withRootHint(error) : error
     })
     if (limitedTokens === 'refused') requireUnlimited(token)
-    return { kind: 'token', id: token.id, rights: token }
+    return { kind: 'token', id: token.id, permissions: token }
   }
   if (user === undefined) throw missingCredentialsError(client, access)
   const record = (await readLocalRecord(context.store, users, user.name))?.value
   const verdict = checkUser({ ...user, record, nowMs: context.clock.wallMs() }, access)
   if (verdict.kind === 'refused') throw errorOf(verdict)
   if (limitedTokens === 'refused') requireUnlimited(verdict.record)
-  return { kind: 'user', id: user.name, rights: verdict.record }
+  return { kind: 'user', id: user.name, permissions: verdict.record }
 }
 
 /**
@@ -87,8 +87,8 @@ async function authorizeMachine(
   )
 }
 
-function requireUnlimited(rights: ClientRights): void {
-  const limits = limitsOf(rights)
+function requireUnlimited(permissions: ClientPermissions): void {
+  const limits = limitsOf(permissions)
   if (limits === undefined) return
   const message = `your access is limited to ${limitsText(limits)}, and this request concerns the whole cluster`
   throw new JangadaError('JGD_FORBIDDEN', message, {
@@ -99,10 +99,10 @@ function requireUnlimited(rights: ClientRights): void {
 const errorOf = ({ code, message, hint }: Omit<Refusal, 'kind'>): JangadaError =>
   new JangadaError(code, message, hint === undefined ? {} : { hint })
 
-const noRightsOnWorkerError = (access: ApiScope): JangadaError =>
+const noPermissionsOnWorkerError = (access: ApiScope): JangadaError =>
   new JangadaError(
     'JGD_UNAUTHENTICATED',
-    'this machine was admitted as a worker, so even root has no rights in the cluster here',
+    'this machine was admitted as a worker, so even root has no permissions in the cluster here',
     {
       hint: `run the command on a voter, or set JANGADA_TOKEN to a token: jangada token create --scope ${access}`,
     },

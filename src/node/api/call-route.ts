@@ -24,7 +24,7 @@ export interface RouteAnswer {
   readonly chunks?: AsyncIterable<Uint8Array | string>
 }
 
-/** Checks the rights and the schemas, as the web server does, and runs the handler. Never rejects. */
+/** Checks the permissions and the schemas, as the web server does, and runs the handler. Never rejects. */
 export async function callRoute(
   api: { authorize(client: ApiClient, route: Route): Promise<Caller> },
   call: RouteCall,

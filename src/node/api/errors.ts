@@ -39,6 +39,6 @@ export function codedError(
   })
 }
 
-/** The client could not prove who it is, or has too few rights. */
+/** The client could not prove who it is, or has too few permissions. */
 export const isRefusal = (error: unknown): boolean =>
   isJangadaError(error) && (error.status === 401 || error.status === 403)

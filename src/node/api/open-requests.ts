@@ -12,9 +12,9 @@ import {
   type ApiReply,
   type ApiRequest,
   type Caller,
-  type ClientRights,
+  type ClientPermissions,
   type Route,
-  type RouteRights,
+  type RoutePermissions,
   uploadOf,
 } from './route.ts'
 
@@ -23,16 +23,16 @@ const checkEveryMs = 400
 
 interface OpenRequest {
   readonly client: ApiClient
-  /** The rights that the client had when the request began. */
-  readonly rights: ClientRights
-  readonly route: RouteRights
+  /** The permissions that the client had when the request began. */
+  readonly permissions: ClientPermissions
+  readonly route: RoutePermissions
   readonly revoked: AbortController
 }
 
 export interface OpenRequestsOptions {
   readonly clock: Clock
   /** Rejects when the client may not send this request any more. Reads records that are current. */
-  readonly authorize: (client: ApiClient, route: RouteRights) => Promise<Caller>
+  readonly authorize: (client: ApiClient, route: RoutePermissions) => Promise<Caller>
 }
 
 export class OpenRequests {
@@ -52,16 +52,21 @@ export class OpenRequests {
       ...route,
       handler: (request: ApiRequest, reply: ApiReply): unknown => {
         const { caller } = request
-        return 'rights' in caller
-          ? this.#handle(route, request, reply, caller.rights)
+        return 'permissions' in caller
+          ? this.#handle(route, request, reply, caller.permissions)
           : route.handler(request, reply)
       },
     }))
     return { ...group, routes }
   }
 
-  #handle(route: Route, request: ApiRequest, reply: ApiReply, rights: ClientRights): unknown {
-    const open = { client: request.client, rights, route, revoked: new AbortController() }
+  #handle(
+    route: Route,
+    request: ApiRequest,
+    reply: ApiReply,
+    permissions: ClientPermissions,
+  ): unknown {
+    const open = { client: request.client, permissions, route, revoked: new AbortController() }
     const { signal } = open.revoked
     const upload = uploadOf(request.body)
     // `...request` would miss these fields, because fastify defines them in the prototype.
@@ -142,9 +147,9 @@ export class OpenRequests {
     if (first === undefined) return
     try {
       const caller = await this.#options.authorize(first.client, first.route)
-      const current = 'rights' in caller ? caller.rights : undefined
-      for (const { rights, revoked } of requests) {
-        if (!hasSameRights(rights, current)) revoked.abort(changedRightsError())
+      const current = 'permissions' in caller ? caller.permissions : undefined
+      for (const { permissions, revoked } of requests) {
+        if (!hasSamePermissions(permissions, current)) revoked.abort(changedPermissionsError())
       }
     } catch (error) {
       // Other errors, such as a store that cannot be read, say nothing about the client.
@@ -155,13 +160,15 @@ export class OpenRequests {
 }
 
 /**
- * A handler may have checked more than the scope of its route, so any change of the rights ends the request.
+ * A handler may have checked more than the scope of its route, so any change of the permissions ends the request.
  */
-const hasSameRights = (before: ClientRights, current: ClientRights | undefined): boolean =>
-  JSON.stringify(before) === JSON.stringify(current)
+const hasSamePermissions = (
+  before: ClientPermissions,
+  current: ClientPermissions | undefined,
+): boolean => JSON.stringify(before) === JSON.stringify(current)
 
-const changedRightsError = (): JangadaError =>
-  new JangadaError('JGD_FORBIDDEN', 'the rights of this client have changed', {
+const changedPermissionsError = (): JangadaError =>
+  new JangadaError('JGD_FORBIDDEN', 'the permissions of this client have changed', {
     hint: 'send the request again',
   })
 

@@ -46,8 +46,8 @@ export interface ApiClient {
   readonly onVerified?: () => void
 }
 
-/** The rights of a token or a user: see `core/records/schemas.ts`. */
-export type ClientRights = Pick<
+/** The permissions of a token or a user: see `core/records/schemas.ts`. */
+export type ClientPermissions = Pick<
   TokenRecord,
   'scope' | 'privileged' | 'hostUnits' | 'units' | 'machines'
 >
@@ -60,7 +60,11 @@ export type Caller =
    * A client with an API token, or a user with a certificate. `id`: the id of the token, or the name of the
    * user.
    */
-  | { readonly kind: 'token' | 'user'; readonly id: string; readonly rights: ClientRights }
+  | {
+      readonly kind: 'token' | 'user'
+      readonly id: string
+      readonly permissions: ClientPermissions
+    }
   | { readonly kind: 'machine'; readonly machineId: string }
   /**
    * The sender of a request to an `open` route. On a restricted worker, also the sender of a request that a
@@ -170,7 +174,7 @@ export interface Route<
   readonly access: Access
   /**
    * How the route treats a token that is limited to some units or machines. By default it is refused.
-   * `filtered`: the handler uses `rights.ts` to leave out or refuse everything that the token does not cover.
+   * `filtered`: the handler uses `permissions.ts` to leave out or refuse everything that the token does not cover.
    */
   readonly limitedTokens?: LimitedTokens
   /**
@@ -204,7 +208,7 @@ export interface Route<
 }
 
 /** The fields of a route that `auth.ts` needs. */
-export type RouteRights = Pick<Route, 'access' | 'isNeverForwarded' | 'limitedTokens'>
+export type RoutePermissions = Pick<Route, 'access' | 'isNeverForwarded' | 'limitedTokens'>
 
 /** Routes that share a prefix and the form of their errors. */
 export interface RouteGroup {

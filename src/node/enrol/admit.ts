@@ -113,7 +113,7 @@ function requireDiskPermission(
   })
 }
 
-/** The rights that a machine gets when an operator admits it without options. */
+/** The permissions that a machine gets when an operator admits it without options. */
 export async function defaultGrant(
   store: RecordStore,
   admission: AdmissionRecord,

@@ -13,7 +13,7 @@ import {
   type TokenFacts,
   type TokenScope,
 } from '../../core/trust/token-check.ts'
-import { limitsOf, parseUnitPattern, rightsText } from '../../core/trust/token-limits.ts'
+import { limitsOf, parseUnitPattern, permissionsText } from '../../core/trust/token-limits.ts'
 import {
   formatToken,
   parseBearer,
@@ -33,10 +33,10 @@ import type { EnrolContext } from './context.ts'
 export const joinTokenUsesMax = 10_000
 export const tokenLifetimeMsMax = 20 * 365 * 86_400_000
 
-/** The rights that a token or user has in addition to its scope: see `core/records/schemas.ts`. */
-export type TokenRights = Pick<TokenRecord, 'privileged' | 'hostUnits' | 'units' | 'machines'>
+/** The permissions that a token or user has in addition to its scope: see `core/records/schemas.ts`. */
+export type TokenPermissions = Pick<TokenRecord, 'privileged' | 'hostUnits' | 'units' | 'machines'>
 
-export interface TokenRequest extends TokenRights {
+export interface TokenRequest extends TokenPermissions {
   readonly scope: TokenScope
   readonly roleCeiling: TokenRecord['roleCeiling']
   /** The number of machines that may join with the token; ignored for API scopes. */
@@ -44,7 +44,7 @@ export interface TokenRequest extends TokenRights {
   readonly lifetimeMs: number
 }
 
-interface MintInput extends Pick<TokenText, 'use' | 'clusterId' | 'pin'>, TokenRights {
+interface MintInput extends Pick<TokenText, 'use' | 'clusterId' | 'pin'>, TokenPermissions {
   readonly scope: TokenScope
   readonly roleCeiling: TokenRecord['roleCeiling']
   readonly usesLeft: number
@@ -78,14 +78,14 @@ export async function createToken(
     throw outOfBoundsError(`a join token has 1 to ${joinTokenUsesMax} uses`)
   }
   checkLifetime(lifetimeMs)
-  const rights = checkRights(scope, {
+  const permissions = checkPermissions(scope, {
     ...(privileged && { privileged }),
     ...(hostUnits && { hostUnits }),
     ...(units && { units }),
     ...(machines && { machines }),
   })
   const minted = mintToken(context, {
-    ...rights,
+    ...permissions,
     use,
     clusterId: context.clusterId,
     pin: context.crypto.keyHashOf(caCertificatePem),
@@ -95,7 +95,7 @@ export async function createToken(
     expiresMs: context.clock.wallMs() + lifetimeMs,
   })
   const { id } = minted.record
-  const more = rightsText(rights)
+  const more = permissionsText(permissions)
   const message = `token ${id} was created with the scope ${scope}${more === '' ? '' : ` (${more})`}`
   const then = [
     tokens.put(minted.record, id),
@@ -111,29 +111,32 @@ export function checkLifetime(lifetimeMs: number): void {
   throw outOfBoundsError('the lifetime is between 1 ms and 20 years')
 }
 
-/** Throws JGD_BAD_REQUEST for rights that have no meaning with the scope. */
-export function checkRights(scope: TokenScope, rights: TokenRights): TokenRights {
-  if ((rights.privileged ?? rights.hostUnits) && scope !== 'deploy') {
-    const right = rights.privileged ? 'be privileged' : 'submit host units'
-    throw new JangadaError('JGD_BAD_REQUEST', `the scope ${scope} cannot ${right}`, {
-      hint: 'only the scope deploy needs this right: admin has it',
+/** Throws JGD_BAD_REQUEST for permissions that have no meaning with the scope. */
+export function checkPermissions(
+  scope: TokenScope,
+  permissions: TokenPermissions,
+): TokenPermissions {
+  if ((permissions.privileged ?? permissions.hostUnits) && scope !== 'deploy') {
+    const action = permissions.privileged ? 'be privileged' : 'submit host units'
+    throw new JangadaError('JGD_BAD_REQUEST', `the scope ${scope} cannot ${action}`, {
+      hint: 'only the scope deploy needs this permission: admin has it',
     })
   }
-  if (limitsOf(rights) !== undefined && (scope === 'admin' || scope === 'machine')) {
+  if (limitsOf(permissions) !== undefined && (scope === 'admin' || scope === 'machine')) {
     throw new JangadaError(
       'JGD_BAD_REQUEST',
       `the scope ${scope} cannot be limited to units or machines`,
       { hint: 'use the scope monitor, read or deploy' },
     )
   }
-  const units = rights.units?.map((text) => {
+  const units = permissions.units?.map((text) => {
     const pattern = parseUnitPattern(text)
     if (pattern !== undefined) return pattern
     throw new JangadaError('JGD_BAD_REQUEST', `"${text}" is not a pattern of unit names`, {
       hint: "write a name such as web.service, or a pattern with * such as 'web-*'",
     })
   })
-  return { ...rights, ...(units && { units }) }
+  return { ...permissions, ...(units && { units }) }
 }
 
 const isWithin = (value: number, min: number, max: number): boolean =>

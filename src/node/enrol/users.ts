@@ -8,25 +8,25 @@ import { users } from '../../core/records/keyspace.ts'
 import type { UserRecord } from '../../core/records/schemas.ts'
 import { backdateMs } from '../../core/trust/certificate.ts'
 import type { ApiScope } from '../../core/trust/token-check.ts'
-import { rightsText } from '../../core/trust/token-limits.ts'
+import { permissionsText } from '../../core/trust/token-limits.ts'
 import { isUserName, userNameLengthMax } from '../../core/trust/user-check.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { decideAndCommit, readRecord, unchanged } from '../cluster-state/record-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { EnrolContext } from './context.ts'
-import { checkLifetime, checkRights, type TokenRights } from './tokens.ts'
+import { checkLifetime, checkPermissions, type TokenPermissions } from './tokens.ts'
 
 /**
  * A new user has the scope `read` without limits. When an existing user gets a new certificate, omitted fields keep
  * their values.
  */
-export interface RequestedRights extends Pick<TokenRights, 'units' | 'machines'> {
+export interface RequestedPermissions extends Pick<TokenPermissions, 'units' | 'machines'> {
   readonly scope?: ApiScope
   readonly privileged?: boolean
   readonly hostUnits?: boolean
 }
 
-export interface UserRequest extends RequestedRights {
+export interface UserRequest extends RequestedPermissions {
   readonly name: string
   /** Proves that the sender holds the user's key. */
   readonly csrPem: string
@@ -64,16 +64,16 @@ export async function addUser(
     if (old !== undefined && !replace) throw userExistsError(name)
     // The record lists the key, so the old certificate would stay valid.
     if (old?.keyHash === keyHash) throw sameKeyError(name)
-    return { v: 1, name, keyHash, ...rightsAfter(requested, old), createdMs, expiresMs }
+    return { v: 1, name, keyHash, ...permissionsAfter(requested, old), createdMs, expiresMs }
   }
   // Refuse before a certificate is issued.
   recordAfter((await readRecord(context.store, users, name))?.value)
-  // A certificate for a key that no record lists gives no rights, so it may be issued first.
+  // A certificate for a key that no record lists gives no permissions, so it may be issued first.
   const certificatePem = await issue({ name, csrPem, expiresMs })
   return decideAndCommit(context.store, async () => {
     const found = await readRecord(context.store, users, name)
     const record = recordAfter(found?.value)
-    const more = rightsText(record)
+    const more = permissionsText(record)
     const message = `user ${name} got a${found === undefined ? '' : ' new'} certificate with the scope ${record.scope}${more === '' ? '' : ` (${more})`}`
     return {
       compare: [unchanged(users.key(name), found)],
@@ -86,10 +86,10 @@ export async function addUser(
   })
 }
 
-function rightsAfter(
-  requested: RequestedRights,
+function permissionsAfter(
+  requested: RequestedPermissions,
   old: Partial<UserRecord> = {},
-): Pick<UserRecord, 'scope'> & TokenRights {
+): Pick<UserRecord, 'scope'> & TokenPermissions {
   const scope = requested.scope ?? old.scope ?? 'read'
   // Only `deploy` can be privileged, and `admin` has no limits.
   const kept = scope === 'admin' ? {} : old
@@ -99,13 +99,13 @@ function rightsAfter(
     units = kept.units,
     machines = kept.machines,
   } = requested
-  const rights = {
+  const permissions = {
     ...(privileged && { privileged }),
     ...(hostUnits && { hostUnits }),
     ...(units && { units }),
     ...(machines && { machines }),
   }
-  return { scope, ...checkRights(scope, rights) }
+  return { scope, ...checkPermissions(scope, permissions) }
 }
 
 /** Deletes a user, whose certificate is then invalid. Rejects with JGD_NOT_FOUND. */
@@ -134,7 +134,7 @@ export async function deleteUser(
 
 /**
  * Issues the certificate, on a machine with the CA's key. The certificate says whose key it is, and gives no
- * rights by itself. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's key.
+ * permissions by itself. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's key.
  */
 export async function issueUserCertificate(
   context: Pick<EnrolContext, 'clusterId' | 'crypto' | 'clock' | 'clusterKeys'>,

@@ -1,5 +1,5 @@
 /** The dependencies of the leader's job controller. */
-import type { JobRights } from '../../core/records/job-schemas.ts'
+import type { JobPermissions } from '../../core/records/job-schemas.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { ParsedFile } from '../../core/units/privileged-settings.ts'
 import type { Crypto } from '../../ports/crypto.ts'
@@ -22,6 +22,6 @@ export interface JobsContext extends Omit<ControllerContext, 'store'> {
   readonly processors: () => number
   /** The number of members whose machines are ready. */
   readonly readyMembers: () => number
-  /** Throws JGD_FORBIDDEN if a user with these rights may not submit the file. */
-  readonly authorizeSubmit: (rights: JobRights, parsed: ParsedFile) => void
+  /** Throws JGD_FORBIDDEN if a user with these permissions may not submit the file. */
+  readonly authorizeSubmit: (permissions: JobPermissions, parsed: ParsedFile) => void
 }

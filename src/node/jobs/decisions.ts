@@ -1,4 +1,4 @@
-/** Decides how the records of a job change when a user or a schedule asks for it. The caller checks the sender's rights. */
+/** Decides how the records of a job change when a user or a schedule asks for it. The caller checks the sender's permissions. */
 import { JangadaError } from '../../base/errors.ts'
 import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../base/jobs.ts'
 import { startingStatus } from '../../core/jobs/progress.ts'
@@ -70,7 +70,7 @@ export function requireValidTable(spec: JobSpec): void {
  */
 export async function decideStart(
   context: DecisionContext,
-  fields: Pick<JobRecord, 'name' | 'spec' | 'rights' | 'schedule'>,
+  fields: Pick<JobRecord, 'name' | 'spec' | 'permissions' | 'schedule'>,
 ): Promise<Decision<JobAndStatus>> {
   const { name } = fields
   await requireFreeName(context.store, name)

@@ -46,7 +46,7 @@ export function unitOf(
  */
 export function findUnitProblem(
   { authorizeSubmit }: Pick<JobsContext, 'authorizeSubmit'>,
-  { rights }: JobRecord,
+  { permissions }: JobRecord,
   { name, file }: UnitRecord,
 ): string | undefined {
   const parsed = parseUnit(name, file)
@@ -56,7 +56,7 @@ export function findUnitProblem(
   const { spec, options } = parsed
   if (spec.runsAs === 'host') return `a job runs only containers, but ${spec.cause.reason}`
   try {
-    authorizeSubmit(rights, { spec, options })
+    authorizeSubmit(permissions, { spec, options })
     return undefined
   } catch (error) {
     return describeError(error)

@@ -185,8 +185,8 @@ export class OverlayAndPermitController {
     )
     return [...subnets].map(([machine, subnet]) => {
       const encryption = accepted.get(machine)
-      const rights = readingMachines.has(machine) && ({ readsDescriptions: true } as const)
-      return { v: 1, machine, subnet, ...(encryption && { encryption }), ...rights }
+      const permissions = readingMachines.has(machine) && ({ readsDescriptions: true } as const)
+      return { v: 1, machine, subnet, ...(encryption && { encryption }), ...permissions }
     })
   }
 

@@ -57,7 +57,7 @@ const usageAgeMsMax = 2.5 * finestStepMs
 /** A machine deletes its history when it has had no member for this long. */
 const withoutMemberMsMax = 600_000
 
-/** The history as the API reads it. Neither method checks rights. */
+/** The history as the API reads it. Neither method checks permissions. */
 export interface MetricsHistory {
   /**
    * A scope without values has series of nulls. Rejects with JGD_BAD_REQUEST for a range above `historyMs`. On a machine

@@ -1,4 +1,4 @@
-/** Decides how the records of a schedule change when a user asks for it. The caller checks the sender's rights. */
+/** Decides how the records of a schedule change when a user asks for it. The caller checks the sender's permissions. */
 import { JangadaError } from '../../base/errors.ts'
 import { scheduledJobName, scheduleLimits } from '../../base/schedules.ts'
 import { sumOf } from '../../base/sum.ts'

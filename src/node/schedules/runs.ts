@@ -60,7 +60,7 @@ const missedReason = 'the cluster had no leader, or the clock has jumped'
 
 async function decideRun(
   context: DecisionContext,
-  { name, settings, spec, rights }: ScheduleRecord,
+  { name, settings, spec, permissions }: ScheduleRecord,
   scheduledMs: number,
   earlier: readonly EarlierJob[],
 ): Promise<Decision<ScheduledRun>> {
@@ -77,7 +77,7 @@ async function decideRun(
   const overlap = findOverlap(settings, earlier)
   if (overlap !== undefined) return withoutJob('skipped', overlap)
   try {
-    const job = { name: scheduledJobName(name, scheduledMs), spec, rights, schedule: name }
+    const job = { name: scheduledJobName(name, scheduledMs), spec, permissions, schedule: name }
     const start = await decideStart(context, job)
     return { ...start, value: { scheduledMs, outcome: 'started', reason: '' } }
   } catch (error) {

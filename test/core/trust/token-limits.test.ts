@@ -8,7 +8,7 @@ import {
   coversVolume,
   findLimitProblem,
   parseUnitPattern,
-  rightsText,
+  permissionsText,
 } from '../../../src/core/trust/token-limits.ts'
 
 const unit = (changes: object = {}) => ({
@@ -74,10 +74,10 @@ t.test(
   },
 )
 
-t.test('token rights have the same format in lists and events', async (t) => {
-  t.equal(rightsText({}), '')
+t.test('token permissions have the same format in lists and events', async (t) => {
+  t.equal(permissionsText({}), '')
   t.equal(
-    rightsText({ privileged: true, units: ['a*', 'b*'], machines: { disk: ['ssd', 'nvme'] } }),
+    permissionsText({ privileged: true, units: ['a*', 'b*'], machines: { disk: ['ssd', 'nvme'] } }),
     'privileged; units a*, b* and machines disk=ssd|nvme',
   )
 })

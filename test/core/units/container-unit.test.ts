@@ -92,7 +92,7 @@ t.test('the unit file from CoreOS becomes a container on a machine', async (t) =
     },
     secrets: [],
     blobMounts: [],
-    hiddenValues: [],
+    sensitiveValues: [],
     unsafeEmptyVariables: [],
   })
   const bad = onMachine(spec, { '/etc/environment': null })

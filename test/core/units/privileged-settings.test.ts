@@ -66,7 +66,7 @@ const privileged: readonly string[] = [
 ]
 
 for (const flags of privileged) {
-  t.test(`docker run ${flags} needs the right "privileged"`, async (t) => {
+  t.test(`docker run ${flags} needs the permission "privileged"`, async (t) => {
     const [found, ...others] = settingsOf(withFlags(flags))
     const [flag = ''] = flags.match(/--[a-z-]+/) ?? ['--volume']
     t.match(found, `2: ${flag === '--net' ? '--network' : flag}`)
@@ -86,7 +86,7 @@ const harmless: readonly string[] = [
 ]
 
 for (const flags of harmless) {
-  t.test(`docker run ${flags} does not need the right "privileged"`, async (t) =>
+  t.test(`docker run ${flags} does not need the permission "privileged"`, async (t) =>
     t.same(settingsOf(withFlags(flags)), []),
   )
 }
@@ -132,14 +132,17 @@ t.test('a privileged setting is found in every notation', async (t) => {
   ])
 })
 
-t.test('a variable from a host file needs the right "privileged", whatever its use', async (t) => {
-  const file = 'EnvironmentFile=-/etc/%H.env'
-  t.same(settingsOf(withFlags('$OPTIONS -v ${DIR}:/data', file)), [`2: ${file}`])
-  t.same(settingsOf(withFlags('-e A --env-file /etc/b', file)), [
-    `2: ${file}`,
-    '3: --env-file=/etc/b',
-  ])
-})
+t.test(
+  'a variable from a host file needs the permission "privileged", whatever its use',
+  async (t) => {
+    const file = 'EnvironmentFile=-/etc/%H.env'
+    t.same(settingsOf(withFlags('$OPTIONS -v ${DIR}:/data', file)), [`2: ${file}`])
+    t.same(settingsOf(withFlags('-e A --env-file /etc/b', file)), [
+      `2: ${file}`,
+      '3: --env-file=/etc/b',
+    ])
+  },
+)
 
 t.test('a host file is reported even if another flag mentions its path', async (t) => {
   for (const flag of ['--env-file', '--label-file']) {
@@ -147,7 +150,7 @@ t.test('a host file is reported even if another flag mentions its path', async (
   }
 })
 
-t.test('the address of the machine does not need the right "privileged"', async (t) => {
+t.test('the address of the machine does not need the permission "privileged"', async (t) => {
   t.same(settingsOf(withFlags('-p ${COREOS_PRIVATE_IPV4}:80:80 -e COREOS_PUBLIC_IPV4')), [])
 })
 

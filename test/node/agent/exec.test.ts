@@ -49,7 +49,7 @@ t.test('commands that are still starting count towards the limit', async (t) => 
 
 /**
  * After a unit file was replaced, the old container runs until the new one can start, for example until the
- * new image can be pulled. The old container may be privileged, but the rights of a token are checked against
+ * new image can be pulled. The old container may be privileged, but the permissions of a token are checked against
  * the new file. So the request names the hash of that file, and the agent compares it with the container's.
  */
 t.test('a command does not run in the container of an earlier unit file', async (t) => {

@@ -23,7 +23,7 @@ function createFixture(output: (id: string, signal: AbortSignal) => AsyncIterabl
     containers,
     clock: systemClock(),
     log: silentLog,
-    hide: (_unit, text) => text.replaceAll('hunter2', '…'),
+    redact: (_unit, text) => text.replaceAll('hunter2', '…'),
     onChange: () => (changes += 1),
   })
   const explain = (

@@ -137,7 +137,7 @@ t.test('a request whose token is revoked before its last byte arrives does nothi
   t.equal((await node.ask('GET', '/v1/tokens')).value.tokens.length, tokensBefore - 1)
 })
 
-t.test('streams end when the rights of their client change', async (t) => {
+t.test('streams end when the permissions of their client change', async (t) => {
   const node = await startNode()
   const { text: bearer, record } = await newToken(node)
   const { end } = await follow(node, '/v1/logs?unit=web.service&follow', { bearer })

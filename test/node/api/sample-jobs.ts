@@ -16,8 +16,8 @@ export function putJob(
   const table = { kind: 'range', first: 1, last: status.total } as const
   const spec = { file: unitFile('busybox'), table, attempts: 1, retentionMs: 9e8, ...settings }
   const createdMs = status.startedMs ?? clock.wallMs()
-  const rights = { isPrivileged: false }
-  const job: JobRecord = { v: 1, name, spec, rights, createdMs, desired: 'running', round: 1 }
+  const permissions = { isPrivileged: false }
+  const job: JobRecord = { v: 1, name, spec, permissions, createdMs, desired: 'running', round: 1 }
   store.put(
     jobs.put(job, name),
     jobStatuses.put({ ...startingStatus(job, createdMs), ...status }, name),

@@ -194,7 +194,13 @@ t.test('all members keep the table of a schedule that has no job', async (t) => 
   const cluster = new Cluster()
   await cluster.upload('a')
   const schedule: ScheduleRecord = {
-    ...{ v: 1, name: 'load', isPaused: true, activeSinceMs: 0, rights: { isPrivileged: false } },
+    ...{
+      v: 1,
+      name: 'load',
+      isPaused: true,
+      activeSinceMs: 0,
+      permissions: { isPrivileged: false },
+    },
     settings: {
       cron: '@yearly',
       timeZone: 'UTC',

@@ -87,7 +87,7 @@ export class Farm {
     const file = '[Container]\nImage=busybox\nExec=echo ${N}\n'
     const table = { kind: 'range', first: 1, last: rows } as const
     const spec = { file, table, attempts: 1, retentionMs: 3_600_000, ...given }
-    const fields = { name, spec, rights: { isPrivileged: false } }
+    const fields = { name, spec, permissions: { isPrivileged: false } }
     await decideAndCommit(this.store, () => decideStart(this.context, fields))
   }
 

@@ -176,7 +176,7 @@ t.test('a test tells why it failed, and no output or record has a secret', async
   t.match((await jangada('events')).out, /root on n1 +the receiver pager was removed/)
 })
 
-t.test('each client sees the alerts that its rights allow', async (t) => {
+t.test('each client sees the alerts that its permissions allow', async (t) => {
   const { jangada, node } = await makeTestCluster(t)
   t.match((await jangada('alerts')).err, 'no alert fires')
   for (const alert of [lost, failing('mine.service'), failing('other.service')])
@@ -186,8 +186,8 @@ t.test('each client sees the alerts that its rights allow', async (t) => {
     /^SINCE.*\n.*critical +JangadaMachineLost +n2 is lost\n.*mine.service is failing\n/,
   )
   t.match((await jangada('alerts --full')).out, 'Next: logs')
-  const as = async (rights: string, line: string) => {
-    const token = (await jangada(`token create ${rights}`)).out.trim()
+  const as = async (permissions: string, line: string) => {
+    const token = (await jangada(`token create ${permissions}`)).out.trim()
     return jangada(`${line} --token-file -`, { terminal: pipedTerminal(token) })
   }
   t.match((await as('--scope monitor', 'alerts --full')).out, /^(?![^]*Next)[^]*n2 is lost/)

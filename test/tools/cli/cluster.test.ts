@@ -206,19 +206,22 @@ t.test('a script gets only the token, and a user at a terminal also gets a hint'
   t.match(await jangada('token --uses 0'), { code: 2, err: /\nnext: jangada token --help\n$/ })
 })
 
-t.test('a token gets the rights given on the command line, and the list shows them', async (t) => {
-  const { jangada } = await makeTestCluster(t)
-  const limits = '--units web-* --units db --machines disk=ssd --machines disk=nvme'
-  t.match(await jangada(`token create --scope deploy --privileged ${limits}`), { code: 0 })
-  t.match(await jangada('token ls'), {
-    out: /deploy .* privileged; units web-\*, db\.service and machines disk=ssd\|nvme\n/,
-  })
-  t.match(await jangada('token --scope read --machines ssd'), { code: 2, err: /use KEY=VALUE/ })
-  t.match(await jangada('token --scope read --privileged'), {
-    code: 2,
-    err: /cannot be privileged/,
-  })
-})
+t.test(
+  'a token gets the permissions given on the command line, and the list shows them',
+  async (t) => {
+    const { jangada } = await makeTestCluster(t)
+    const limits = '--units web-* --units db --machines disk=ssd --machines disk=nvme'
+    t.match(await jangada(`token create --scope deploy --privileged ${limits}`), { code: 0 })
+    t.match(await jangada('token ls'), {
+      out: /deploy .* privileged; units web-\*, db\.service and machines disk=ssd\|nvme\n/,
+    })
+    t.match(await jangada('token --scope read --machines ssd'), { code: 2, err: /use KEY=VALUE/ })
+    t.match(await jangada('token --scope read --privileged'), {
+      code: 2,
+      err: /cannot be privileged/,
+    })
+  },
+)
 
 t.test('init, join and up get the options of the command line', async (t) => {
   const { jangada, files } = await makeTestCluster(t)

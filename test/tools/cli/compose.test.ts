@@ -10,7 +10,7 @@ import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import { jobs } from '../../../src/core/records/keyspace.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { readScaleTarget } from '../../../src/node/api/autoscalers/target.ts'
-import { rightsOf } from '../../../src/node/api/rights.ts'
+import { permissionsOf } from '../../../src/node/api/permissions.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { projectFiles } from '../../../src/platform/project-files.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
@@ -103,7 +103,7 @@ t.test('"up --canary" updates the first containers, and the next "up" the others
 /** Sets the number of containers of `db`, as its autoscaler does. */
 async function autoscaleDb({ context, store }: Node, count: number): Promise<void> {
   const target = await readScaleTarget(context, 'shop-db@.service')
-  await decideAndCommit(store, () => target.decideCount(rightsOf({ kind: 'root' }), count))
+  await decideAndCommit(store, () => target.decideCount(permissionsOf({ kind: 'root' }), count))
 }
 
 t.test('"up", canaries and "rollback" keep the number that an autoscaler has set', async (t) => {

@@ -71,7 +71,7 @@ t.test('options override variables, and variables override the current context',
   t.equal(await whoAnswers(), 'local')
 })
 
-t.test('a given token limits the rights of a command with a context', async (t) => {
+t.test('a given token limits the permissions of a command with a context', async (t) => {
   const { jangada, files, prod, withVariables } = await setUp(t)
   await jangada('context use prod')
   const token = (await prod.jangada('token --scope read')).out.trim()

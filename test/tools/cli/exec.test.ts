@@ -173,7 +173,7 @@ async function open(node: Node, frame: object): Promise<Answer> {
   return node.ask('POST', '/v1/units/web.service/exec', undefined, { upload: upload() })
 }
 
-t.test('a client cannot name another unit after its rights were checked', async (t) => {
+t.test('a client cannot name another unit after its permissions were checked', async (t) => {
   const { node } = await makeTestCluster(t, { unitExec: echo })
   commands.length = 0
   const answer = await open(node, { command: ['sh'], unit: 'privileged.service', hash: 'other' })

@@ -6,12 +6,12 @@ import { utf8 } from '../../../src/base/bytes.ts'
 import { unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents, type TestCluster } from './fixture.ts'
 
-/** Creates a token with these rights. Returns an environment in which commands send that token. */
+/** Creates a token with these permissions. Returns an environment in which commands send that token. */
 async function withToken(
   { node }: TestCluster,
-  rights: Pick<Parameters<typeof createToken>[2], 'scope' | 'units' | 'machines'>,
+  permissions: Pick<Parameters<typeof createToken>[2], 'scope' | 'units' | 'machines'>,
 ): Promise<{ openNode: () => HttpClient }> {
-  const request = { roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...rights } as const
+  const request = { roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...permissions } as const
   const { text: bearer } = await createToken(
     node.context,
     node.init.files.caCertificatePem,

@@ -2,7 +2,7 @@
 import t from 'tap'
 import { makeTestCluster } from './fixture.ts'
 
-t.test('on the socket, a command with a token has only the rights of the token', async (t) => {
+t.test('on the socket, a command with a token has only the permissions of the token', async (t) => {
   const { jangada, files } = await makeTestCluster(t)
   files.set('read', (await jangada('token --scope read')).out)
   t.match(await jangada('machines --token-file read'), { code: 0, out: /n1/ })

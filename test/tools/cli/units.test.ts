@@ -217,7 +217,7 @@ t.test('unit files are checked without a node', async (t) => {
   })
   t.match(await jangada('verify mount.service'), {
     code: 0,
-    err: /^mount\.service:4: note: --volume=\/srv:\/data .* needs the right "privileged" for it\n$/,
+    err: /^mount\.service:4: note: --volume=\/srv:\/data .* needs the permission "privileged" for it\n$/,
   })
   const bad = await jangada('verify web.service dir/bad.service')
   t.match(bad, {

@@ -93,11 +93,11 @@ t.test('an existing file is never replaced, and a refusal leaves no file', async
   t.match(await jangada([...add, pathOf('c.pem'), '--replace']), { code: 0 })
 })
 
-t.test('--replace without other options keeps the rights of the user', async (t) => {
+t.test('--replace without other options keeps the permissions of the user', async (t) => {
   const { jangada, pathOf } = await start(t)
   const add = ['user', 'add', 'alice', '--out']
-  const rights = ['--scope', 'deploy', '--units', 'web-*']
-  t.match(await jangada([...add, pathOf('a.pem'), ...rights]), { code: 0 })
+  const permissions = ['--scope', 'deploy', '--units', 'web-*']
+  t.match(await jangada([...add, pathOf('a.pem'), ...permissions]), { code: 0 })
   t.match(await jangada([...add, pathOf('b.pem'), '--replace']), { code: 0 })
   t.match(await jangada(['user', 'ls']), { out: /alice +deploy .*web-\*/ })
 })

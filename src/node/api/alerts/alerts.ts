@@ -13,7 +13,7 @@ import { listAll, listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
-import { readUnitVisibility, type Rights, rightsOf } from '../rights.ts'
+import { readUnitVisibility, type Permissions, permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -40,7 +40,7 @@ export const alertRoutes = (context: ApiContext): Route[] => [
       description: 'A limited token sees only the alerts about its units.',
       responses: { 200: alertsAnswerSchema },
     },
-    handler: ({ caller }) => listAlerts(context, rightsOf(caller)),
+    handler: ({ caller }) => listAlerts(context, permissionsOf(caller)),
   }),
   route({
     method: 'GET',
@@ -105,22 +105,24 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-async function listAlerts(context: ApiContext, rights: Rights): Promise<AlertsAnswer> {
+async function listAlerts(context: ApiContext, permissions: Permissions): Promise<AlertsAnswer> {
   const store = timeSlicedReader(context)
   const stale = stalenessOf(await readMemberView(context))
   const { items, revision } = await listAll(store, alerts.range, 'local')
   const all = items.flatMap((item) => alerts.read(item)?.value ?? [])
   const { isVisible } = await readUnitVisibility(
     store,
-    rights,
+    permissions,
     all.map(({ unit }) => unit),
   )
   const visible =
-    rights.limits === undefined ? all : all.filter(({ unit }) => unit !== '' && isVisible(unit))
+    permissions.limits === undefined
+      ? all
+      : all.filter(({ unit }) => unit !== '' && isVisible(unit))
   return {
     revision,
     stale,
-    alerts: sortAlerts(visible.map(rights.isMonitor ? publicAlertRow : alertRow)),
+    alerts: sortAlerts(visible.map(permissions.isMonitor ? publicAlertRow : alertRow)),
   }
 }
 

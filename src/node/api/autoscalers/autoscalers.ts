@@ -18,7 +18,7 @@ import { readCa } from '../../enrol/ca.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Rights, rightsOf, storableRights } from '../rights.ts'
+import { type Permissions, permissionsOf, storablePermissions } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { requireName } from '../units/decisions.ts'
 import {
@@ -53,7 +53,7 @@ export const autoscalerRoutes = (context: ApiContext): Route[] => [
       }),
       responses: { 200: autoscalersAnswerSchema },
     },
-    handler: ({ query, caller }) => listAutoscalers(context, rightsOf(caller), query.name),
+    handler: ({ query, caller }) => listAutoscalers(context, permissionsOf(caller), query.name),
   }),
   route({
     method: 'POST',
@@ -67,7 +67,8 @@ export const autoscalerRoutes = (context: ApiContext): Route[] => [
       body: settingsSchema,
       responses: { 200: dryRunSchema },
     },
-    handler: ({ params, body, caller }) => dryRun(context, rightsOf(caller), params.name, body),
+    handler: ({ params, body, caller }) =>
+      dryRun(context, permissionsOf(caller), params.name, body),
   }),
   ...writeRoutes(context),
 ]
@@ -82,14 +83,14 @@ const writeRoutes = (context: ApiContext): Route[] => [
       operationId: 'setAutoscaler',
       summary: 'Creates an autoscaler, or replaces all its settings',
       description:
-        'The name is that of a template, or `PROJECT-SERVICE@.service`. The autoscaler acts with the rights of the sender.',
+        'The name is that of a template, or `PROJECT-SERVICE@.service`. The autoscaler acts with the permissions of the sender.',
       body: settingsSchema,
       responses: { 200: autoscalerNameSchema },
     },
     handler: async ({ params: { name }, body, caller }) => {
       await readAndRequireFeature(context.store, 'autoscalers')
       await commitAndAwaitLocal(context.store, () =>
-        decideSet(context, rightsOf(caller), name, body),
+        decideSet(context, permissionsOf(caller), name, body),
       )
       return { name }
     },
@@ -105,15 +106,17 @@ const writeRoutes = (context: ApiContext): Route[] => [
       responses: { 200: autoscalerNameSchema },
     },
     handler: async ({ params: { name }, caller }) => {
-      requireTemplate(rightsOf(caller), name)
-      await commitAndAwaitLocal(context.store, () => decideRemoval(context, rightsOf(caller), name))
+      requireTemplate(permissionsOf(caller), name)
+      await commitAndAwaitLocal(context.store, () =>
+        decideRemoval(context, permissionsOf(caller), name),
+      )
       return { name }
     },
   }),
 ]
 
 /** Throws unless `name` has the form `NAME@.service`, and the sender has access to all its instances. */
-function requireTemplate({ limits }: Rights, name: string): void {
+function requireTemplate({ limits }: Permissions, name: string): void {
   if (requireName(name).kind !== 'template' || !name.endsWith('.service')) {
     throw badRequest(
       `${name} is not the template of a service`,
@@ -127,7 +130,10 @@ function requireTemplate({ limits }: Rights, name: string): void {
 }
 
 /** The errors never quote the URL. */
-function requireValid(rights: Rights, { min, max, cpu, memory, url }: AutoscalerSettings): void {
+function requireValid(
+  permissions: Permissions,
+  { min, max, cpu, memory, url }: AutoscalerSettings,
+): void {
   const hasUsageMetric = (cpu ?? memory) !== undefined
   if (!hasUsageMetric && url === undefined) {
     throw badRequest('an autoscaler needs a metric', 'give --cpu, --memory or --url')
@@ -138,7 +144,7 @@ function requireValid(rights: Rights, { min, max, cpu, memory, url }: Autoscaler
   }
   if (url === undefined) return
   // A privileged unit may use the network of the leader's machine, so its sender can reach the same servers anyway.
-  if (!rights.isPrivileged || rights.limits !== undefined) {
+  if (!permissions.isPrivileged || permissions.limits !== undefined) {
     const message =
       "you may not use a URL, because the leader requests it from its own machine's network"
     throw new JangadaError('JGD_FORBIDDEN', message, {
@@ -154,16 +160,16 @@ function requireValid(rights: Rights, { min, max, cpu, memory, url }: Autoscaler
 /** The checks that setting and previewing share. */
 async function check(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   name: string,
   settings: AutoscalerSettings,
 ) {
-  requireTemplate(rights, name)
-  requireValid(rights, settings)
+  requireTemplate(permissions, name)
+  requireValid(permissions, settings)
   // This read is linearizable, so the target may have been submitted through another node a moment ago.
   const all = await listRecords(context.store, autoscalers, 'linearizable')
   const target = await readScaleTarget(context, name)
-  await target.requireMayScale(rights)
+  await target.requireMayScale(permissions)
   const { min, max, downWindowMs = defaultDownWindowMs } = settings
   const goals = usageGoals({ ...settings, name }, target.needs)
   return { all, target, goals, rules: { min, max, downWindowMs } }
@@ -171,11 +177,11 @@ async function check(
 
 async function decideSet(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   name: string,
   settings: AutoscalerSettings,
 ): Promise<Decision<undefined>> {
-  const { all, rules } = await check(context, rights, name, settings)
+  const { all, rules } = await check(context, permissions, name, settings)
   const found = all.find(({ value }) => value.name === name)
   if (found === undefined && all.length >= autoscalersMax) {
     const message = `a cluster can have at most ${autoscalersMax} autoscalers`
@@ -197,7 +203,7 @@ async function decideSet(
       },
       sealed: await sealUrl(context.crypto, ca.value.certificatePem, { ...url, name }),
     }),
-    rights: storableRights(rights),
+    permissions: storablePermissions(permissions),
     changedMs: context.clock.wallMs(),
   }
   const message = `the autoscaler of ${name} was set to between ${rules.min} and ${rules.max} instances`
@@ -213,7 +219,7 @@ async function decideSet(
 
 async function decideRemoval(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   name: string,
 ): Promise<Decision<undefined>> {
   const found = await readRecord(context.store, autoscalers, name)
@@ -222,7 +228,7 @@ async function decideRemoval(
       hint: '"jangada autoscale" lists them',
     })
   }
-  await requireProjectAccess(context, rights, name)
+  await requireProjectAccess(context, permissions, name)
   const message = `the autoscaler of ${name} was removed`
   return {
     value: undefined,
@@ -236,7 +242,7 @@ async function decideRemoval(
 
 async function listAutoscalers(
   context: ApiContext,
-  { limits = {} }: Rights,
+  { limits = {} }: Permissions,
   onlyName: string | undefined,
 ): Promise<AutoscalersAnswer> {
   const visible = (await listRecords(context.store, autoscalers, 'local'))
@@ -260,11 +266,11 @@ async function listAutoscalers(
 
 async function dryRun(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   name: string,
   settings: AutoscalerSettings,
 ): Promise<AutoscalerDryRun> {
-  const { target, goals, rules } = await check(context, rights, name, settings)
+  const { target, goals, rules } = await check(context, permissions, name, settings)
   const instances = target.instances.length
   const { url } = settings
   const { startMs, stepMs, series } = await context.metricsHistory.read({

@@ -5,7 +5,7 @@ import { autoscalersMax } from '../../../core/records/autoscale-schemas.ts'
 import { checker } from '../../replica/wire-schemas.ts'
 import { type AutoscalerRound, roundSchema } from './answers.ts'
 
-/** Both methods reject with JGD_NO_QUORUM, or when the leader does not answer. Neither checks rights. */
+/** Both methods reject with JGD_NO_QUORUM, or when the leader does not answer. Neither checks permissions. */
 export interface LeaderAutoscalers {
   lastRounds(): Promise<readonly NamedRound[]>
   /** Lets the leader read a URL once. */

@@ -10,7 +10,7 @@ import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../../leader/context.ts'
 import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
-import { restoreRights } from '../rights.ts'
+import { restorePermissions } from '../permissions.ts'
 import type { AutoscalerRound } from './answers.ts'
 import { type RunningStates, sampleOf, WarmUp } from './instances.ts'
 import { readScaleTarget, type ScaleTarget, usageGoals } from './target.ts'
@@ -139,7 +139,7 @@ export class AutoscalerLoop {
   /** Resolves with false if the autoscaler or its target has changed since it was read. */
   async #commit(target: ScaleTarget, { from, to, reason }: Scaling): Promise<boolean> {
     const { key, value: autoscaler } = this.#stored
-    const decision = await target.decideCount(restoreRights(autoscaler.rights), to)
+    const decision = await target.decideCount(restorePermissions(autoscaler.permissions), to)
     const event = putEvent(this.#context, {
       kind: 'unit.scaled',
       severity: 'info',

@@ -23,7 +23,7 @@ import { type Decision, readLocalRecord, unchanged } from '../../cluster-state/r
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
 import { decideReplicas } from '../projects/deployment.ts'
-import type { Rights } from '../rights.ts'
+import type { Permissions } from '../permissions.ts'
 import { decideDestroy, decideNew, requireName, sourceOfTemplate } from '../units/decisions.ts'
 
 /** A round is one transaction, with two operations for each instance and the file of each new one. */
@@ -42,10 +42,10 @@ export interface ScaleTarget {
    * Why the autoscaler is paused, with the next step. Set only if an operator has stopped an instance or the service.
    */
   readonly whyPaused: string | undefined
-  /** Rejects with JGD_FORBIDDEN unless a sender with these rights could create an instance. */
-  requireMayScale(rights: Rights): Promise<void>
+  /** Rejects with JGD_FORBIDDEN unless a sender with these permissions could create an instance. */
+  requireMayScale(permissions: Permissions): Promise<void>
   /** The decision's value lists the created or destroyed units. It writes no events. Rejects like `decideNew`. */
-  decideCount(rights: Rights, count: number): Promise<Decision<readonly string[]>>
+  decideCount(permissions: Permissions, count: number): Promise<Decision<readonly string[]>>
 }
 
 const instanceName = (template: string, number: number): string =>
@@ -125,9 +125,9 @@ function templateTarget(
   const counted = loaded.length > 0 ? loaded : existing
   const { needs, stepBound } = readFile(name, file, counted.length)
   const source = sourceOfTemplate(template.value)
-  const decideCreation = (rights: Rights, instance: string) => {
-    const mayUseHostUnits = rights.mayUseHostUnits && template.value.mayRunOnHost === true
-    const narrowed = { ...rights, mayUseHostUnits }
+  const decideCreation = (permissions: Permissions, instance: string) => {
+    const mayUseHostUnits = permissions.mayUseHostUnits && template.value.mayRunOnHost === true
+    const narrowed = { ...permissions, mayUseHostUnits }
     return decideNew(context, narrowed, requireName(instance), undefined, source, 'launched')
   }
   return {
@@ -139,18 +139,19 @@ function templateTarget(
       loaded.length > 0 && loaded.length < existing.length
         ? [stepBound, keepLastLoadedBound]
         : [stepBound],
-    requireMayScale: async (rights) => void (await decideCreation(rights, instanceName(name, 1))),
-    async decideCount(rights, count) {
+    requireMayScale: async (permissions) =>
+      void (await decideCreation(permissions, instanceName(name, 1))),
+    async decideCount(permissions, count) {
       const removed = counted.slice(count).map((each) => each.name)
       const taken = new Set(existing.map((each) => each.name))
       const created = freeNames(name, taken, count - counted.length)
       const slices = new TimeSlices(context.clock)
       const decisions: Decision<unknown>[] = []
       for (const each of removed) {
-        decisions.push(await decideDestroy(context, rights, requireName(each)))
+        decisions.push(await decideDestroy(context, permissions, requireName(each)))
       }
       for (const each of created) {
-        decisions.push(await decideCreation(rights, each))
+        decisions.push(await decideCreation(permissions, each))
         if (slices.isSliceOver) await slices.yieldToEventLoop()
       }
       return {
@@ -231,15 +232,15 @@ function serviceTarget(
       ? `the service is stopped. Next: jangada compose start ${service.name}`
       : findStopped(existing.filter(({ name }) => instances.includes(name))),
     bounds,
-    async requireMayScale(rights) {
-      requireUnlimited(rights, project)
+    async requireMayScale(permissions) {
+      requireUnlimited(permissions, project)
       const first = requireName(instanceName(template, 1))
       const source = { text: file, fileName: template }
-      await decideNew(context, rights, first, undefined, source, 'launched')
+      await decideNew(context, permissions, first, undefined, source, 'launched')
     },
-    async decideCount(rights, count) {
-      requireUnlimited(rights, project)
-      return decideReplicas({ ...context, rights }, revision, service, count)
+    async decideCount(permissions, count) {
+      requireUnlimited(permissions, project)
+      return decideReplicas({ ...context, permissions }, revision, service, count)
     },
   }
 }
@@ -247,15 +248,15 @@ function serviceTarget(
 /** Rejects with JGD_FORBIDDEN if `name` is a service of a project, and the sender may not scale projects. */
 export async function requireProjectAccess(
   context: StoreContext,
-  rights: Rights,
+  permissions: Permissions,
   name: string,
 ): Promise<void> {
   const found = await findService(context, name)
-  if (found !== undefined) requireUnlimited(rights, found.revision.value.project)
+  if (found !== undefined) requireUnlimited(permissions, found.revision.value.project)
 }
 
 /** The routes of projects refuse limited tokens too. */
-function requireUnlimited({ limits }: Rights, project: string): void {
+function requireUnlimited({ limits }: Permissions, project: string): void {
   if (limits === undefined) return
   throw new JangadaError('JGD_FORBIDDEN', `a limited token may not scale the project ${project}`, {
     hint: 'use a token that was created without --units and --machines',

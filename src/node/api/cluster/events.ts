@@ -21,7 +21,7 @@ import { eventText } from '../kv/watch-output.ts'
 import { nextOrKeepAlive } from '../kv/watch.ts'
 import { findByIdOrName, namesOf } from '../machines/find-machine.ts'
 import { serverSentEvents, type Shape } from '../responses.ts'
-import { readVisibleEvents, type Rights, rightsOf } from '../rights.ts'
+import { readVisibleEvents, type Permissions, permissionsOf } from '../permissions.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
 import { eventRow, publicEventRow, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -92,7 +92,7 @@ export const eventRoutes = (context: ApiContext): Route[] => [
       querystring: listQuery,
       responses: { 200: eventsAnswerSchema },
     },
-    handler: ({ query, caller }) => listEvents(context, rightsOf(caller), query),
+    handler: ({ query, caller }) => listEvents(context, permissionsOf(caller), query),
   }),
   route({
     method: 'GET',
@@ -114,12 +114,12 @@ export const eventRoutes = (context: ApiContext): Route[] => [
       },
     },
     handler: async (request, reply) => {
-      const rights = rightsOf(request.caller)
-      const matches = await matcherOf(context, rights, request.query)
+      const permissions = permissionsOf(request.caller)
+      const matches = await matcherOf(context, permissions, request.query)
       const after = startOf(request) ?? (await context.store.view()).revision
       const chunks = streamEvents(
         context,
-        { rights, matches, after },
+        { permissions, matches, after },
         request.client.disconnectSignal,
       )
       return reply.type('text/event-stream').headers({ 'cache-control': 'no-store' }).stream(chunks)
@@ -130,28 +130,28 @@ export const eventRoutes = (context: ApiContext): Route[] => [
 /** The latest events that match, as the client may see them. Rejects with JGD_NOT_FOUND for an unknown machine. */
 export async function listEvents(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   query: Type.Static<typeof listQuery>,
 ): Promise<EventsAnswer> {
   const stale = stalenessOf(await readMemberView(context))
-  const matches = await matcherOf(context, rights, query)
+  const matches = await matcherOf(context, permissions, query)
   const { limit = query.since === undefined ? eventsDefault : eventsMax } = query
   // A limit to some machines hides further events, and only the units' records can tell which.
-  const count = rights.limits?.machines === undefined ? limit : eventsMax
+  const count = permissions.limits?.machines === undefined ? limit : eventsMax
   const found = await readEvents(timeSlicedReader(context), count, { ...(matches && { matches }) })
-  const events = await rowsOf(context, rights, found.events)
+  const events = await rowsOf(context, permissions, found.events)
   return { revision: found.revision, stale, events: events.slice(-limit) }
 }
 
 /** Undefined if all events match. */
 async function matcherOf(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   { unit, machine, since }: Omit<Type.Static<typeof listQuery>, 'limit'>,
 ): Promise<EventMatcher | undefined> {
-  const { limits } = rights
+  const { limits } = permissions
   if ((unit ?? machine ?? since ?? limits) === undefined) return undefined
-  const id = machine === undefined ? undefined : await findMachineId(context, rights, machine)
+  const id = machine === undefined ? undefined : await findMachineId(context, permissions, machine)
   const matches = eventMatcher({ unit, machine: id, sinceMs: since })
   if (limits === undefined) return matches
   return (event) => event.unit !== '' && coversName(limits, event.unit) && matches(event)
@@ -160,7 +160,7 @@ async function matcherOf(
 /** Also finds machines that wait for admission, and machines that have left if no other machine has their name. */
 async function findMachineId(
   context: ApiContext,
-  { limits }: Rights,
+  { limits }: Permissions,
   text: string,
 ): Promise<string> {
   const store = timeSlicedReader(context)
@@ -181,14 +181,14 @@ async function findMachineId(
 
 function rowsOf(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   events: readonly EventRecord[],
 ): Promise<readonly PublicEvent[]> {
   const rows = events.map(eventRow)
   return readVisibleEvents(
     timeSlicedReader(context),
-    rights,
-    rights.isMonitor ? rows.map(publicEventRow) : rows,
+    permissions,
+    permissions.isMonitor ? rows.map(publicEventRow) : rows,
   )
 }
 
@@ -201,14 +201,14 @@ function startOf({ headers, query }: ApiRequest<string, typeof watchQuery>): Rev
 }
 
 interface Selection {
-  readonly rights: Rights
+  readonly permissions: Permissions
   readonly matches: EventMatcher | undefined
   readonly after: Revision
 }
 
 async function* streamEvents(
   context: ApiContext,
-  { rights, matches = () => true, after }: Selection,
+  { permissions, matches = () => true, after }: Selection,
   disconnectSignal: AbortSignal,
 ): AsyncGenerator<string> {
   const stop = new AbortController()
@@ -221,7 +221,7 @@ async function* streamEvents(
       const result = await nextOrKeepAlive(context.clock, next)
       if (result?.done === true) return
       if (result !== undefined) [next, position] = [undefined, result.value.revision]
-      const events = await rowsOf(context, rights, result?.value.events.filter(matches) ?? [])
+      const events = await rowsOf(context, permissions, result?.value.events.filter(matches) ?? [])
       // The timer of the keep-alive starts again after every batch, so a batch without matches must send something.
       yield batchText({ revision: position, events })
     }

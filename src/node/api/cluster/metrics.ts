@@ -20,7 +20,7 @@ import type { ApiContext } from '../context.ts'
 import { component, list, map, number, string, time } from '../fields.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { nullable, plainText } from '../responses.ts'
-import { requireAccess, type Rights, rightsOf } from '../rights.ts'
+import { requireAccess, type Permissions, permissionsOf } from '../permissions.ts'
 import { type Caller, type Route, route } from '../route.ts'
 
 const historyQuery = Type.Object({
@@ -67,10 +67,10 @@ export const metricsRoutes = (context: ApiContext): Route[] => [
       responses: { 200: loadsAnswerSchema },
     },
     handler: async ({ caller }) => {
-      const rights = rightsOf(caller)
+      const permissions = permissionsOf(caller)
       const loads = await context.metricsHistory.machineLoads()
-      if (rights.limits === undefined) return loads
-      const visible = await visibleMachines(context, rights)
+      if (permissions.limits === undefined) return loads
+      const visible = await visibleMachines(context, permissions)
       return { ...loads, machines: loads.machines.filter(({ machine }) => visible.has(machine)) }
     },
   }),
@@ -96,7 +96,7 @@ function historyRoutes(context: ApiContext): Route[] {
   const shared = { method: 'GET', access: 'monitor' } as const
   const schema = { querystring: historyQuery, responses: { 200: historyAnswerSchema } }
   const read = async (caller: Caller, scope: HistoryScope, rangeSeconds: number) => {
-    await requireMayReadHistory(context, rightsOf(caller), scope)
+    await requireMayReadHistory(context, permissionsOf(caller), scope)
     return context.metricsHistory.read({ scope, rangeMs: rangeSeconds * 1000 })
   }
   return [
@@ -151,34 +151,34 @@ async function findVisibleMachine(
   caller: Caller,
   idOrName: string,
 ): Promise<MachineRecord> {
-  const rights = rightsOf(caller)
+  const permissions = permissionsOf(caller)
   const isId = /^[0-9a-f]{32}$/.test(idOrName)
   const record = isId ? await readLocalRecord(context.store, machines, idOrName) : undefined
   // A full id spares reading the records of all machines.
   const visible =
-    record !== undefined && coversMachine(rights.limits ?? {}, record.value.metadata)
+    record !== undefined && coversMachine(permissions.limits ?? {}, record.value.metadata)
       ? new Map([[idOrName, record.value]])
-      : await visibleMachines(context, rights)
+      : await visibleMachines(context, permissions)
   return findMachine({ machines: visible }, idOrName)
 }
 
 /** Keyed by id. */
 async function visibleMachines(
   context: ApiContext,
-  { limits = {} }: Rights,
+  { limits = {} }: Permissions,
 ): Promise<ReadonlyMap<string, MachineRecord>> {
   const all = await listRecords(timeSlicedReader(context), machines, 'local')
   const visible = all.filter(({ value }) => coversMachine(limits, value.metadata))
   return new Map(visible.map(({ value }) => [value.id, value]))
 }
 
-/** Throws JGD_FORBIDDEN when the history of `scope` includes units or machines that `rights` do not cover. */
+/** Throws JGD_FORBIDDEN when the history of `scope` includes units or machines that `permissions` do not cover. */
 export async function requireMayReadHistory(
   { store }: Pick<ApiContext, 'store'>,
-  rights: Rights,
+  permissions: Permissions,
   scope: HistoryScope,
 ): Promise<void> {
-  const { limits } = rights
+  const { limits } = permissions
   if (limits === undefined) return
   if (scope.kind === 'cluster') throw forbiddenError(limits, 'the whole cluster')
   if (scope.kind === 'machine') {
@@ -195,7 +195,7 @@ export async function requireMayReadHistory(
   const unit = await readLocalRecord(store, units, scope.name)
   // Only its record tells on which machines a unit may have run.
   if (unit === undefined && limits.machines !== undefined) throw forbiddenError(limits, scope.name)
-  requireAccess(rights, scope.name, unit?.value)
+  requireAccess(permissions, scope.name, unit?.value)
 }
 
 const forbiddenError = (limits: TokenLimits, subject: string): JangadaError =>

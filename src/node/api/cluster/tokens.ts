@@ -4,7 +4,7 @@ import type { TokenRecord } from '../../../core/records/schemas.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { createToken, deleteToken, listTokens } from '../../enrol/tokens.ts'
 import {
-  rightsFields,
+  permissionsFields,
   type TokenCreated,
   tokenCreatedSchema,
   type TokenRow,
@@ -25,8 +25,8 @@ const requestSchema = Type.Object({
   }),
   privileged: Type.Optional(Type.Boolean()),
   hostUnits: Type.Optional(Type.Boolean()),
-  units: rightsFields.units,
-  machines: rightsFields.machines,
+  units: permissionsFields.units,
+  machines: permissionsFields.machines,
   roleCeiling: Type.Optional(
     Type.Enum(['worker', 'voter'], { description: 'For the machines that join with the token.' }),
   ),

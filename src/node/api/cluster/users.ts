@@ -5,7 +5,7 @@ import type { UserRecord } from '../../../core/records/schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { addUser, deleteUser } from '../../enrol/users.ts'
 import {
-  rightsFields,
+  permissionsFields,
   type UserCreated,
   userCreatedSchema,
   type UserRow,
@@ -21,7 +21,7 @@ import { removedSchema } from '../operation-answers.ts'
 
 const userLifetimeMs = 90 * 24 * 3_600_000
 
-const { units, machines } = rightsFields
+const { units, machines } = permissionsFields
 const requestSchema = Type.Object({
   name: Type.String(),
   scope: Type.Optional(Type.Enum(['monitor', 'read', 'deploy', 'admin'])),
@@ -85,7 +85,7 @@ export const userRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'listUsers',
-      summary: 'Lists users and their rights',
+      summary: 'Lists users and their permissions',
       responses: { 200: usersAnswerSchema },
     },
     handler: async (): Promise<UsersAnswer> => {

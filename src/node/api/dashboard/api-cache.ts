@@ -1,7 +1,7 @@
 /**
  * Answers of the node's own API for the pages that need more than records: graphs, boots, the reasons of a
  * placement. A page gets the last answer at once, and a new one is fetched in the background. So a slow machine
- * never delays a page. The routes check the viewer's rights, as they do for any other client.
+ * never delays a page. The routes check the viewer's permissions, as they do for any other client.
  */
 import { fromUtf8 } from '../../../base/bytes.ts'
 import { assert } from '../../../base/assert.ts'
@@ -12,7 +12,7 @@ import { limitsOf } from '../../../core/trust/token-limits.ts'
 import { RecordedReply, requireValid } from '../call-route.ts'
 import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
-import type { ClientRights, Route } from '../route.ts'
+import type { ClientPermissions, Route } from '../route.ts'
 
 /** The least recently used answer is dropped first. */
 const answersMax = 512
@@ -74,18 +74,21 @@ export class ApiCache {
   }
 
   /** `isRefreshing`: a newer answer is on its way, and `onAnswer` will be called. */
-  ask<T>(rights: ClientRights, question: Question): Answer<T> & { readonly isRefreshing: boolean } {
+  ask<T>(
+    permissions: ClientPermissions,
+    question: Question,
+  ): Answer<T> & { readonly isRefreshing: boolean } {
     const { url, params, query, dependsOn } = question
     const route = this.#routes.find((each) => each.method === 'GET' && each.url === url)
     assert(route !== undefined, `the API has the route ${url}`)
-    const error = refusalOf(route, rights)
+    const error = refusalOf(route, permissions)
     if (error !== undefined) return { error, isRefreshing: false }
-    const entry = this.#entryOf(JSON.stringify([rights, url, params, query]))
+    const entry = this.#entryOf(JSON.stringify([permissions, url, params, query]))
     const nowMs = this.#context.clock.monotonicMs()
     const isStale = nowMs >= entry.staleAtMs || dependsOn !== entry.dependsOn
     const isDue = isStale && nowMs >= entry.restsUntilMs && !entry.isRunning
     if (isDue && this.#running < runningMax && this.#starts.take(nowMs)) {
-      void this.#refresh(entry, question, () => call(route, rights, question))
+      void this.#refresh(entry, question, () => call(route, permissions, question))
     }
     return { ...(entry.answer as Answer<T>), isRefreshing: entry.isRunning }
   }
@@ -131,32 +134,36 @@ export class ApiCache {
 
 function refusalOf(
   { access, limitedTokens }: Route,
-  rights: ClientRights,
+  permissions: ClientPermissions,
 ): JangadaError | undefined {
   assert(access !== 'open' && access !== 'machine', 'the dashboard asks only routes with a scope')
-  if (rights.scope === 'machine' || !includesScope(rights.scope, access)) {
+  if (permissions.scope === 'machine' || !includesScope(permissions.scope, access)) {
     return new JangadaError('JGD_FORBIDDEN', `this page needs the scope ${access}`, {
       hint: `sign in with a token that has it: jangada token create --scope ${access}`,
     })
   }
-  if (limitedTokens === 'filtered' || limitsOf(rights) === undefined) return undefined
+  if (limitedTokens === 'filtered' || limitsOf(permissions) === undefined) return undefined
   return new JangadaError('JGD_FORBIDDEN', 'this page concerns the whole cluster', {
     hint: 'sign in with a token that was created without --units and --machines',
   })
 }
 
 /**
- * Calls the route's handler with the viewer's rights. The request carries no token or certificate, so it fails if the
+ * Calls the route's handler with the viewer's permissions. The request carries no token or certificate, so it fails if the
  * handler authenticates the client again for a higher scope.
  */
-async function call(route: Route, rights: ClientRights, question: Question): Promise<unknown> {
+async function call(
+  route: Route,
+  permissions: ClientPermissions,
+  question: Question,
+): Promise<unknown> {
   const { url, params = {} } = question
   const query = requireValid('querystring', route.schema.querystring, {
     ...question.query,
   })
   const { signal: disconnectSignal } = new AbortController()
   const client = { listener: 'tls', address: '', localAddress: '', disconnectSignal } as const
-  const caller = { kind: 'token', id: 'dashboard', rights } as const
+  const caller = { kind: 'token', id: 'dashboard', permissions } as const
   const request = {
     method: 'GET',
     url,

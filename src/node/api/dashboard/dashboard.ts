@@ -9,8 +9,8 @@ import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { MemberView } from '../../replica/store-access.ts'
 import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
-import { type Rights, rightsOf } from '../rights.ts'
-import type { Caller, ClientRights, Route } from '../route.ts'
+import { type Permissions, permissionsOf } from '../permissions.ts'
+import type { Caller, ClientPermissions, Route } from '../route.ts'
 import { ApiCache } from './api-cache.ts'
 import { Feeds } from './feeds.ts'
 import { LiveCluster } from './live-cluster.ts'
@@ -36,8 +36,8 @@ const answersWaitMs = 250
 /** With more machines, counting the units takes longer than `answersWaitMs`, so a first response does not wait for it. */
 const smallClusterMachinesMax = 200
 
-/** Public pages read the API with these rights, and show only some of the fields. */
-const publicRights: ClientRights = { scope: 'monitor' }
+/** Public pages read the API with these permissions, and show only some of the fields. */
+const publicPermissions: ClientPermissions = { scope: 'monitor' }
 
 export interface PageRequest {
   readonly name: PageName
@@ -48,14 +48,14 @@ export interface PageRequest {
 
 interface Audience {
   readonly scope: Frame['scope']
-  readonly clientRights: ClientRights
-  readonly rights: Rights
+  readonly clientPermissions: ClientPermissions
+  readonly permissions: Permissions
 }
 
 /** The state that exists while the dashboard follows the cluster. */
 interface Following {
   readonly live: LiveCluster
-  /** Keyed by the JSON of `Rights.limits`. Cleared after each change. */
+  /** Keyed by the JSON of `Permissions.limits`. Cleared after each change. */
   readonly overviews: Map<string, Overview>
   member: MemberView | undefined
 }
@@ -115,15 +115,15 @@ export class Dashboard {
   async *stream(request: PageRequest, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     if (await this.#isHidden(request)) throw notPublicError('off')
     const { caller, name, query, address } = request
-    const key = JSON.stringify([audienceOf(caller).clientRights, name, query])
-    const client = 'rights' in caller ? caller.id : address
+    const key = JSON.stringify([audienceOf(caller).clientPermissions, name, query])
+    const client = 'permissions' in caller ? caller.id : address
     const build = (): View => this.#build(request).view
     yield* this.#laneOf(request).feeds.stream({ key, client, build }, signal)
   }
 
   /** Whether `status=off` hides the page. Reads only the settings, so a refused request does not load all records. */
   async #isHidden({ caller }: PageRequest): Promise<boolean> {
-    if ('rights' in caller) return false
+    if ('permissions' in caller) return false
     const settings =
       this.#following?.live.settings.get('cluster') ??
       (await readLocalRecord(this.#context.store, clusterSettings, 'cluster'))
@@ -131,7 +131,7 @@ export class Dashboard {
   }
 
   #laneOf({ caller }: PageRequest): Lane {
-    return 'rights' in caller ? this.#lanes.signedIn : this.#lanes.public
+    return 'permissions' in caller ? this.#lanes.signedIn : this.#lanes.public
   }
 
   /** Checks `isDone` now and after each change, until `deadlineMs` on the monotonic clock. */
@@ -167,7 +167,7 @@ export class Dashboard {
         nowMs: Math.round(this.#context.clock.wallMs() / tickMs) * tickMs,
         overview: overviewFor(following, audience),
         ask: (question) => {
-          const answer = cache.ask<never>(audience.clientRights, question)
+          const answer = cache.ask<never>(audience.clientPermissions, question)
           if (answer.isRefreshing) isComplete = false
           return answer
         },
@@ -232,33 +232,34 @@ const markStale = (view: MemberView | undefined): MemberView | undefined =>
   view && { ...view, hasQuorum: false, staleForMs: view.staleForMs + tickMs }
 
 function audienceOf(caller: Caller): Audience {
-  const { scope, units, machines } = 'rights' in caller ? caller.rights : publicRights
-  // Copy only these fields of the token's record, so that tokens with the same rights share their feeds.
-  const clientRights = { scope, ...(units && { units }), ...(machines && { machines }) }
+  const { scope, units, machines } =
+    'permissions' in caller ? caller.permissions : publicPermissions
+  // Copy only these fields of the token's record, so that tokens with the same permissions share their feeds.
+  const clientPermissions = { scope, ...(units && { units }), ...(machines && { machines }) }
   return {
-    scope: 'rights' in caller && scope !== 'machine' ? scope : 'public',
-    clientRights,
-    rights: rightsOf({ kind: 'token', id: '', rights: clientRights }),
+    scope: 'permissions' in caller && scope !== 'machine' ? scope : 'public',
+    clientPermissions,
+    permissions: permissionsOf({ kind: 'token', id: '', permissions: clientPermissions }),
   }
 }
 
-function overviewFor({ live, overviews }: Following, { rights }: Audience): Overview {
-  const key = JSON.stringify(rights.limits ?? null)
-  const overview = overviews.get(key) ?? overviewOf(live, rights)
+function overviewFor({ live, overviews }: Following, { permissions }: Audience): Overview {
+  const key = JSON.stringify(permissions.limits ?? null)
+  const overview = overviews.get(key) ?? overviewOf(live, permissions)
   overviews.set(key, overview)
   return overview
 }
 
 const frameOf = (
   { clusterId, machineName, version }: ApiContext,
-  { scope, rights }: Audience,
+  { scope, permissions }: Audience,
   member: MemberView | undefined,
 ): Frame => ({
   cluster: clusterId,
   node: machineName,
   version,
   scope,
-  isLimited: rights.limits !== undefined,
+  isLimited: permissions.limits !== undefined,
   staleForS: member === undefined || member.hasQuorum ? null : Math.round(member.staleForMs / 1000),
   problems: {},
   isCounting: false,

@@ -1,5 +1,5 @@
 /**
- * Sends the changes of views to browsers, as server-sent events. All browsers with the same page and the same rights
+ * Sends the changes of views to browsers, as server-sent events. All browsers with the same page and the same permissions
  * share one feed, so a change is built, compared and encoded once.
  *
  * A stream begins with the event `view`, and continues with `delta` events (`base/json-delta.ts`). A browser that

@@ -4,7 +4,7 @@ import type { JobRecord } from '../../../core/records/job-schemas.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { PublicEvent } from '../answers.ts'
-import { hasAccess, hasJobAccess, type Rights, visibleTo } from '../rights.ts'
+import { hasAccess, hasJobAccess, type Permissions, visibleTo } from '../permissions.ts'
 import type { LiveCluster } from './live-cluster.ts'
 import { type ListedUnit, UnitGroups } from './unit-groups.ts'
 
@@ -22,16 +22,16 @@ export interface Overview {
   events(): readonly PublicEvent[]
 }
 
-/** `rights` matter only if they have limits. Then this looks at each unit. */
-export function overviewOf(live: LiveCluster, rights: Rights): Overview {
-  const isLimited = rights.limits !== undefined
+/** `permissions` matter only if they have limits. Then this looks at each unit. */
+export function overviewOf(live: LiveCluster, permissions: Permissions): Overview {
+  const isLimited = permissions.limits !== undefined
   // Only the record of a unit tells on which machines it may run.
   const mayKnow = ({ name, record }: ListedUnit): boolean =>
-    hasAccess(rights, name, record) &&
-    (record !== undefined || rights.limits?.machines === undefined)
+    hasAccess(permissions, name, record) &&
+    (record !== undefined || permissions.limits?.machines === undefined)
   const units = isLimited ? live.units.sorted.filter(mayKnow) : live.units.sorted
   const ownUnits = isLimited ? units.flatMap(({ record }) => record ?? []) : []
-  const { visible, visibleEvents } = visibleTo(rights, {
+  const { visible, visibleEvents } = visibleTo(permissions, {
     ...live.shared,
     units: new Map(ownUnits.map((unit) => [unit.name, unit])),
     ...{ placements: [], leaving: [], crashes: new Map(), states: new Map() },
@@ -42,7 +42,7 @@ export function overviewOf(live: LiveCluster, rights: Rights): Overview {
     machines: [...visible.machines.values()].filter(({ status }) => status !== 'left'),
     groups: isLimited ? groupsOf(units) : live.units.groups,
     unit: (name) => [live.units.get(name)].find((unit) => unit !== undefined && mayKnow(unit)),
-    mayKnowJob: (job) => job.desired !== 'removed' && hasJobAccess(rights, job.name, job),
+    mayKnowJob: (job) => job.desired !== 'removed' && hasJobAccess(permissions, job.name, job),
     events: () => (events ??= visibleEvents(live.newestEvents)),
   }
 }

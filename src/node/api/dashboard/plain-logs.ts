@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { openLogs } from '../../logs/log-reader.ts'
 import type { LogRecord } from '../../logs/log-records.ts'
 import type { ApiContext } from '../context.ts'
-import { rightsOf } from '../rights.ts'
+import { permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { toLogQuery } from '../units/logs.ts'
 
@@ -21,7 +21,7 @@ export const plainLogsRoute = (context: ApiContext): Route =>
     },
     handler: async ({ query: { unit }, caller, client }, reply) => {
       const wanted = { unit: [unit], tail: 100, follow: false, previous: false }
-      const query = await toLogQuery(context, rightsOf(caller), wanted)
+      const query = await toLogQuery(context, permissionsOf(caller), wanted)
       const batches = await openLogs(context, query, client.disconnectSignal)
       const headers = { 'x-content-type-options': 'nosniff', 'cache-control': 'no-store' }
       return reply.type('text/plain; charset=utf-8').headers(headers).stream(textOf(batches))

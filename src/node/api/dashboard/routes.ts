@@ -55,7 +55,7 @@ export function dashboardRoutes(context: ApiContext, apiRoutes: readonly Route[]
       handler: async ({ caller, client: { address }, query: given }, reply) => {
         const [renderer, query] = [await loadRenderer(), knownFields(given)]
         return dashboard.render({ name, query, caller, address }, (view) => {
-          const viewer = 'rights' in caller ? caller.id : null
+          const viewer = 'permissions' in caller ? caller.id : null
           const screen = { name, query, view, viewer, nowMs: context.clock.wallMs() }
           const html = renderer.renderDocument(screen)
           const status = view.page.kind === 'notice' ? view.page.status : 200

@@ -65,7 +65,7 @@ export interface Frame {
   readonly version: string
   /** The viewer's scope; `public` without credentials. */
   readonly scope: 'public' | 'monitor' | 'read' | 'deploy' | 'admin'
-  /** The viewer's rights are limited to some units or machines. */
+  /** The viewer's permissions are limited to some units or machines. */
   readonly isLimited: boolean
   /** Null while this node has a quorum. */
   readonly staleForS: number | null

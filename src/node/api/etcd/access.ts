@@ -1,6 +1,6 @@
 /**
  * Decides who may use etcd's APIs. With `etcd=local`, every client that reaches the port may. With `etcd=tls`,
- * a client has the rights of its token or certificate, as on `/v1/kv`.
+ * a client has the permissions of its token or certificate, as on `/v1/kv`.
  */
 import type { ApiScope } from '../../../core/trust/token-check.ts'
 import { checkedAccess } from '../api.ts'
@@ -45,7 +45,7 @@ export class EtcdAccess {
   }
 
   /**
-   * Returns a signal that aborts with `signal`, and within a second after the caller has lost its rights. In that
+   * Returns a signal that aborts with `signal`, and within a second after the caller has lost its permissions. In that
    * case its reason is a `JangadaError`. The checks continue until `signal` aborts.
    */
   untilRevoked(
@@ -54,12 +54,12 @@ export class EtcdAccess {
     scope: ApiScope,
     signal: AbortSignal,
   ): AbortSignal {
-    if (!('rights' in caller) || signal.aborted) return signal
+    if (!('permissions' in caller) || signal.aborted) return signal
     const revoked = new AbortController()
     signal.addEventListener('abort', () => revoked.abort(signal.reason), { once: true })
     this.#access.openRequests.begin({
       client: apiClientOf(client, signal),
-      rights: caller.rights,
+      permissions: caller.permissions,
       route: { access: scope },
       revoked,
     })

@@ -35,7 +35,7 @@ export interface HttpRequest {
   readonly contentType: string
   readonly body: Uint8Array
   readonly client: EtcdClient
-  /** Aborts when the client disconnects or loses its rights, and when the listener closes. */
+  /** Aborts when the client disconnects or loses its permissions, and when the listener closes. */
   readonly signal: AbortSignal
 }
 

@@ -6,7 +6,7 @@ import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitLocal } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
 import { decideLabels, type LabelChanges, labelNameMax, labelValueMax } from '../machines/labels.ts'
-import { rightsOf, visibleTo } from '../rights.ts'
+import { permissionsOf, visibleTo } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { readBodyOf } from '../validator.ts'
 import { pageOf, pageQuery } from './pages.ts'
@@ -42,7 +42,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
       responses: { 200: machinePageSchema },
     },
     handler: async ({ query, caller }, reply) => {
-      const { visible } = visibleTo(rightsOf(caller), await readCluster(context.store))
+      const { visible } = visibleTo(permissionsOf(caller), await readCluster(context.store))
       const { machines } = visible
       const ready = [...machines.values()].filter(({ status }) => status === 'ready')
       return fleetJson(reply, pageOf('machines', ready, entityOf, query))

@@ -2,7 +2,7 @@
 import type { UnitStateRecord } from '../../../core/records/schemas.ts'
 import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'
-import { rightsOf, visibleTo } from '../rights.ts'
+import { permissionsOf, visibleTo } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readUnitName } from './replies.ts'
@@ -23,7 +23,7 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
     handler: async ({ query, caller }, reply) => {
       const machine = firstValue(query.machineID)
       const unit = firstValue(query.unitName)
-      const { visible } = visibleTo(rightsOf(caller), await readCluster(store))
+      const { visible } = visibleTo(permissionsOf(caller), await readCluster(store))
       const states = statesOf(visible).filter(
         (state) =>
           (machine === '' || state.machine === machine) && (unit === '' || state.unit === unit),
@@ -43,7 +43,7 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
     },
     handler: async ({ params, caller }, reply) => {
       const name = readUnitName(params)
-      const { visible } = visibleTo(rightsOf(caller), await readCluster(store))
+      const { visible } = visibleTo(permissionsOf(caller), await readCluster(store))
       const state = statesOf(visible).find(({ unit }) => unit === name)
       if (state === undefined) throw new FleetError(404, 'unit state does not exist')
       return fleetJson(reply, entityOf(state))

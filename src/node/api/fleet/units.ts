@@ -14,7 +14,7 @@ import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-r
 import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
-import { type Rights, rightsOf, visibleTo } from '../rights.ts'
+import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
 import { type FleetCurrentState, fleetCurrentStateOf } from '../rows.ts'
 import {
   decideDesired,
@@ -65,7 +65,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ query, caller }, reply) => {
       const all = await readClusterWithFiles(context)
-      const { visible: records } = visibleTo(rightsOf(caller), all)
+      const { visible: records } = visibleTo(permissionsOf(caller), all)
       const schedule = fleetCurrentStateOf(records)
       // fleet's list treats a global unit as a unit that is scheduled nowhere. fleet's response for a single
       // global unit has no state.
@@ -86,7 +86,10 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ params, caller }, reply) => {
       const name = readUnitName(params)
-      const { visible: records } = visibleTo(rightsOf(caller), await readCluster(context.store))
+      const { visible: records } = visibleTo(
+        permissionsOf(caller),
+        await readCluster(context.store),
+      )
       const unit = records.units.get(name)
       if (unit === undefined) throw unitNotFound()
       return fleetJson(
@@ -125,7 +128,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       responses: { 204: noContent('The unit was destroyed.') },
     },
     handler: async ({ params, caller }, reply) => {
-      await destroyUnit(context, rightsOf(caller), readUnitName(params))
+      await destroyUnit(context, permissionsOf(caller), readUnitName(params))
       reply.code(204)
     },
   }),
@@ -155,18 +158,18 @@ async function setUnit(
     })),
   }
   return commitAndAwaitLocal(context.store, () =>
-    decideSet(context, rightsOf(caller), name, requested),
+    decideSet(context, permissionsOf(caller), name, requested),
   )
 }
 
 /** Creates the unit, replaces it, or changes its desired state. */
 async function decideSet(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   name: ParsedUnitName,
   { desired, options }: RequestedUnit,
 ): Promise<Decision<201 | 204>> {
-  const found = await findUnit(context, rights, name)
+  const found = await findUnit(context, permissions, name)
   if (found === undefined && options.length === 0) {
     throw new FleetError(409, 'unit does not exist and options field empty')
   }
@@ -184,7 +187,7 @@ async function decideSet(
   }
   const source = { text: fileOf(options), fileName: name.name }
   checkFleetRules(name, source.text)
-  const decision = await decideNew(context, rights, name, found, source, desired ?? 'inactive')
+  const decision = await decideNew(context, permissions, name, found, source, desired ?? 'inactive')
   return { ...decision, value: 201 }
 }
 
@@ -214,11 +217,15 @@ function checkFleetRules({ name }: ParsedUnitName, file: string): void {
   }
 }
 
-async function destroyUnit(context: ApiContext, rights: Rights, text: string): Promise<void> {
+async function destroyUnit(
+  context: ApiContext,
+  permissions: Permissions,
+  text: string,
+): Promise<void> {
   const parsed = parseUnitName(text)
   if (!parsed.ok) throw unitNotFound()
   try {
-    await commitAndAwaitLocal(context.store, () => decideDestroy(context, rights, parsed.name))
+    await commitAndAwaitLocal(context.store, () => decideDestroy(context, permissions, parsed.name))
   } catch (error) {
     throw isJangadaError(error, 'JGD_UNIT_UNKNOWN') ? unitNotFound() : error
   }

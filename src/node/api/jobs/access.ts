@@ -1,36 +1,39 @@
 /** Decides which jobs a limited token may see and change. */
 import { JangadaError } from '../../../base/errors.ts'
-import type { JobRecord, JobRights } from '../../../core/records/job-schemas.ts'
+import type { JobRecord, JobPermissions } from '../../../core/records/job-schemas.ts'
 import { noAccessProblem } from '../../../core/trust/token-limits.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import {
   hasJobAccess,
   authorizeSubmit,
   requireFileSubmitterMaySubmit,
-  type Rights,
-} from '../rights.ts'
+  type Permissions,
+} from '../permissions.ts'
 
 /** Throws JGD_FORBIDDEN unless `hasJobAccess`. */
 export function requireJobAccess(
-  rights: Rights,
+  permissions: Permissions,
   name: string,
-  job?: Pick<JobRecord, 'rights'>,
+  job?: Pick<JobRecord, 'permissions'>,
 ): void {
-  if (rights.limits === undefined || hasJobAccess(rights, name, job)) return
-  const { message, hint } = noAccessProblem(rights.limits, `the job ${name} (${name}@*.service)`)
+  if (permissions.limits === undefined || hasJobAccess(permissions, name, job)) return
+  const { message, hint } = noAccessProblem(
+    permissions.limits,
+    `the job ${name} (${name}@*.service)`,
+  )
   throw new JangadaError('JGD_FORBIDDEN', message, { hint })
 }
 
 /** Throws JGD_FORBIDDEN if the job or schedule is privileged and the sender is not. */
 export function requireMayRerun(
-  rights: Rights,
+  permissions: Permissions,
   kind: 'job' | 'schedule',
-  jobOrSchedule: Pick<JobRecord, 'name' | 'rights'>,
+  jobOrSchedule: Pick<JobRecord, 'name' | 'permissions'>,
 ): void {
-  if (rights.isPrivileged || !jobOrSchedule.rights.isPrivileged) return
+  if (permissions.isPrivileged || !jobOrSchedule.permissions.isPrivileged) return
   throw new JangadaError(
     'JGD_FORBIDDEN',
-    `the ${kind} ${jobOrSchedule.name} runs with the rights of a privileged user, and you may not submit privileged units`,
+    `the ${kind} ${jobOrSchedule.name} runs with the permissions of a privileged user, and you may not submit privileged units`,
     { hint: 'use a token that may: jangada token create --scope deploy --privileged' },
   )
 }
@@ -39,7 +42,7 @@ export function requireMayRerun(
  * The leader's check of each instance. Throws JGD_FORBIDDEN if the values of its row make it a unit that the job's owner
  * or the submitter of its file may not submit.
  */
-export function requireInstanceAllowed(owner: JobRights, parsed: ParsedFile): void {
+export function requireInstanceAllowed(owner: JobPermissions, parsed: ParsedFile): void {
   const { isPrivileged, limits, submitterLimits, secrets } = owner
   const { name, secrets: used } = parsed.spec
   authorizeSubmit({ isPrivileged, limits, mayUseHostUnits: false, isMonitor: false }, parsed, name)

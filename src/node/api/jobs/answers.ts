@@ -60,7 +60,7 @@ export const newJobSchema = component('NewJob', 'The file, the table and the set
     Type.String({
       maxLength: 256,
       description:
-        "The unit or template of the cluster that has this file. The job then stays within the rights of the unit's submitter.",
+        "The unit or template of the cluster that has this file. The job then stays within the permissions of the unit's submitter.",
     }),
   ),
   ...Type.Partial(Type.Object(jobSettingsSchema.properties)).properties,

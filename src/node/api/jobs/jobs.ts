@@ -12,7 +12,7 @@ import {
 import { TableQuota } from '../../jobs/table-quota.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Rights, rightsOf } from '../rights.ts'
+import { type Permissions, permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { requireMayRerun } from './access.ts'
 import {
@@ -38,7 +38,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
       summary: 'Lists the jobs with their progress',
       responses: { 200: jobsAnswerSchema },
     },
-    handler: ({ caller }) => listJobs(context, rightsOf(caller)),
+    handler: ({ caller }) => listJobs(context, permissionsOf(caller)),
   }),
   route({
     method: 'GET',
@@ -50,7 +50,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
       summary: 'A job with its progress, its settings and its history',
       responses: { 200: jobAnswerSchema },
     },
-    handler: ({ params, caller }) => readJob(context, rightsOf(caller), params.name),
+    handler: ({ params, caller }) => readJob(context, permissionsOf(caller), params.name),
   }),
   route({
     method: 'PUT',
@@ -71,7 +71,13 @@ export const jobRoutes = (context: ApiContext): Route[] => [
         )
       }
       const signal = client.disconnectSignal
-      const { warnings, ...job } = await checkNewJob(context, rightsOf(caller), name, body, signal)
+      const { warnings, ...job } = await checkNewJob(
+        context,
+        permissionsOf(caller),
+        name,
+        body,
+        signal,
+      )
       const decide = () => decideStart(context, { name, ...job })
       const started = await commitAndAwaitLocal(context.store, decide)
       reply.code(201)
@@ -87,7 +93,7 @@ interface Change extends Pick<Route, 'method'> {
   readonly url: '/v1/jobs/:name' | '/v1/jobs/:name/stop' | '/v1/jobs/:name/rerun'
   readonly operationId: string
   readonly summary: string
-  readonly decide: (found: FoundJob, rights: Rights) => Decision<JobAndStatus>
+  readonly decide: (found: FoundJob, permissions: Permissions) => Decision<JobAndStatus>
 }
 
 const changeRoutes = (context: ApiContext): Route[] => [
@@ -103,8 +109,8 @@ const changeRoutes = (context: ApiContext): Route[] => [
     url: '/v1/jobs/:name/rerun',
     operationId: 'rerunJob',
     summary: 'Runs the rows of an ended job again that have failed or have not run',
-    decide: (found, rights) => {
-      requireMayRerun(rights, 'job', found.job.value)
+    decide: (found, permissions) => {
+      requireMayRerun(permissions, 'job', found.job.value)
       return decideRerun(context, found)
     },
   }),
@@ -125,9 +131,9 @@ const changeRoute = (context: ApiContext, { method, url, decide, ...schema }: Ch
     limitedTokens: 'filtered',
     schema: { ...schema, responses: { 200: jobChangeSchema } },
     handler: async ({ params: { name }, caller }) => {
-      const rights = rightsOf(caller)
+      const permissions = permissionsOf(caller)
       const changed = await commitAndAwaitLocal(context.store, async () =>
-        decide(await findAccessibleJob(context, rights, name), rights),
+        decide(await findAccessibleJob(context, permissions, name), permissions),
       )
       return { job: jobSummary(changed, undefined, context.clock.wallMs()) }
     },

@@ -2,8 +2,8 @@
 import { utf8 } from '../../../base/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { jobLimits, jobNamePattern, resultsPath } from '../../../base/jobs.ts'
-import type { SenderRights } from '../../../core/records/autoscale-schemas.ts'
-import type { JobRights, JobSpec } from '../../../core/records/job-schemas.ts'
+import type { SenderPermissions } from '../../../core/records/autoscale-schemas.ts'
+import type { JobPermissions, JobSpec } from '../../../core/records/job-schemas.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { jobSection, jobSectionRefusal } from '../../../core/units/job-instance.ts'
 import { parseOptions } from '../../../core/units/options.ts'
@@ -19,9 +19,9 @@ import { blobsOf } from '../projects/blobs.ts'
 import {
   authorizeSubmit,
   requireFileSubmitterMaySubmit,
-  restoreRights,
-  type Rights,
-} from '../rights.ts'
+  restorePermissions,
+  type Permissions,
+} from '../permissions.ts'
 import {
   findUnit,
   refusalOf,
@@ -37,7 +37,7 @@ const defaults = { attempts: 1, retentionMs: 7 * 86_400_000 }
 export interface CheckedJob {
   /** This field and the next are those of the job's record. */
   readonly spec: JobSpec
-  readonly rights: JobRights
+  readonly permissions: JobPermissions
   readonly warnings: readonly UnitWarning[]
 }
 
@@ -48,7 +48,7 @@ export interface CheckedJob {
  */
 export async function checkNewJob(
   context: ApiContext,
-  sender: Rights,
+  sender: Permissions,
   name: string,
   job: NewJob,
   signal: AbortSignal,
@@ -68,12 +68,12 @@ export async function checkNewJob(
   await requireFeaturesOf(context, parsed)
   await requireSecretAccess(context, sender, parsed.spec)
   if (submitter !== undefined)
-    await requireSecretAccess(context, restoreRights(submitter), parsed.spec)
+    await requireSecretAccess(context, restorePermissions(submitter), parsed.spec)
   const { blobs, secrets } = parsed.spec
   for (const digest of blobs) await blobsOf(context).replicate(digest)
   return {
     spec: { ...given, ...(blobs.length > 0 && { blobs: [...blobs] }) },
-    rights: ownerOf(sender, submitter, secrets),
+    permissions: ownerOf(sender, submitter, secrets),
     warnings: [...parsed.warnings, ...restartWarnings(parsed, fileName)],
   }
 }
@@ -109,9 +109,9 @@ const tableOf = (table: Table): Table =>
 /** The submitter of the unit from which the client has copied the file. Rejects with JGD_CONFLICT if it has changed. */
 async function readSubmitter(
   context: ApiContext,
-  sender: Rights,
+  sender: Permissions,
   { file, fromUnit }: NewJob,
-): Promise<SenderRights | undefined> {
+): Promise<SenderPermissions | undefined> {
   if (fromUnit === undefined) return undefined
   const name = requireName(fromUnit)
   if (name.kind === 'instance') {
@@ -126,14 +126,14 @@ async function readSubmitter(
 
 /** The limits of the sender decide who sees the job. For a sender without limits, those of the submitter do. */
 function ownerOf(
-  sender: Rights,
-  submitter: SenderRights | undefined,
+  sender: Permissions,
+  submitter: SenderPermissions | undefined,
   secrets: readonly string[],
-): JobRights {
+): JobPermissions {
   const limits = sender.limits ?? submitter?.limits
   return {
     isPrivileged: sender.isPrivileged && submitter?.isPrivileged !== false,
-    ...(limits && { limits: limits as NonNullable<JobRights['limits']> }),
+    ...(limits && { limits: limits as NonNullable<JobPermissions['limits']> }),
     ...(sender.limits && submitter?.limits && { submitterLimits: submitter.limits }),
     ...(secrets.length > 0 && { secrets: [...secrets] }),
   }

@@ -9,7 +9,7 @@ import { readLocalRecord, type RecordReader } from '../../cluster-state/record-a
 import { findJob, type FoundJob, type JobAndStatus } from '../../jobs/decisions.ts'
 import type { Listing } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
-import { hasJobAccess, type Rights } from '../rights.ts'
+import { hasJobAccess, type Permissions } from '../permissions.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { requireJobAccess } from './access.ts'
@@ -38,19 +38,19 @@ export function jobSummary(
 export const messageWithoutDetails = ({ isBlocked, message }: JobStatusRecord): string =>
   isBlocked ? message.replace(/:.*/s, '') : message
 
-const visibleStatus = ({ isMonitor }: Rights, status: JobStatusRecord): JobStatusRecord =>
+const visibleStatus = ({ isMonitor }: Permissions, status: JobStatusRecord): JobStatusRecord =>
   isMonitor ? { ...status, message: messageWithoutDetails(status) } : status
 
 /** Reads linearizably. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN or JGD_NOT_FOUND. */
 export async function findAccessibleJob(
   { store }: Pick<ApiContext, 'store'>,
-  rights: Rights,
+  permissions: Permissions,
   name: string,
 ): Promise<FoundJob> {
   requireJobName(name)
-  requireJobAccess(rights, name)
+  requireJobAccess(permissions, name)
   const found = await findJob(store, name)
-  requireJobAccess(rights, name, found.job.value)
+  requireJobAccess(permissions, name, found.job.value)
   return found
 }
 
@@ -59,15 +59,15 @@ export async function readListing(context: ApiContext): Promise<Listing> {
   return { revision: view.revision, stale: stalenessOf(view) }
 }
 
-export async function listJobs(context: ApiContext, rights: Rights): Promise<JobsAnswer> {
+export async function listJobs(context: ApiContext, permissions: Permissions): Promise<JobsAnswer> {
   const [listing, store] = [await readListing(context), timeSlicedReader(context)]
   const summaries: JobSummary[] = []
   for (const { value: job } of await listRecords(store, jobs, 'local')) {
-    if (job.desired === 'removed' || !hasJobAccess(rights, job.name, job)) continue
+    if (job.desired === 'removed' || !hasJobAccess(permissions, job.name, job)) continue
     const status = (await readLocalRecord(store, jobStatuses, job.name))?.value
     const history = (await readLocalRecord(store, jobHistories, job.name))?.value
     if (status === undefined) continue
-    const visible = { job, status: visibleStatus(rights, status) }
+    const visible = { job, status: visibleStatus(permissions, status) }
     summaries.push(jobSummary(visible, history, context.clock.wallMs()))
   }
   return { ...listing, jobs: summaries.toSorted((a, b) => b.createdMs - a.createdMs) }
@@ -76,23 +76,23 @@ export async function listJobs(context: ApiContext, rights: Rights): Promise<Job
 /** Rejects like `findAccessibleJob`, but needs no quorum for a job that this node knows. */
 export async function readJob(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   name: string,
 ): Promise<JobAnswer> {
   const { store, clock } = context
   requireJobName(name)
-  requireJobAccess(rights, name)
+  requireJobAccess(permissions, name)
   const listing = await readListing(context)
   const found = (await findLocalJob(store, name)) ?? (await findJob(store, name))
-  const [job, status] = [found.job.value, visibleStatus(rights, found.status.value)]
-  requireJobAccess(rights, name, job)
+  const [job, status] = [found.job.value, visibleStatus(permissions, found.status.value)]
+  requireJobAccess(permissions, name, job)
   const history = (await readLocalRecord(store, jobHistories, name))?.value
   return {
     ...listing,
     job: jobSummary({ job, status }, history, clock.wallMs()),
     settings: settingsOf(job.spec),
-    file: rights.isMonitor ? '' : job.spec.file,
-    columns: rights.isMonitor ? [] : columnsOf(job.spec),
+    file: permissions.isMonitor ? '' : job.spec.file,
+    columns: permissions.isMonitor ? [] : columnsOf(job.spec),
     history: history?.round === status.round ? history.samples : [],
   }
 }

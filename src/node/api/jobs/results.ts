@@ -14,7 +14,7 @@ import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
 import { blobsOf } from '../projects/blobs.ts'
 import { jsonLines } from '../responses.ts'
-import { rightsOf } from '../rights.ts'
+import { permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import {
   jobInterruptionsSchema,
@@ -56,7 +56,7 @@ export function jobResultRoutes(context: ApiContext): Route[] {
         responses: { 200: jsonLines(jobResultLineSchema, 'The results in the order of the rows.') },
       },
       handler: async ({ params, query, caller, client }, reply) => {
-        const { status } = await findAccessibleJob(context, rightsOf(caller), params.name)
+        const { status } = await findAccessibleJob(context, permissionsOf(caller), params.name)
         const sender = 'id' in caller ? `${caller.kind} ${caller.id}` : ''
         const reader = { sender, status: status.value, query, signal: client.disconnectSignal }
         return reply.type('application/x-ndjson').stream(encode(linesOf(context, memory, reader)))
@@ -71,7 +71,7 @@ export function jobResultRoutes(context: ApiContext): Route[] {
         responses: { 200: jobInterruptionsSchema },
       },
       handler: async ({ params: { name }, caller }) => {
-        await findAccessibleJob(context, rightsOf(caller), name)
+        await findAccessibleJob(context, permissionsOf(caller), name)
         return { interruptions: await readInterruptions(context, name) }
       },
     }),

@@ -22,7 +22,7 @@ import {
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { hasJobAccess, type Rights, rightsOf } from '../rights.ts'
+import { hasJobAccess, type Permissions, permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { requireJobAccess, requireMayRerun } from './access.ts'
 import { checkNewJob } from './new-job.ts'
@@ -83,7 +83,7 @@ const listRoute = (context: ApiContext): Route =>
       const [listing, store] = [await readListing(context), timeSlicedReader(context)]
       const rows: ScheduleRow[] = []
       for (const { value } of await listRecords(store, schedules, 'local')) {
-        if (!hasJobAccess(rightsOf(caller), allJobsOf(value.name), value)) continue
+        if (!hasJobAccess(permissionsOf(caller), allJobsOf(value.name), value)) continue
         rows.push(await readRow(store, value, context.clock.wallMs()))
       }
       return { ...listing, schedules: rows }
@@ -104,7 +104,7 @@ const putRoute = (context: ApiContext): Route =>
     },
     handler: async ({ params: { name }, body, caller, client }) => {
       const { store, clock } = context
-      const sender = rightsOf(caller)
+      const sender = permissionsOf(caller)
       requireNameAndAccess(sender, name)
       await readAndRequireFeature(store, 'schedules')
       const settings = settingsOf(body)
@@ -136,7 +136,7 @@ interface Change extends Pick<Route, 'method'> {
   readonly url: `/v1/schedules/:name${'' | '/pause' | '/resume'}`
   readonly operationId: string
   readonly summary: string
-  readonly decide: (found: FoundSchedule, sender: Rights) => Decision<ScheduleRecord>
+  readonly decide: (found: FoundSchedule, sender: Permissions) => Decision<ScheduleRecord>
 }
 
 const changeRoute = (
@@ -150,7 +150,7 @@ const changeRoute = (
     limitedTokens: 'filtered',
     schema: { ...schema, responses: { 200: scheduleChangeSchema } },
     handler: async ({ params: { name }, caller }) => {
-      const sender = rightsOf(caller)
+      const sender = permissionsOf(caller)
       requireNameAndAccess(sender, name)
       const schedule = await commitAndAwaitLocal(store, async () => {
         const found = await readAccessibleSchedule(store, sender, name)
@@ -163,7 +163,7 @@ const changeRoute = (
     },
   })
 
-function requireNameAndAccess(sender: Rights, name: string): void {
+function requireNameAndAccess(sender: Permissions, name: string): void {
   if (!new RegExp(scheduleNamePattern).test(name)) {
     throw badRequest(
       `${JSON.stringify(name.slice(0, 256))} is not a name for a schedule`,
@@ -176,7 +176,7 @@ function requireNameAndAccess(sender: Rights, name: string): void {
 /** Rejects with JGD_FORBIDDEN if the schedule's jobs may run on machines that the sender's token does not cover. */
 async function readAccessibleSchedule(
   store: RecordReader,
-  sender: Rights,
+  sender: Permissions,
   name: string,
 ): Promise<FoundSchedule | undefined> {
   const found = await readSchedule(store, name)

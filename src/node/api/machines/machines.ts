@@ -10,7 +10,7 @@ import { type MachinesAnswer, machinesAnswerSchema, type PendingMachine } from '
 import type { ApiContext } from '../context.ts'
 import { decideLabels, labelNameMax, labelValueMax } from './labels.ts'
 import { findMachine, findByIdOrName } from './find-machine.ts'
-import { type Rights, rightsOf, visibleTo } from '../rights.ts'
+import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
 import { machineDetails, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
@@ -69,7 +69,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
       summary: 'Lists machines',
       responses: { 200: machinesAnswerSchema },
     },
-    handler: ({ caller }) => listMachines(context, rightsOf(caller)),
+    handler: ({ caller }) => listMachines(context, permissionsOf(caller)),
   }),
   route({
     method: 'GET',
@@ -132,9 +132,12 @@ export const machineRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-async function listMachines(context: ApiContext, rights: Rights): Promise<MachinesAnswer> {
+async function listMachines(
+  context: ApiContext,
+  permissions: Permissions,
+): Promise<MachinesAnswer> {
   const view = await readMemberView(context)
-  const { visible: records } = visibleTo(rights, await readClusterWithFiles(context))
+  const { visible: records } = visibleTo(permissions, await readClusterWithFiles(context))
   return {
     revision: records.revision,
     stale: stalenessOf(view),

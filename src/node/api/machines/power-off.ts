@@ -127,7 +127,7 @@ async function requireMayPowerOff(
 }
 
 const isAdministrator = (caller: Caller): boolean =>
-  caller.kind === 'root' || ('rights' in caller && caller.rights.scope === 'admin')
+  caller.kind === 'root' || ('permissions' in caller && caller.permissions.scope === 'admin')
 
 /**
  * Cancels a power-off, so that the machine takes units again. Throws JGD_CONFLICT if the shutdown has begun, and

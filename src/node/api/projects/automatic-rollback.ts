@@ -122,12 +122,12 @@ function endOfWatch(project: Project, events: readonly Operation[] = []) {
   }
 }
 
-/** The rollback has the rights of the user who has deployed the update. Stopped services stay stopped. */
+/** The rollback has the permissions of the user who has deployed the update. Stopped services stay stopped. */
 async function decideRollback(context: ControllerContext, project: Project, failure: string) {
   const { name, revisions, update } = project.value
   const [to = 0, from = 0] = revisions.slice(-2).map(({ number }) => number)
   const earlier = await readLocalRecord(context.store, projectRevisions, name, String(to))
-  const rights = {
+  const permissions = {
     isPrivileged: update?.isPrivileged === true,
     mayUseHostUnits: false,
     limits: undefined,
@@ -152,7 +152,7 @@ async function decideRollback(context: ControllerContext, project: Project, fail
       basedOn: from,
       rollbackCause,
     }
-    const { compare, then } = await decideDeployment({ ...context, rights }, deployment)
+    const { compare, then } = await decideDeployment({ ...context, permissions }, deployment)
     return {
       compare,
       then: [...then, report('warning', `was rolled back to revision ${to}, because ${failure}`)],

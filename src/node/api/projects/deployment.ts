@@ -40,7 +40,7 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
-import { describeHostUnit, authorizeSubmit, type Rights } from '../rights.ts'
+import { describeHostUnit, authorizeSubmit, type Permissions } from '../permissions.ts'
 import {
   decideDesired,
   decideDestroy,
@@ -69,7 +69,7 @@ export interface Deployment {
 }
 
 interface Context extends StoreContext {
-  readonly rights: Rights
+  readonly permissions: Permissions
 }
 
 /** A deployment with the result of `findUnprivilegedFiles`. */
@@ -150,7 +150,7 @@ function newVersions(
 
 /** Checks the new files that no unit uses yet, so that their sender gets the error, not the user who scales them up. */
 function requireMaySubmitUnusedFiles(
-  rights: Rights,
+  permissions: Permissions,
   { project, services }: Deployment,
   before: readonly ServiceRecord[],
 ): void {
@@ -158,16 +158,16 @@ function requireMaySubmitUnusedFiles(
   for (const service of newVersions(services, before)) {
     if (used.has(versionIdOf(service))) continue
     const parsed = parseService(project, service)
-    authorizeSubmit(rights, parsed, parsed.spec.name)
+    authorizeSubmit(permissions, parsed, parsed.spec.name)
   }
 }
 
 /**
  * The ids of those files of `services` that an unprivileged sender has submitted, now or in a kept revision. Clients
- * send stored files back when they scale or roll back, so the rights of the current sender say nothing about these.
+ * send stored files back when they scale or roll back, so the permissions of the current sender say nothing about these.
  */
 function findUnprivilegedFiles(
-  { isPrivileged }: Rights,
+  { isPrivileged }: Permissions,
   services: readonly ServiceRecord[],
   current: Pick<Awaited<ReturnType<typeof readProject>>, 'stored' | 'services'>,
 ): readonly string[] {
@@ -222,9 +222,9 @@ export async function decideDeployment(
   }
   const autoscaled = await findAutoscaled(context, project, current.services)
   const services = keepAutoscaledReplicas(requested.services, { ...current, autoscaled })
-  const unprivilegedFiles = findUnprivilegedFiles(context.rights, services, current)
+  const unprivilegedFiles = findUnprivilegedFiles(context.permissions, services, current)
   const deployment = { ...requested, services, unprivilegedFiles }
-  requireMaySubmitUnusedFiles(context.rights, deployment, current.services)
+  requireMaySubmitUnusedFiles(context.permissions, deployment, current.services)
   await requireNoClash(context, project, services)
   const unitDecisions = await decideUnits(context, deployment, current.services)
   const answer = { number: current.number, units: unitDecisions.map(({ value }) => value) }
@@ -338,7 +338,7 @@ export async function decideReplicas(
 }
 
 function updateToWatch(
-  { rights: { isPrivileged } }: Context,
+  { permissions: { isPrivileged } }: Context,
   { rollsBack }: Deployment,
   deployed: readonly DeployedUnit[],
 ): Pick<ProjectRecord, 'update'> {
@@ -401,7 +401,7 @@ async function decideUnits(
   const [oldUnits, newUnits] = [unitsOf(project, before), unitsOf(project, services)]
   const decisions: UnitDecision[] = []
   for (const [name, service] of newUnits) {
-    const found = await findUnit(context, context.rights, requireName(name))
+    const found = await findUnit(context, context.permissions, requireName(name))
     const old = oldUnits.get(name)
     const isOwn = (unit: UnitRecord): boolean =>
       old !== undefined && (hasFileOf(unit, old) || hasFileOf(unit, service))
@@ -425,7 +425,7 @@ async function decideUnits(
   for (const [name, service] of oldUnits) {
     const found = newUnits.has(name) ? undefined : await readLocalRecord(context.store, units, name)
     if (found === undefined || !hasFileOf(found.value, service)) continue
-    const { then } = await decideDestroy(context, context.rights, requireName(name))
+    const { then } = await decideDestroy(context, context.permissions, requireName(name))
     const value = {
       name,
       service: service.name,
@@ -456,9 +456,9 @@ async function decideUnit(
   if (found === undefined || !hasContent(found.value, hashOf(name, source))) {
     const submitter = unprivilegedFiles.includes(versionIdOf(service)) ? unprivileged : undefined
     // A project has only containers, whatever `%i` makes of a file.
-    const rights = { ...context.rights, mayUseHostUnits: false }
+    const permissions = { ...context.permissions, mayUseHostUnits: false }
     const stored = { ...source, record: { submitter } }
-    const decision = await decideNew(context, rights, parsedName, found, stored, desired)
+    const decision = await decideNew(context, permissions, parsedName, found, stored, desired)
     const change = found === undefined ? 'created' : 'replaced'
     return { ...decision, value: { ...unit, hash: decision.value.hash, change } }
   }
@@ -493,7 +493,7 @@ async function findUnusedSecrets(
     ...(await listRecords(store, jobs, 'local')),
     ...(await listRecords(store, schedules, 'local')),
   ]) {
-    for (const name of value.rights.secrets ?? []) used.add(name)
+    for (const name of value.permissions.secrets ?? []) used.add(name)
   }
   return found.filter(({ value }) => !used.has(value.name))
 }

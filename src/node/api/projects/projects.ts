@@ -19,7 +19,7 @@ import type { UnitRow } from '../answers.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Rights, rightsOf } from '../rights.ts'
+import { type Permissions, permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { stalenessOf, unitRows } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -119,7 +119,7 @@ export const projectRoutes = (context: ApiContext): Route[] => [
       const { services, start, basedOn, rollsBack } = body
       const deployment = { project, services, start, basedOn, ...(rollsBack && { rollsBack }) }
       return commitAndAwaitLocal(context.store, () =>
-        decideDeployment({ ...context, rights: rightsOf(caller) }, deployment),
+        decideDeployment({ ...context, permissions: permissionsOf(caller) }, deployment),
       )
     },
   }),
@@ -133,7 +133,7 @@ export const projectRoutes = (context: ApiContext): Route[] => [
       responses: { 200: deploymentAnswerSchema },
     },
     handler: ({ params: { name }, caller }) =>
-      removeProject(context, rightsOf(caller), requireProjectName(name)),
+      removeProject(context, permissionsOf(caller), requireProjectName(name)),
   }),
   route({
     method: 'POST',
@@ -186,12 +186,12 @@ function requireProjectName(name: string): string {
 
 async function removeProject(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   project: string,
 ): Promise<DeploymentAnswer> {
   const { store } = context
   const answer = await commitAndAwaitLocal(store, () =>
-    decideRemoval({ ...context, rights }, project),
+    decideRemoval({ ...context, permissions }, project),
   )
   for (let hasMore = true; hasMore;) {
     hasMore = await commitAndAwaitLocal(store, () => decideSecretRemoval(context, project))

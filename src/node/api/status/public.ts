@@ -11,7 +11,7 @@ import {
 } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { type ApiListener, type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
-import { type Rights, rightsOf, visibleTo } from '../rights.ts'
+import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
 import { type StatusSnapshot, StatusSource, readMemberView } from './status.ts'
 import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'
@@ -48,7 +48,7 @@ export function publicRoutes(context: ApiContext): Route[] {
       },
       handler: async ({ caller }, reply) => {
         reply.type(json)
-        return renderStatusFor(statusText, rightsOf(caller), await source.read())
+        return renderStatusFor(statusText, permissionsOf(caller), await source.read())
       },
     }),
     ...bootFileRoutes(context),
@@ -135,12 +135,12 @@ async function answerStatus(
 /** The status as the sender of a request may see it. */
 function renderStatusFor(
   text: StatusText,
-  rights: Rights,
+  permissions: Permissions,
   snapshot: StatusSnapshot,
 ): Promise<Uint8Array> {
-  const audience = rights.isMonitor ? 'monitors' : 'readers'
-  if (rights.limits === undefined) return text.json(snapshot, audience)
-  const { visible, visibleEvents } = visibleTo(rights, snapshot.records)
+  const audience = permissions.isMonitor ? 'monitors' : 'readers'
+  if (permissions.limits === undefined) return text.json(snapshot, audience)
+  const { visible, visibleEvents } = visibleTo(permissions, snapshot.records)
   const filtered = { ...snapshot, records: visible, events: visibleEvents(snapshot.events) }
   return text.filteredJson(filtered, audience)
 }

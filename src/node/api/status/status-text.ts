@@ -103,16 +103,16 @@ function* listsYielding(
   const { records, events } = snapshot
   const rows = yield* unitRowsYielding(records)
   if (showsCounts(snapshot, audience)) return fieldsOf({ counts: countRows(records, rows) })
-  const hidesMessages = audience !== 'readers'
+  const shouldRedactMessages = audience !== 'readers'
   const units: string[] = []
   yield* forEachYielding(rows, (row) => {
-    units.push(JSON.stringify(hidesMessages ? publicUnitRow(row) : row))
+    units.push(JSON.stringify(shouldRedactMessages ? publicUnitRow(row) : row))
   })
   const machines = machineRows(records)
   yield undefined
   const otherFields = fieldsOf({
     machines,
-    events: hidesMessages ? events.map(publicEventRow) : events,
+    events: shouldRedactMessages ? events.map(publicEventRow) : events,
   })
   return `"units":[${units.join(',')}],${otherFields}`
 }

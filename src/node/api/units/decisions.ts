@@ -1,6 +1,6 @@
 /** Decides how a unit's record changes and which events are written, for Jangada's API and for fleet's. */
 import { JangadaError } from '../../../base/errors.ts'
-import type { SenderRights } from '../../../core/records/autoscale-schemas.ts'
+import type { SenderPermissions } from '../../../core/records/autoscale-schemas.ts'
 import { binaryFeatureLevel } from '../../../core/records/features.ts'
 import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -34,10 +34,10 @@ import {
   requireAccess,
   authorizeSubmit,
   requireFileSubmitterMaySubmit,
-  restoreRights,
-  type Rights,
-  storableRights,
-} from '../rights.ts'
+  restorePermissions,
+  type Permissions,
+  storablePermissions,
+} from '../permissions.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { templateCannotRunError, unknownUnitError } from './units.ts'
 
@@ -56,13 +56,13 @@ export function requireName(text: string): ParsedUnitName {
  */
 export async function findUnit(
   context: StoreContext,
-  rights: Rights,
+  permissions: Permissions,
   { name }: ParsedUnitName,
 ): Promise<Stored<UnitRecord> | undefined> {
-  requireAccess(rights, name)
+  requireAccess(permissions, name)
   const found = await readRecord(context.store, units, name)
   if (found === undefined) return undefined
-  requireAccess(rights, name, found.value)
+  requireAccess(permissions, name, found.value)
   const { job } = unitFileOf(found.value)
   if (job === undefined) return found
   throw new JangadaError('JGD_CONFLICT', `${name} is an instance of the job ${job}`, {
@@ -76,11 +76,11 @@ export async function findUnit(
  */
 export async function templateOf(
   context: StoreContext,
-  rights: Rights,
+  permissions: Permissions,
   name: ParsedUnitName,
 ): Promise<UnitRecord> {
   if (name.templateName === undefined) throw unknownUnitError(name.name)
-  requireAccess(rights, name.templateName)
+  requireAccess(permissions, name.templateName)
   const template = await readLocalRecord(context.store, units, name.templateName)
   if (template !== undefined) return template.value
   throw missingTemplateError(name)
@@ -118,8 +118,8 @@ export interface UnitFileSource {
   readonly text: string
   /** The name of the file in reported problems. */
   readonly fileName: string
-  /** Set if the text comes from a record. `submitter` is undefined if the record's sender had all rights. */
-  readonly record?: { readonly submitter: SenderRights | undefined }
+  /** Set if the text comes from a record. `submitter` is undefined if the record's sender had all permissions. */
+  readonly record?: { readonly submitter: SenderPermissions | undefined }
 }
 
 export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFileSource => ({
@@ -132,7 +132,7 @@ export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFil
 export const submitterOfCopy = (
   template: UnitRecord | undefined,
   hash: string,
-): SenderRights | undefined =>
+): SenderPermissions | undefined =>
   template?.submitter !== undefined && hasContent(template, hash) ? template.submitter : undefined
 
 /** Throws an error that lists every problem of the file. */
@@ -184,14 +184,14 @@ export function refusalOf(name: string, problems: readonly UnitProblem[]): Janga
  */
 export async function decideNew(
   context: StoreContext,
-  rights: Rights,
+  permissions: Permissions,
   { name, kind, templateName }: ParsedUnitName,
   found: Stored<UnitRecord> | undefined,
   source: UnitFileSource,
   desired: DesiredState,
 ): Promise<UnitDecision> {
   const parsed = parseNewFile(name, source)
-  authorizeSubmit(rights, parsed, source.fileName)
+  authorizeSubmit(permissions, parsed, source.fileName)
   const { spec, options } = parsed
   const hash = unitHash(options)
   const submitter = source.record
@@ -202,18 +202,19 @@ export async function decideNew(
   const areHostUnitsAllowed = await areHostUnitsOn(context)
   if (!areHostUnitsAllowed) refuseHostUnit(spec, source.fileName)
   if (kind !== 'template' && spec.runsAs === 'container') {
-    await requireSecretAccess(context, rights, spec)
-    if (submitter !== undefined) await requireSecretAccess(context, restoreRights(submitter), spec)
+    await requireSecretAccess(context, permissions, spec)
+    if (submitter !== undefined)
+      await requireSecretAccess(context, restorePermissions(submitter), spec)
   }
   const mayRunOnHost =
-    rights.mayUseHostUnits && submitter?.mayUseHostUnits !== false && areHostUnitsAllowed
+    permissions.mayUseHostUnits && submitter?.mayUseHostUnits !== false && areHostUnitsAllowed
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const submittedMs = context.clock.wallMs()
   const { text } = source
   const acceptedLevel = binaryFeatureLevel
-  const isRestricted = !rights.mayUseHostUnits || rights.limits !== undefined
+  const isRestricted = !permissions.mayUseHostUnits || permissions.limits !== undefined
   // A stored file keeps its submitter, for example when an administrator rolls a global service back.
-  const recorded = submitter ?? (isRestricted ? storableRights(rights) : undefined)
+  const recorded = submitter ?? (isRestricted ? storablePermissions(permissions) : undefined)
   const record: UnitRecord = {
     v: 1,
     name,
@@ -281,7 +282,7 @@ export function refuseInactiveHostUnit(record: UnitRecord): void {
  */
 export async function requireSecretAccess(
   { store }: StoreContext,
-  { limits }: Rights,
+  { limits }: Permissions,
   { name: unit, secrets: names }: Pick<ContainerUnitSpec, 'name' | 'secrets'>,
 ): Promise<void> {
   for (const name of names) {
@@ -298,7 +299,7 @@ async function readSubmitterOfCopy(
   { store }: StoreContext,
   templateName: string | undefined,
   hash: string,
-): Promise<SenderRights | undefined> {
+): Promise<SenderPermissions | undefined> {
   if (templateName === undefined) return undefined
   return submitterOfCopy((await readLocalRecord(store, units, templateName))?.value, hash)
 }
@@ -347,11 +348,11 @@ function describeChange(before: DesiredState, after: DesiredState): string {
 /** The leader's next plan removes the unit's placements, and its containers are removed after that. */
 export async function decideDestroy(
   context: StoreContext,
-  rights: Rights,
+  permissions: Permissions,
   parsedName: ParsedUnitName,
 ): Promise<UnitDecision> {
   const { name, kind } = parsedName
-  const found = await findUnit(context, rights, parsedName)
+  const found = await findUnit(context, permissions, parsedName)
   if (found === undefined) throw unknownUnitError(name)
   const message = `${name} was destroyed`
   return {

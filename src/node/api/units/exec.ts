@@ -18,7 +18,7 @@ import type { ApiContext } from '../context.ts'
 import { ExecEvents } from './exec-events.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { resumeStream } from './resume-stream.ts'
-import { requireAccess, requireMayExec, rightsOf, visibleTo } from '../rights.ts'
+import { requireAccess, requireMayExec, permissionsOf, visibleTo } from '../permissions.ts'
 import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
 import { badRequest } from '../errors.ts'
@@ -47,7 +47,7 @@ export function execRoutes(context: ApiContext): Route[] {
     route({
       method: 'POST',
       url: execUrl,
-      // Exec needs the same rights as submitting the unit, because such a client could run the command in a unit of
+      // Exec needs the same permissions as submitting the unit, because such a client could run the command in a unit of
       // its own. `requireMayExec` checks that the client may submit the unit. This also covers a command
       // that runs as root, because `--user`, `--env` and `--workdir` are not privileged settings.
       access: 'deploy',
@@ -73,11 +73,11 @@ async function runInContainer(
 ): Promise<unknown> {
   const upload = uploadOf(body)
   if (upload === undefined) throw badRequest('the body must be frames, as application/octet-stream')
-  const rights = rightsOf(caller)
-  requireAccess(rights, params.name)
-  const { visible: records } = visibleTo(rights, await readCluster(context.store))
+  const permissions = permissionsOf(caller)
+  requireAccess(permissions, params.name)
+  const { visible: records } = visibleTo(permissions, await readCluster(context.store))
   const record = requireUnit(records, params.name)
-  requireMayExec(rights, record)
+  requireMayExec(permissions, record)
   const unit = record.name
   const machine = machineId(machineOf(records, unit, query.machine))
   const frames = decodeExec(upload)
@@ -87,10 +87,10 @@ async function runInContainer(
   }
   const command = checkExecCommand(readExecJson(first.value))
   requireSettingsSupport(command, records.machines.get(machine))
-  // The rights were checked against the current file. Pass its hash, so that the command is refused while the
+  // The permissions were checked against the current file. Pass its hash, so that the command is refused while the
   // container still runs with an earlier file.
   const output = context.unitExec(
-    { unit, machine, ...(!rights.isPrivileged && { hash: record.hash }) },
+    { unit, machine, ...(!permissions.isPrivileged && { hash: record.hash }) },
     command,
     inputOf(frames),
     client.disconnectSignal,

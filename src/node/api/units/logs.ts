@@ -24,9 +24,9 @@ import {
   hasJobAccess,
   hasMachineAccess,
   requireAccess,
-  type Rights,
-  rightsOf,
-} from '../rights.ts'
+  type Permissions,
+  permissionsOf,
+} from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 
 export type { LogLine, LogRecord, SentLogRecord } from '../../logs/log-records.ts'
@@ -141,7 +141,7 @@ export function logRoutes(context: ApiContext): Route[] {
       handler: async ({ query, caller, client }, reply) => {
         const id = 'id' in caller ? `${caller.kind} ${caller.id}` : ''
         requireRoom(id)
-        const logQuery = await toLogQuery(context, rightsOf(caller), query)
+        const logQuery = await toLogQuery(context, permissionsOf(caller), query)
         const batches = await openLogs(context, logQuery, client.disconnectSignal)
         return reply.type('application/x-ndjson').stream(encode(batches, id, query.packed === true))
       },
@@ -152,14 +152,14 @@ export function logRoutes(context: ApiContext): Route[] {
 /** Throws JGD_FORBIDDEN, JGD_BAD_REQUEST, or like `findMachine`. */
 export async function toLogQuery(
   { store }: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   { unit, machine, tail, since, until, grep, follow, previous }: Type.Static<typeof logsQuery>,
 ): Promise<LogQuery> {
   if (follow && (previous || until !== undefined)) {
     throw badRequest(`follow and ${previous ? 'previous' : 'until'} exclude each other`)
   }
-  for (const word of unit) if (!isPattern(word)) requireAccess(rights, word)
-  const mayReadMachine = (record: MachineRecord): boolean => hasMachineAccess(rights, record)
+  for (const word of unit) if (!isPattern(word)) requireAccess(permissions, word)
+  const mayReadMachine = (record: MachineRecord): boolean => hasMachineAccess(permissions, record)
   const findId = async (text: string): Promise<string> => {
     const all = (await listRecords(store, machines, 'local')).map(({ value }) => value)
     const visible = new Map(all.filter(mayReadMachine).map((each) => [each.id, each]))
@@ -176,8 +176,8 @@ export async function toLogQuery(
     tail: tail ?? (since === undefined ? tailDefault : tailMax),
     follow,
     previous,
-    mayRead: (name, record) => hasAccess(rights, name, record),
-    mayReadJob: (job) => hasJobAccess(rights, job.name, job),
+    mayRead: (name, record) => hasAccess(permissions, name, record),
+    mayReadJob: (job) => hasJobAccess(permissions, job.name, job),
     mayReadMachine,
   }
 }

@@ -44,10 +44,10 @@ import {
   requireAccess,
   authorizeSubmit,
   requireFileSubmitterMaySubmit,
-  type Rights,
-  rightsOf,
+  type Permissions,
+  permissionsOf,
   visibleTo,
-} from '../rights.ts'
+} from '../permissions.ts'
 import { type Caller, type Route, route } from '../route.ts'
 
 const unitsMax = 1000
@@ -106,8 +106,8 @@ export const planRoutes = (context: ApiContext): Route[] => [
     handler: async ({ body, caller }): Promise<PlanAnswer> => {
       const view = await readMemberView(context)
       const records = await readClusterWithFiles(context)
-      const rights = planningRights(caller)
-      const rows = await rowsOf(context, rights, records, body)
+      const permissions = planningPermissions(caller)
+      const rows = await rowsOf(context, permissions, records, body)
       return { revision: records.revision, stale: stalenessOf(view), rows }
     },
   }),
@@ -117,15 +117,15 @@ export const planRoutes = (context: ApiContext): Route[] => [
  * A plan shows what a submit of the same client would do. A client with the scope `read` can submit nothing,
  * so its plan shows what a submit of a privileged client would do.
  */
-function planningRights(caller: Caller): Rights {
-  const rights = rightsOf(caller)
-  const isReadOnly = 'rights' in caller && caller.rights.scope === 'read'
-  return isReadOnly ? { ...rights, isPrivileged: true, mayUseHostUnits: true } : rights
+function planningPermissions(caller: Caller): Permissions {
+  const permissions = permissionsOf(caller)
+  const isReadOnly = 'permissions' in caller && caller.permissions.scope === 'read'
+  return isReadOnly ? { ...permissions, isPrivileged: true, mayUseHostUnits: true } : permissions
 }
 
 async function rowsOf(
   { clock }: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   records: ClusterRecords,
   request: PlanRequest,
 ): Promise<PlanRow[]> {
@@ -134,7 +134,7 @@ async function rowsOf(
     units,
     names: requestedNames,
     refused,
-  } = await withUnits(rights, records, request, slices)
+  } = await withUnits(permissions, records, request, slices)
   const snapshot = await snapshotOf({ ...records, units }, clock)
   const plan = await slices.runToEnd(planYielding(snapshot))
   const placedUnits = new Set(records.placements.map(({ value }) => value.unit))
@@ -147,12 +147,12 @@ async function rowsOf(
   const stayingUnits = [...requestedNames]
     .filter((name) => !changedUnits.has(name) && !isTemplate(name))
     .flatMap((name) => stayingRows(records, units, name))
-  const { isVisible, hideOthers } = visibleTo(rights, { ...records, units })
+  const { isVisible, redactOthers } = visibleTo(permissions, { ...records, units })
   const ownRows = [...changes, ...stayingUnits].filter(({ unit }) => isVisible(unit))
   const rows = [...refused, ...ownRows].toSorted((a, b) => compare(a.unit, b.unit))
   const detailed = await withReasons(records, rows, afterPlan(snapshot, plan.decisions), slices)
   return detailed.map((each) =>
-    each.change === 'refused' ? each : { ...each, reason: hideOthers(each.reason) },
+    each.change === 'refused' ? each : { ...each, reason: redactOthers(each.reason) },
   )
 }
 
@@ -191,7 +191,7 @@ const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 
 /** The units as they would be, with every requested unit launched. */
 async function withUnits(
-  rights: Rights,
+  permissions: Permissions,
   records: ClusterRecords,
   request: PlanRequest,
   slices: TimeSlices,
@@ -217,7 +217,7 @@ async function withUnits(
     if (remaining.characters < 0)
       throw tooLargeError(`${textCharactersMax} characters of unit files`)
     try {
-      const record = recordOf(rights, units, name, file, options)
+      const record = recordOf(permissions, units, name, file, options)
       units.set(name, record)
       names.add(name)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
@@ -252,7 +252,7 @@ function fileFor(units: ReadonlyMap<string, UnitRecord>, name: string): string {
 
 /** Throws the same errors as a submit. */
 function recordOf(
-  rights: Rights,
+  permissions: Permissions,
   units: ReadonlyMap<string, UnitRecord>,
   text: string,
   file: string | undefined,
@@ -261,7 +261,7 @@ function recordOf(
   const name = requireName(text)
   const desired = name.kind === 'template' ? 'inactive' : 'launched'
   const found = units.get(name.name)
-  requireAccess(rights, name.name, found)
+  requireAccess(permissions, name.name, found)
   const keep = (record: UnitRecord): UnitRecord => {
     if (!areHostUnitsOn && desired !== 'inactive') refuseInactiveHostUnit(record)
     return { ...record, desired }
@@ -269,7 +269,7 @@ function recordOf(
   if (file === undefined && found !== undefined && !replace) return keep(found)
   const template = name.templateName === undefined ? undefined : units.get(name.templateName)
   const source = file ?? template?.file
-  if (file === undefined && template !== undefined) requireAccess(rights, template.name)
+  if (file === undefined && template !== undefined) requireAccess(permissions, template.name)
   if (source === undefined) {
     throw found === undefined ? missingTemplateError(name) : missingReplacementError(name)
   }
@@ -281,7 +281,7 @@ function recordOf(
   if (found !== undefined && !replace) {
     throw otherContentError(name.name, found.hash, hash)
   }
-  authorizeSubmit(rights, parsed, fileName)
+  authorizeSubmit(permissions, parsed, fileName)
   requireFileSubmitterMaySubmit(submitterOfCopy(template, hash), parsed, fileName)
   if (!areHostUnitsOn) refuseHostUnit(parsed.spec, fileName)
   return {

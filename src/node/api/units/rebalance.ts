@@ -21,7 +21,7 @@ import type { ApiContext } from '../context.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
-import { requireAccess, type Rights, rightsOf, visibleTo } from '../rights.ts'
+import { requireAccess, type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
 import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
 import { type Route, route } from '../route.ts'
@@ -52,7 +52,7 @@ export const rebalanceRoutes = (context: ApiContext): Route[] => [
       querystring: rebalanceQuery,
       responses: { 200: rebalanceAnswerSchema },
     },
-    handler: ({ query: { max }, caller }) => listMoves(context, rightsOf(caller), max),
+    handler: ({ query: { max }, caller }) => listMoves(context, permissionsOf(caller), max),
   }),
   route({
     method: 'POST',
@@ -65,13 +65,13 @@ export const rebalanceRoutes = (context: ApiContext): Route[] => [
       responses: { 200: moveAnswerSchema },
     },
     handler: ({ params: { name }, caller }) =>
-      commitAndAwaitLocal(context.store, () => decideMove(context, rightsOf(caller), name)),
+      commitAndAwaitLocal(context.store, () => decideMove(context, permissionsOf(caller), name)),
   }),
 ]
 
 async function listMoves(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   max: number,
 ): Promise<RebalanceAnswer> {
   const view = await readMemberView(context)
@@ -79,7 +79,7 @@ async function listMoves(
   const nameOf = (id: string): string => records.machines.get(id)?.name ?? id.slice(0, 8)
   const search = rebalanceYielding(await snapshotOf(records, context.clock), max)
   const moves = await new TimeSlices(context.clock).runToEnd(search)
-  const { isVisible, hideOthers } = visibleTo(rights, records)
+  const { isVisible, redactOthers } = visibleTo(permissions, records)
   return {
     revision: records.revision,
     stale: stalenessOf(view),
@@ -89,7 +89,7 @@ async function listMoves(
         unit,
         from: { id: from, name: nameOf(from) },
         to: { id: to, name: nameOf(to) },
-        why: hideOthers(why),
+        why: redactOthers(why),
       })),
   }
 }
@@ -100,12 +100,12 @@ async function listMoves(
  */
 async function decideMove(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   name: string,
 ): Promise<Decision<MoveAnswer>> {
-  requireAccess(rights, name)
+  requireAccess(permissions, name)
   const all = await readCluster(context.store, 'linearizable')
-  const { visible: records } = visibleTo(rights, all)
+  const { visible: records } = visibleTo(permissions, all)
   const unit = requireUnit(records, name)
   const unitPlacements = records.placements.filter(({ value }) => value.unit === name)
   const [placed] = unitPlacements

@@ -26,7 +26,13 @@ import {
   whyAnswerSchema,
 } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
-import { requireAccess, type Rights, rightsOf, visibleTo, type VisibleRecords } from '../rights.ts'
+import {
+  requireAccess,
+  type Permissions,
+  permissionsOf,
+  visibleTo,
+  type VisibleRecords,
+} from '../permissions.ts'
 import { isTemplate, monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
@@ -44,10 +50,10 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       responses: { 200: unitsAnswerSchema },
     },
     handler: async ({ caller }) => {
-      const rights = rightsOf(caller)
-      const { records, listing } = await readVisible(context, rights)
+      const permissions = permissionsOf(caller)
+      const { records, listing } = await readVisible(context, permissions)
       const units = unitRows(records.visible)
-      return { ...listing, units: rights.isMonitor ? units.map(monitorUnitRow) : units }
+      return { ...listing, units: permissions.isMonitor ? units.map(monitorUnitRow) : units }
     },
   }),
   route({
@@ -59,7 +65,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       responses: { 200: unitFilesAnswerSchema },
     },
     handler: async ({ caller }) => {
-      const { records, listing } = await readVisible(context, rightsOf(caller))
+      const { records, listing } = await readVisible(context, permissionsOf(caller))
       return { ...listing, unitFiles: unitFileRows(records.visible) }
     },
   }),
@@ -72,7 +78,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       responses: { 200: unitAnswerSchema },
     },
     handler: async ({ params: { name }, caller }) => {
-      const { records, listing } = await readVisible(context, rightsOf(caller), name)
+      const { records, listing } = await readVisible(context, permissionsOf(caller), name)
       return unitAnswer(records.visible, listing, name)
     },
   }),
@@ -85,23 +91,23 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       responses: { 200: whyAnswerSchema },
     },
     handler: async ({ params: { name }, caller }) => {
-      const { records, listing } = await readVisible(context, rightsOf(caller), name)
+      const { records, listing } = await readVisible(context, permissionsOf(caller), name)
       return explainPlacement(context, records, listing, name)
     },
   }),
 ]
 
-/** Reads the records that the rights cover. Rejects like `requireAccess` if they do not cover `unit`. */
+/** Reads the records that the permissions cover. Rejects like `requireAccess` if they do not cover `unit`. */
 async function readVisible(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   unit = '',
 ): Promise<{ readonly records: VisibleRecords; readonly listing: Listing }> {
-  if (unit !== '') requireAccess(rights, unit)
+  if (unit !== '') requireAccess(permissions, unit)
   const view = await readMemberView(context)
   const all = await readClusterWithFiles(context)
   return {
-    records: visibleTo(rights, all),
+    records: visibleTo(permissions, all),
     listing: { revision: all.revision, stale: stalenessOf(view) },
   }
 }
@@ -184,7 +190,7 @@ function unitFileRows(records: ClusterRecords): UnitFileRow[] {
 
 async function explainPlacement(
   { clock }: ApiContext,
-  { visible: records, all, hideOthers }: VisibleRecords,
+  { visible: records, all, redactOthers }: VisibleRecords,
   listing: Listing,
   name: string,
 ): Promise<WhyAnswer> {
@@ -229,14 +235,14 @@ async function explainPlacement(
         possible: possibleNote,
         refused: lastFailure(obstacle),
       }
-      const reason = `${hideOthers(text)}${notes[verdict]}`
+      const reason = `${redactOthers(text)}${notes[verdict]}`
       return {
         id: machine,
         name: machineName,
         address,
         verdict,
         reason,
-        ...(remedy !== undefined && { remedy: hideOthers(remedy) }),
+        ...(remedy !== undefined && { remedy: redactOthers(remedy) }),
         ...(isTemporary && { isTemporary }),
         units,
       }

@@ -9,7 +9,7 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { type UsageAnswer, usageAnswerSchema, type UsageRow } from '../operation-answers.ts'
-import { type Rights, rightsOf, visibleTo } from '../rights.ts'
+import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import * as Type from 'typebox'
@@ -31,19 +31,19 @@ export const usageRoutes = (context: ApiContext): Route[] => [
       querystring: usageQuery,
       responses: { 200: usageAnswerSchema },
     },
-    handler: ({ query: { machine }, caller }) => readUsage(context, rightsOf(caller), machine),
+    handler: ({ query: { machine }, caller }) => readUsage(context, permissionsOf(caller), machine),
   }),
 ]
 
 /** Asks one machine, or all that are ready. */
 async function readUsage(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   requestedMachine: string | undefined,
 ): Promise<UsageAnswer> {
   const view = await readMemberView(context)
   const all = await readClusterWithFiles(context)
-  const { visible: records, isVisible } = visibleTo(rights, all)
+  const { visible: records, isVisible } = visibleTo(permissions, all)
   const targets =
     requestedMachine === undefined
       ? [...records.machines.values()].filter(({ status }) => status === 'ready')

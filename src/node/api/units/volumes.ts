@@ -15,7 +15,7 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type VolumeRow, type VolumesAnswer, volumesAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
 import { findByIdOrName } from '../machines/find-machine.ts'
-import { rightsOf, visibleTo } from '../rights.ts'
+import { permissionsOf, visibleTo } from '../permissions.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import * as Type from 'typebox'
@@ -42,7 +42,7 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
     handler: async ({ caller }): Promise<VolumesAnswer> => {
       const view = await readMemberView(context)
       const all = await readClusterWithFiles(context)
-      const { visible: records } = visibleTo(rightsOf(caller), all)
+      const { visible: records } = visibleTo(permissionsOf(caller), all)
       const { revision } = records
       const unitsByVolume = mapUnitsByVolume(records)
       const rows = records.volumes.map((record) => rowOf(records, record, unitsByVolume))

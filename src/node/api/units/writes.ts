@@ -6,7 +6,7 @@ import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
 import { type UnitChangeAnswer, unitChangeAnswerSchema } from '../answers.ts'
 import type { ApiContext } from '../context.ts'
-import { type Rights, rightsOf } from '../rights.ts'
+import { type Permissions, permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import {
   decideDesired,
@@ -62,9 +62,9 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ params, body, caller }, reply) => {
       const name = requireName(params.name)
-      const rights = rightsOf(caller)
+      const permissions = permissionsOf(caller)
       const answer = await commitAndAwaitLocal(context.store, () =>
-        decideSubmit(context, rights, name, body),
+        decideSubmit(context, permissions, name, body),
       )
       reply.code(answer.created ? 201 : 200)
       return answer
@@ -84,7 +84,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     handler: ({ params, body: { desired }, caller }) => {
       const name = requireName(params.name)
       return commitAndAwaitLocal(context.store, async () => {
-        const found = await findUnit(context, rightsOf(caller), name)
+        const found = await findUnit(context, permissionsOf(caller), name)
         if (found === undefined) throw unknownUnitError(name.name)
         return decideDesired(context, name, found, desired)
       })
@@ -103,7 +103,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     handler: ({ params, caller }) => {
       const name = requireName(params.name)
       return commitAndAwaitLocal(context.store, () =>
-        decideDestroy(context, rightsOf(caller), name),
+        decideDestroy(context, permissionsOf(caller), name),
       )
     },
   }),
@@ -111,36 +111,36 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
 
 async function decideSubmit(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   name: ParsedUnitName,
   submit: Submit,
 ): Promise<Decision<UnitChangeAnswer>> {
-  const found = await findUnit(context, rights, name)
+  const found = await findUnit(context, permissions, name)
   if (submit.file === undefined && found !== undefined && submit.replace !== true) {
     return decideDesired(context, name, found, submit.desired ?? found.value.desired)
   }
-  const source = await sourceOf(context, rights, name, submit.file, found !== undefined)
+  const source = await sourceOf(context, permissions, name, submit.file, found !== undefined)
   if (found === undefined) {
-    return decideNew(context, rights, name, undefined, source, submit.desired ?? 'inactive')
+    return decideNew(context, permissions, name, undefined, source, submit.desired ?? 'inactive')
   }
   const hash = hashOf(name.name, source)
   const desired = submit.desired ?? found.value.desired
   if (hasContent(found.value, hash)) return decideDesired(context, name, found, desired)
   if (submit.replace !== true) throw otherContentError(name.name, found.value.hash, hash)
-  return decideNew(context, rights, name, found, source, desired)
+  return decideNew(context, permissions, name, found, source, desired)
 }
 
 /** The given file, or the template's file. Throws when there is neither. */
 async function sourceOf(
   context: ApiContext,
-  rights: Rights,
+  permissions: Permissions,
   name: ParsedUnitName,
   text: string | undefined,
   exists: boolean,
 ): Promise<UnitFileSource> {
   if (text !== undefined) return { text, fileName: name.name }
   try {
-    return sourceOfTemplate(await templateOf(context, rights, name))
+    return sourceOfTemplate(await templateOf(context, permissions, name))
   } catch (error) {
     const isMissing = exists && isJangadaError(error, 'JGD_UNIT_UNKNOWN')
     throw isMissing ? missingReplacementError(name) : error

@@ -1,6 +1,6 @@
 import type { InferredOptionTypes } from 'yargs'
 import { caLifetime } from '../../../core/trust/certificate.ts'
-import { rightsText } from '../../../core/trust/token-limits.ts'
+import { permissionsText } from '../../../core/trust/token-limits.ts'
 import type { TokenRow, UserRow } from '../../../node/api/answers.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
@@ -12,8 +12,8 @@ import type { CommandEnvironment } from '../output-filter.ts'
 const scopes = ['machine', 'monitor', 'read', 'deploy', 'admin'] as const
 const highestRoles = ['worker', 'voter'] as const
 
-/** The rights of a token or user, in addition to the scope. */
-export const rightsOptions = {
+/** The permissions of a token or user, in addition to the scope. */
+export const permissionsOptions = {
   privileged: {
     type: 'boolean',
     describe: 'With --scope deploy: units may have host mounts, devices and other host access',
@@ -29,12 +29,12 @@ export const rightsOptions = {
 } as const
 
 /** The options as the API expects them. */
-export const requestedRights = ({
+export const requestedPermissions = ({
   privileged,
   'host-units': hostUnits,
   units,
   machines,
-}: InferredOptionTypes<typeof rightsOptions>): Readonly<Record<string, unknown>> => ({
+}: InferredOptionTypes<typeof permissionsOptions>): Readonly<Record<string, unknown>> => ({
   ...(privileged !== undefined && { privileged }),
   ...(hostUnits !== undefined && { hostUnits }),
   ...(units && { units }),
@@ -58,7 +58,7 @@ const create = defineCommand({
         voter: { type: 'boolean', describe: 'The machines may become voters' },
         ceiling: choice('Highest role of the machines: worker (default) or voter', highestRoles),
         uses: { default: 1, ...wholeNumber('Number of machines that may join (default 1)') },
-        ...rightsOptions,
+        ...permissionsOptions,
         ttl: { default: '24h', ...duration('Lifetime, such as 30m, 12h or 7d (default 24h)') },
       })
       .example([
@@ -77,7 +77,7 @@ const create = defineCommand({
       throw usageError('--voter and --ceiling work only with --scope machine')
     }
     const token = await openNode(args).createToken({
-      ...requestedRights(args),
+      ...requestedPermissions(args),
       // The API calls the scope `role`.
       role: scope,
       roleCeiling: voter ? 'voter' : (ceiling ?? 'worker'),
@@ -124,7 +124,7 @@ export const credentialColumns = (nowMs: number): readonly Column<TokenRow | Use
       return expiresMs <= nowMs ? 'expired' : `in ${durationText(expiresMs - nowMs)}`
     },
   },
-  { name: 'rights', cell: rightsText },
+  { name: 'permissions', cell: permissionsText },
 ]
 
 const columns = (nowMs: number): readonly Column<TokenRow>[] => [

@@ -4,8 +4,8 @@ import { openNode } from '../node-client.ts'
 import { choice, completes, duration, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import {
-  requestedRights,
-  rightsOptions,
+  requestedPermissions,
+  permissionsOptions,
   credentialColumns,
   warnAboutSilentMachines,
 } from './token.ts'
@@ -23,8 +23,8 @@ const add = defineCommand({
         describe: 'Name of a person or program, such as alice',
       })
       .options({
-        scope: choice('Rights of the user: monitor, read (default), deploy or admin', scopes),
-        ...rightsOptions,
+        scope: choice('Permissions of the user: monitor, read (default), deploy or admin', scopes),
+        ...permissionsOptions,
         ttl: { default: '90d', ...duration('Lifetime, such as 12h or 90d (default 90d)') },
         out: text('File to create (default NAME.pem)'),
         csr: {
@@ -34,7 +34,7 @@ const add = defineCommand({
         replace: {
           type: 'boolean',
           describe:
-            'Give an existing user a new certificate; the old one becomes invalid. Rights that you do not name stay',
+            'Give an existing user a new certificate; the old one becomes invalid. Permissions that you do not name stay',
         },
       })
       .example([
@@ -63,7 +63,7 @@ const add = defineCommand({
     let user: UserCreated
     try {
       user = await openNode(args).addUser({
-        ...requestedRights(args),
+        ...requestedPermissions(args),
         name,
         ttlMs,
         csrPem,
@@ -112,7 +112,7 @@ const columns = (nowMs: number): readonly Column<UserRow>[] => [
 
 const ls = defineCommand({
   command: 'ls',
-  describe: 'List users and their rights',
+  describe: 'List users and their permissions',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args

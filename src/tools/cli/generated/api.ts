@@ -1852,7 +1852,7 @@ export interface NewJob {
    */
   fileName?: string
   /**
-   * The unit or template of the cluster that has this file. The job then stays within the rights of the unit's submitter.
+   * The unit or template of the cluster that has this file. The job then stays within the permissions of the unit's submitter.
    * @maxLength 256
    */
   fromUnit?: string
@@ -4228,7 +4228,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'POST', path: `/v1/users`, body })
   }
 
-  /** Lists users and their rights. */
+  /** Lists users and their permissions. */
   listUsers(): Promise<UsersAnswer> {
     return this.requestJson({ method: 'GET', path: `/v1/users` })
   }

@@ -39,7 +39,7 @@ export const verify = defineCommand({
         for (const warning of warnings) environment.stderr(`${warningText(warning)}\n`)
         for (const { line, setting, effect } of privileged) {
           const note = `${lineOf({ file, line })}: note: ${setting} ${effect}`
-          environment.stderr(`${note}; a deploy token needs the right "privileged" for it\n`)
+          environment.stderr(`${note}; a deploy token needs the permission "privileged" for it\n`)
         }
       }
       if (hasProblems) {
@@ -83,7 +83,7 @@ const hostUnitNotes = (file: string, cause: Omit<UnitWarning, 'file'> | null): s
     ? []
     : [
         `${lineOf({ file, line: cause.line })}: note: ${cause.reason}`,
-        `${file}: note: a host unit needs the setting host-units=on, and a deploy token needs the right "host-units"`,
+        `${file}: note: a host unit needs the setting host-units=on, and a deploy token needs the permission "host-units"`,
       ]
 const problemText = (problem: UnitProblem): string =>
   `${lineOf(problem)}: ${problem.reason} (${problem.code})`

@@ -1,10 +1,10 @@
-/** The rights of autoscalers, and the settings and targets that they refuse. */
+/** The permissions of autoscalers, and the settings and targets that they refuse. */
 import t from 'tap'
 import { autoscalers, secrets, units } from '../../../../src/core/records/keyspace.ts'
 import type { TokenRecord } from '../../../../src/core/records/schemas.ts'
 import { instanceFile } from '../../../../src/core/units/job-instance.ts'
 import { readScaleTarget } from '../../../../src/node/api/autoscalers/target.ts'
-import { restoreRights } from '../../../../src/node/api/rights.ts'
+import { restorePermissions } from '../../../../src/node/api/permissions.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit, readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
@@ -16,10 +16,13 @@ const onCpu = { min: 1, max: 5, cpu: { value: 0.5, unit: 'absolute' } }
 const onUrl = { min: 0, max: 5, url: { address: 'http://a:secret@q:81/secret', perInstance: 1 } }
 const withHostMount = unitFile('-v /srv:/data busybox true')
 
-async function deployToken(node: Node, rights: Partial<TokenRecord> = {}): Promise<Node['ask']> {
+async function deployToken(
+  node: Node,
+  permissions: Partial<TokenRecord> = {},
+): Promise<Node['ask']> {
   const request = { scope: 'deploy', roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000 } as const
   const caPem = node.init.files.caCertificatePem
-  const { text } = await createToken(node.context, caPem, { ...request, ...rights })
+  const { text } = await createToken(node.context, caPem, { ...request, ...permissions })
   return (method, path, body) => node.ask(method, path, body, { listener: 'tls', bearer: text })
 }
 
@@ -31,9 +34,9 @@ async function nodeWithTemplate(file = unitFile()): Promise<Node> {
 
 /** Changes the instances as a round of the autoscaler does. */
 async function scale({ context, store }: Node, count: number, name = 'web@.service') {
-  const { rights } = (await readRecord(store, autoscalers, name))!.value
+  const { permissions } = (await readRecord(store, autoscalers, name))!.value
   const target = await readScaleTarget(context, name)
-  return decideAndCommit(store, () => target.decideCount(restoreRights(rights), count))
+  return decideAndCommit(store, () => target.decideCount(restorePermissions(permissions), count))
 }
 
 const messageOf = ({ value }: Answer): string => value.error?.message ?? 'accepted'
@@ -49,7 +52,7 @@ t.test('an unprivileged token cannot scale a privileged template, now or later',
   t.same(await scale(node, 1), ['web@1.service'])
 })
 
-t.test("a limited token cannot use the rights of an administrator's autoscaler", async (t) => {
+t.test("a limited token cannot use the permissions of an administrator's autoscaler", async (t) => {
   const node = await nodeWithTemplate()
   await node.ask('PATCH', '/v1/settings', { settings: { 'host-units': 'on' } })
   await node.ask('PUT', '/v1/secrets/payroll', { value: btoa('secret') })
@@ -120,8 +123,8 @@ t.test('a limited token sees and changes only the autoscalers of its instances',
 
 t.test('only a privileged token without limits makes the leader read a URL', async (t) => {
   const node = await nodeWithTemplate()
-  for (const rights of [{}, { privileged: true as const, units: ['web@*'] }]) {
-    const weak = await deployToken(node, rights)
+  for (const permissions of [{}, { privileged: true as const, units: ['web@*'] }]) {
+    const weak = await deployToken(node, permissions)
     t.equal((await weak('PUT', web, onUrl)).status, 403)
     t.equal((await weak('POST', `${web}/dry-run`, onUrl)).status, 403)
   }

@@ -20,15 +20,15 @@ const codeOf = ({ value }: Answer): string => value?.error?.code
 async function addUser(
   { ask }: Node,
   name: string,
-  rights: Readonly<Record<string, unknown>> = {},
+  permissions: Readonly<Record<string, unknown>> = {},
 ): Promise<{ added: Answer; as: AskOptions }> {
   const key = await crypto.generateKey()
   const csrPem = await crypto.createCsr(key, name)
-  const added = await ask('POST', '/v1/users', { name, csrPem, ...rights })
+  const added = await ask('POST', '/v1/users', { name, csrPem, ...permissions })
   return { added, as: { listener: 'tls', user: { name, keyHash: key.keyHash } } }
 }
 
-t.test('a user has the rights in its record until the user is removed', async (t) => {
+t.test('a user has the permissions in its record until the user is removed', async (t) => {
   const node = await makeNode()
   node.store.put(machine(ids.n1, 'n1'))
   const { ask } = node
@@ -70,24 +70,29 @@ t.test('a replaced certificate is rejected immediately, and so is an expired one
   t.equal(codeOf(await list(asAgain)), 'JGD_CERTIFICATE_EXPIRED')
 })
 
-t.test('replacing a certificate keeps the rights that the request does not specify', async (t) => {
-  const node = await makeNode()
-  const rightsAfter = async (rights: Readonly<Record<string, unknown>>): Promise<unknown> => {
-    t.equal((await addUser(node, 'alice', { replace: true, ...rights })).added.status, 201)
-    const [row] = (await node.ask('GET', '/v1/users')).value.users
-    const fields = ['scope', 'privileged', 'units', 'machines']
-    return Object.fromEntries(Object.entries(row).filter(([field]) => fields.includes(field)))
-  }
-  t.same(await rightsAfter({}), { scope: 'read' }, 'a new user')
-  const limits = { units: ['web-*'], machines: { disk: ['ssd'] } }
-  const team = { scope: 'deploy', privileged: true, ...limits }
-  t.same(await rightsAfter(team), team)
-  t.same(await rightsAfter({}), team)
-  t.same(await rightsAfter({ units: ['db-*'] }), { ...team, units: ['db-*'] })
-  t.same(await rightsAfter({ ...limits, privileged: false }), { scope: 'deploy', ...limits })
-  t.same(await rightsAfter({ scope: 'read' }), { scope: 'read', ...limits })
-  t.same(await rightsAfter({ scope: 'admin' }), { scope: 'admin' }, 'an admin has no limits')
-})
+t.test(
+  'replacing a certificate keeps the permissions that the request does not specify',
+  async (t) => {
+    const node = await makeNode()
+    const permissionsAfter = async (
+      permissions: Readonly<Record<string, unknown>>,
+    ): Promise<unknown> => {
+      t.equal((await addUser(node, 'alice', { replace: true, ...permissions })).added.status, 201)
+      const [row] = (await node.ask('GET', '/v1/users')).value.users
+      const fields = ['scope', 'privileged', 'units', 'machines']
+      return Object.fromEntries(Object.entries(row).filter(([field]) => fields.includes(field)))
+    }
+    t.same(await permissionsAfter({}), { scope: 'read' }, 'a new user')
+    const limits = { units: ['web-*'], machines: { disk: ['ssd'] } }
+    const team = { scope: 'deploy', privileged: true, ...limits }
+    t.same(await permissionsAfter(team), team)
+    t.same(await permissionsAfter({}), team)
+    t.same(await permissionsAfter({ units: ['db-*'] }), { ...team, units: ['db-*'] })
+    t.same(await permissionsAfter({ ...limits, privileged: false }), { scope: 'deploy', ...limits })
+    t.same(await permissionsAfter({ scope: 'read' }), { scope: 'read', ...limits })
+    t.same(await permissionsAfter({ scope: 'admin' }), { scope: 'admin' }, 'an admin has no limits')
+  },
+)
 
 t.test('a replacement certificate must have a new key', async (t) => {
   const { ask } = await makeNode()
@@ -119,14 +124,14 @@ t.test('an invalid request adds no user', async (t) => {
       name,
     )
   }
-  for (const rights of [
+  for (const permissions of [
     { csrPem: 'nonsense' },
     { scope: 'machine' },
     { privileged: true },
     { scope: 'admin', units: ['web'] },
     { ttlMs: 1e15 },
   ]) {
-    t.equal(codeOf((await addUser(node, 'alice', rights)).added), 'JGD_BAD_REQUEST')
+    t.equal(codeOf((await addUser(node, 'alice', permissions)).added), 'JGD_BAD_REQUEST')
   }
   t.same((await node.ask('GET', '/v1/users')).value.users, [])
 })

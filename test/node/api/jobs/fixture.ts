@@ -25,9 +25,9 @@ export async function makeJobsNode(changes: Partial<ApiContext> = {}): Promise<J
 /** The options of a request with a new token. */
 export async function tokenOf(
   node: Node,
-  rights: Pick<TokenRecord, 'scope'> & Partial<TokenRecord>,
+  permissions: Pick<TokenRecord, 'scope'> & Partial<TokenRecord>,
 ) {
-  const request = { roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...rights } as const
+  const request = { roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...permissions } as const
   const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
   return { listener: 'tls', bearer: text } as const
 }

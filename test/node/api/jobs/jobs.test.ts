@@ -222,7 +222,7 @@ t.test('a limited token reaches only jobs whose instances it covers', async (t) 
   for (const [at, each] of limits.entries()) {
     const token = await tokenOf(node, { scope: 'deploy', ...each })
     t.equal((await ask('PUT', `/v1/jobs/web-${at}`, { file: onSsd }, token)).status, 201)
-    t.match((await recordOf(node, `web-${at}`))?.rights, { isPrivileged: false, limits: each })
+    t.match((await recordOf(node, `web-${at}`))?.permissions, { isPrivileged: false, limits: each })
     const { jobs } = (await ask('GET', '/v1/jobs', undefined, token)).value
     t.same(
       jobs.map(({ name }: { name: string }) => name),

@@ -22,7 +22,7 @@ t.test('a schedule that could not work is refused', async (t) => {
   t.equal((await put({ replace: true }, 'large-0')).status, 200)
 })
 
-t.test('a token has the same rights over a schedule as over its jobs', async (t) => {
+t.test('a token has the same permissions over a schedule as over its jobs', async (t) => {
   const node = await makeJobsNode()
   const { ask } = node
   const deployer = (limits: Partial<TokenRecord> = {}) =>
@@ -46,7 +46,7 @@ t.test('a token has the same rights over a schedule as over its jobs', async (t)
   t.equal((await ask('POST', '/v1/schedules/backup/pause', undefined, unprivileged)).status, 200)
   t.match(await ask('POST', '/v1/schedules/backup/resume', undefined, unprivileged), {
     status: 403,
-    text: 'the schedule backup runs with the rights of a privileged user',
+    text: 'the schedule backup runs with the permissions of a privileged user',
   })
   const nextName = '/v1/jobs/team-20270602T030000Z'
   t.match(

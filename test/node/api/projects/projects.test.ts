@@ -46,9 +46,15 @@ const secretNames = async ({ store }: Node): Promise<string[]> =>
 async function clientWith(
   node: Node,
   scope: 'monitor' | 'read' | 'deploy',
-  rights: { units?: string[] } = {},
+  permissions: { units?: string[] } = {},
 ): Promise<Client> {
-  const request = { scope, roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...rights } as const
+  const request = {
+    scope,
+    roleCeiling: 'worker',
+    uses: 1,
+    lifetimeMs: 60_000,
+    ...permissions,
+  } as const
   const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
   return {
     ask: (method, path, body) => node.ask(method, path, body, { listener: 'tls', bearer: text }),

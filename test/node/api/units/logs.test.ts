@@ -37,13 +37,13 @@ async function startNode(): Promise<Node> {
   return node
 }
 
-async function clientWith({ context, init }: Node, rights: object): Promise<AskOptions> {
+async function clientWith({ context, init }: Node, permissions: object): Promise<AskOptions> {
   const request = {
     scope: 'read',
     roleCeiling: 'worker',
     uses: 1,
     lifetimeMs: 60_000,
-    ...rights,
+    ...permissions,
   } as const
   return {
     listener: 'tls',

@@ -1,4 +1,4 @@
-/** A file never gets more rights than its submitter had, even if an administrator makes units of it. */
+/** A file never gets more permissions than its submitter had, even if an administrator makes units of it. */
 import t from 'tap'
 import { units } from '../../../../src/core/records/keyspace.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
@@ -13,17 +13,17 @@ const template = '/v1/units/web@.service'
 const refusal = /the submitter of .* may not submit privileged units/
 const messageOf = ({ value }: Answer): string => value.error?.message ?? 'accepted'
 
-async function withTemplate(rights: object = {}, text = file) {
+async function withTemplate(permissions: object = {}, text = file) {
   const node = await makeJobsNode()
   await node.ask('PATCH', '/v1/settings', { settings: { 'host-units': 'on' } })
-  const token = await tokenOf(node, { scope: 'deploy', ...rights })
+  const token = await tokenOf(node, { scope: 'deploy', ...permissions })
   t.equal(messageOf(await node.ask('PUT', template, { file: text }, token)), 'accepted')
   const start = async (instance: string, body: object = {}): Promise<string> =>
     messageOf(await node.ask('PUT', `/v1/units/web@${instance}.service`, body))
   return { node, token, start }
 }
 
-t.test("an administrator's instance stays within the rights of the submitter", async (t) => {
+t.test("an administrator's instance stays within the permissions of the submitter", async (t) => {
   const { node, start } = await withTemplate()
   t.equal(await start('1'), 'accepted')
   t.match(await start('7'), refusal)
@@ -36,8 +36,8 @@ t.test("an administrator's instance stays within the rights of the submitter", a
 })
 
 t.test("an instance cannot mount another team's volume, or run on the host", async (t) => {
-  const rights = { privileged: true, units: ['web@*', 'instance'] }
-  const { node, start } = await withTemplate(rights, unitFile('-v %i:/data busybox'))
+  const permissions = { privileged: true, units: ['web@*', 'instance'] }
+  const { node, start } = await withTemplate(permissions, unitFile('-v %i:/data busybox'))
   t.match(await start('payroll'), /the submitter of web@.service .*payroll/)
   t.equal(await start('instance'), 'accepted')
   const { value } = (await readRecord(node.store, units, 'web@instance.service'))!
@@ -57,38 +57,44 @@ t.test('a template that is replaced during the request keeps its submitter', asy
   t.match(await start('7'), refusal)
 })
 
-t.test('a service stays within the rights of its submitter, even after a rollback', async (t) => {
-  const { node, token } = await withTemplate()
-  const deploy = async (basedOn: number, text: string, replicas: number, sender = {}) => {
-    const body = {
-      services: [{ name: 'web', file: text, replicas, ports: [] }],
-      start: [],
-      basedOn,
+t.test(
+  'a service stays within the permissions of its submitter, even after a rollback',
+  async (t) => {
+    const { node, token } = await withTemplate()
+    const deploy = async (basedOn: number, text: string, replicas: number, sender = {}) => {
+      const body = {
+        services: [{ name: 'web', file: text, replicas, ports: [] }],
+        start: [],
+        basedOn,
+      }
+      return messageOf(await node.ask('PUT', '/v1/projects/shop', body, sender))
     }
-    return messageOf(await node.ask('PUT', '/v1/projects/shop', body, sender))
-  }
-  t.equal(await deploy(0, file, 1, token), 'accepted')
-  t.equal(await deploy(1, file, 2), 'accepted')
-  t.match(await deploy(2, file, 7), refusal)
-  const own = unitFile('-v /srv:/data busybox')
-  t.equal(await deploy(2, own, 7), 'accepted')
-  t.match(await deploy(3, file, 7), refusal)
-  t.equal(await deploy(3, own, 6, token), 'accepted')
-  t.equal(await deploy(4, own, 7), 'accepted', "the file is still the administrator's")
-})
+    t.equal(await deploy(0, file, 1, token), 'accepted')
+    t.equal(await deploy(1, file, 2), 'accepted')
+    t.match(await deploy(2, file, 7), refusal)
+    const own = unitFile('-v /srv:/data busybox')
+    t.equal(await deploy(2, own, 7), 'accepted')
+    t.match(await deploy(3, file, 7), refusal)
+    t.equal(await deploy(3, own, 6, token), 'accepted')
+    t.equal(await deploy(4, own, 7), 'accepted', "the file is still the administrator's")
+  },
+)
 
-t.test('a job or schedule with the file of a unit has the rights of its submitter', async (t) => {
-  const { node, start } = await withTemplate()
-  const jobOf = (fromUnit = 'web@.service') =>
-    ({ file, fromUnit, table: { kind: 'range', first: 1, last: 9 } }) as const
-  const ask = async (path: string, body: object) => messageOf(await node.ask('PUT', path, body))
-  t.equal(await ask('/v1/jobs/load', jobOf()), 'accepted')
-  t.same((await recordOf(node, 'load'))?.rights, { isPrivileged: false })
-  const changed = { ...jobOf(), file: unitFile() }
-  t.match(await ask('/v1/schedules/daily', { cron: '0 3 * * *', job: changed }), /has changed/)
-  await start('1')
-  t.match(await ask('/v1/jobs/other', jobOf('web@1.service')), /is an instance/)
-})
+t.test(
+  'a job or schedule with the file of a unit has the permissions of its submitter',
+  async (t) => {
+    const { node, start } = await withTemplate()
+    const jobOf = (fromUnit = 'web@.service') =>
+      ({ file, fromUnit, table: { kind: 'range', first: 1, last: 9 } }) as const
+    const ask = async (path: string, body: object) => messageOf(await node.ask('PUT', path, body))
+    t.equal(await ask('/v1/jobs/load', jobOf()), 'accepted')
+    t.same((await recordOf(node, 'load'))?.permissions, { isPrivileged: false })
+    const changed = { ...jobOf(), file: unitFile() }
+    t.match(await ask('/v1/schedules/daily', { cron: '0 3 * * *', job: changed }), /has changed/)
+    await start('1')
+    t.match(await ask('/v1/jobs/other', jobOf('web@1.service')), /is an instance/)
+  },
+)
 
 t.test('each row stays within the limits of both the sender and the submitter', async (t) => {
   const text = unitFile('-v web-%i:/data busybox')
@@ -96,10 +102,10 @@ t.test('each row stays within the limits of both the sender and the submitter', 
   const sender = await tokenOf(node, { scope: 'deploy', units: ['web*'] })
   const job = { file: text, fromUnit: 'web@.service', table: { kind: 'range', first: 1, last: 2 } }
   t.equal(messageOf(await node.ask('PUT', '/v1/jobs/web', job, sender)), 'accepted')
-  const { rights } = (await recordOf(node, 'web'))!
+  const { permissions } = (await recordOf(node, 'web'))!
   const check = (row: number): void => {
     const parsed = parseContainerUnit(`web@${row}.service`, text)
-    if (parsed.ok) requireInstanceAllowed(rights, parsed)
+    if (parsed.ok) requireInstanceAllowed(permissions, parsed)
   }
   t.doesNotThrow(() => check(1))
   t.throws(() => check(2), { message: /the submitter of .*the volume web-2/ })

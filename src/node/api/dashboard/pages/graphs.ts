@@ -21,7 +21,7 @@ const graphs: readonly (readonly [string, Graph['unit'], Readonly<Record<string,
 /** The graphs of an answer keep their identity, so that comparing two views skips them. */
 const graphsByAnswer = new WeakMap<History, readonly Graph[]>()
 
-/** Undefined without a history, or without the right to read it. */
+/** Undefined without a history, or without the permission to read it. */
 export function graphsOf(
   source: PageSource,
   url: '/v1' | '/v1/machines/:machine' | '/v1/units/:name',

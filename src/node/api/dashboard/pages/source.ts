@@ -22,7 +22,7 @@ export interface PageSource {
   readonly member: MemberView
   /** On the wall clock, in whole seconds, so that the time alone changes a view only once a second. */
   readonly nowMs: number
-  /** Asks the API with the viewer's rights; see `ApiCache`. */
+  /** Asks the API with the viewer's permissions; see `ApiCache`. */
   ask<T>(question: Question): Answer<T>
 }
 

@@ -1,4 +1,4 @@
-/** Runs a method for gRPC or for the gateway: checks the rights, decodes, records writes, and encodes. */
+/** Runs a method for gRPC or for the gateway: checks the permissions, decodes, records writes, and encodes. */
 import type { ApiScope } from '../../../../core/trust/token-check.ts'
 import { sleep } from '../../../../ports/clock.ts'
 import type { Caller } from '../../route.ts'

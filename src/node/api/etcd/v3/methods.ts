@@ -1,4 +1,4 @@
-/** The methods of the v3 API: their names in gRPC and in the gateway, their messages, rights and handlers. */
+/** The methods of the v3 API: their names in gRPC and in the gateway, their messages, permissions and handlers. */
 import { fromUtf8 } from '../../../../base/bytes.ts'
 import type { GrpcError } from '../../../../base/grpc.ts'
 import { maxKeyLength } from '../../../../core/store/types.ts'

@@ -1,4 +1,4 @@
-/** With `etcd=tls`, a client has the rights of its token. `test/etcd/cluster.test.ts` covers certificates. */
+/** With `etcd=tls`, a client has the permissions of its token. `test/etcd/cluster.test.ts` covers certificates. */
 import { once } from 'node:events'
 import { request } from 'node:https'
 import { createInterface } from 'node:readline'
@@ -7,8 +7,8 @@ import t from 'tap'
 import { commonDnsName } from '../../../../src/core/trust/certificate.ts'
 import { base64, type ListeningNode, listeningNode, localClient, post } from './listening-node.ts'
 
-const createToken = async (node: ListeningNode, rights: object) =>
-  (await node.ask('POST', '/v1/tokens', rights)).value as { token: string; id: string }
+const createToken = async (node: ListeningNode, permissions: object) =>
+  (await node.ask('POST', '/v1/tokens', permissions)).value as { token: string; id: string }
 
 const key = base64('a')
 
@@ -32,7 +32,8 @@ t.test('each scope allows what it allows on /v1/kv', async (t) => {
       codes.push((await post(node.etcd, path, body, client)).code ?? 0)
     return codes.join(' ')
   }
-  const codesWith = async (rights: object) => codesOf((await createToken(node, rights)).token)
+  const codesWith = async (permissions: object) =>
+    codesOf((await createToken(node, permissions)).token)
   t.equal(await codesOf(undefined), '3 3 3 3 3 3 3 3 3', 'no token')
   t.equal(await codesOf(`${'0'.repeat(16)}.${'0'.repeat(64)}`), '16 16 16 16 16 16 16 16 16')
   t.equal(await codesWith({ role: 'monitor' }), '7 7 7 7 7 7 7 7 7')

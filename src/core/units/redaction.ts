@@ -10,17 +10,17 @@
 const piecesOf = (text: string): readonly string[] =>
   text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? []
 
-/** Shorter lines are not hidden, because they occur within ordinary words. */
-const hiddenLineMin = 4
+/** Shorter lines are not redacted, because they occur within ordinary words. */
+const redactedLineMin = 4
 
 /**
  * Replaces secrets by `…` in the output of a container, because messages quote that output. Each line of a secret is
  * matched separately, because programs print line by line.
  */
-export function hideSecrets(text: string, secrets: readonly string[]): string {
+export function redactSecrets(text: string, secrets: readonly string[]): string {
   const lines = secrets.flatMap((secret) => secret.split(/[\r\n]+/)).map((line) => line.trim())
   return lines
-    .filter((line) => line.length >= hiddenLineMin)
+    .filter((line) => line.length >= redactedLineMin)
     .toSorted((a, b) => b.length - a.length)
     .reduce((shown, line) => shown.replaceAll(line, '…'), text)
 }
@@ -34,12 +34,12 @@ const shortPieceMax = 2
  * Replaces each word of `text` that contains a part of `values` by `…`. The values come from environment
  * files of the machine, and may be passwords.
  */
-export function hideValues(text: string, values: readonly string[]): string {
-  const hidden = [...new Set(values.flatMap(piecesOf))]
-  if (hidden.length > piecesMax)
+export function redactValues(text: string, values: readonly string[]): string {
+  const pieces = [...new Set(values.flatMap(piecesOf))]
+  if (pieces.length > piecesMax)
     return 'a value from an environment file of this machine is not valid'
   const isHidden = (word: string): boolean =>
-    hidden.some((each) => (each.length > shortPieceMax ? word.includes(each) : word === each))
+    pieces.some((each) => (each.length > shortPieceMax ? word.includes(each) : word === each))
   const shown = text.replace(/\S+/g, (run) => {
     if (!piecesOf(run).some(isHidden)) return run
     return run.endsWith(':') ? '…:' : '…'

@@ -1,9 +1,9 @@
 /**
- * Each route requires a scope. This file has the other checks of a sender's rights: whether the sender may
+ * Each route requires a scope. This file has the other checks of a sender's permissions: whether the sender may
  * submit privileged settings, and to which units and machines it is limited.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
-import type { SenderRights } from '../../core/records/autoscale-schemas.ts'
+import type { SenderPermissions } from '../../core/records/autoscale-schemas.ts'
 import type { JobRecord } from '../../core/records/job-schemas.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
@@ -35,7 +35,7 @@ import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { PublicEvent } from './answers.ts'
 import type { Caller } from './route.ts'
 
-export interface Rights {
+export interface Permissions {
   /** The sender may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
   readonly isPrivileged: boolean
   /** The sender may submit host units. Invariant: only together with `isPrivileged`. */
@@ -49,27 +49,33 @@ export interface Rights {
   readonly isMonitor: boolean
 }
 
-export function rightsOf(caller: Caller): Rights {
+export function permissionsOf(caller: Caller): Permissions {
   if (caller.kind !== 'token' && caller.kind !== 'user') {
     const isRoot = caller.kind === 'root'
     return { isPrivileged: isRoot, mayUseHostUnits: isRoot, limits: undefined, isMonitor: false }
   }
-  const { scope, privileged, hostUnits } = caller.rights
+  const { scope, privileged, hostUnits } = caller.permissions
   const mayUseHostUnits = scope === 'admin' || (scope === 'deploy' && hostUnits === true)
   return {
     isPrivileged: mayUseHostUnits || (scope === 'deploy' && privileged === true),
     mayUseHostUnits,
-    limits: limitsOf(caller.rights),
+    limits: limitsOf(caller.permissions),
     isMonitor: scope === 'monitor',
   }
 }
 
-export function storableRights({ isPrivileged, mayUseHostUnits, limits }: Rights): SenderRights {
-  const copy = limits && { limits: structuredClone(limits) as NonNullable<SenderRights['limits']> }
+export function storablePermissions({
+  isPrivileged,
+  mayUseHostUnits,
+  limits,
+}: Permissions): SenderPermissions {
+  const copy = limits && {
+    limits: structuredClone(limits) as NonNullable<SenderPermissions['limits']>,
+  }
   return { isPrivileged, mayUseHostUnits, ...copy }
 }
 
-export const restoreRights = (stored: SenderRights): Rights => ({
+export const restorePermissions = (stored: SenderPermissions): Permissions => ({
   ...stored,
   limits: stored.limits,
   isMonitor: false,
@@ -82,32 +88,33 @@ const forbiddenError = ({ message, hint }: LimitProblem, details?: unknown): Jan
  * Throws JGD_FORBIDDEN when the sender has no access to the unit. `record` is the unit's current record, if
  * it exists.
  */
-export function requireAccess(rights: Rights, name: string, record?: UnitRecord): void {
-  if (rights.limits === undefined || hasAccess(rights, name, record)) return
-  throw forbiddenError(noAccessProblem(rights.limits, name))
+export function requireAccess(permissions: Permissions, name: string, record?: UnitRecord): void {
+  if (permissions.limits === undefined || hasAccess(permissions, name, record)) return
+  throw forbiddenError(noAccessProblem(permissions.limits, name))
 }
 
 /** Without `record`, only the name is checked. */
-export const hasAccess = ({ limits }: Rights, name: string, record?: UnitRecord): boolean =>
+export const hasAccess = ({ limits }: Permissions, name: string, record?: UnitRecord): boolean =>
   limits === undefined ||
   (coversName(limits, name) && (record === undefined || coversUnit(limits, record)))
 
-export const hasMachineAccess = ({ limits }: Rights, { metadata }: MachineRecord): boolean =>
+export const hasMachineAccess = ({ limits }: Permissions, { metadata }: MachineRecord): boolean =>
   limits === undefined || coversMachine(limits, metadata)
 
 /**
- * Whether the rights cover every instance that the job can have. Without `job`, only the name is checked. Machine limits
+ * Whether the permissions cover every instance that the job can have. Without `job`, only the name is checked. Machine limits
  * are compared with those of the job's owner, not with the unit file, because an instance's placement rules may depend on
  * its row.
  */
 export const hasJobAccess = (
-  { limits }: Rights,
+  { limits }: Permissions,
   name: string,
-  job?: Pick<JobRecord, 'rights'>,
+  job?: Pick<JobRecord, 'permissions'>,
 ): boolean =>
   limits === undefined ||
   (coversName(limits, `${name}@*.service`) &&
-    (job === undefined || staysOnMachines(limits, { metadata: job.rights.limits?.machines ?? {} })))
+    (job === undefined ||
+      staysOnMachines(limits, { metadata: job.permissions.limits?.machines ?? {} })))
 
 /**
  * A unit whose file this node cannot read might run on any machine, so a limit to some machines excludes it.
@@ -121,26 +128,26 @@ function coversUnit(limits: TokenLimits, record: UnitRecord): boolean {
 
 /** Throws JGD_FORBIDDEN when the sender may not submit this unit file. `fileName` is used in messages. */
 export function authorizeSubmit(
-  rights: Rights,
+  permissions: Permissions,
   { spec, options }: { readonly spec: UnitSpec; readonly options: ParsedFile['options'] },
   fileName: string,
 ): void {
-  if (spec.runsAs === 'host') requireMaySubmitHostUnit(rights, spec, fileName)
-  else requireMaySubmitContainer(rights, { spec, options }, fileName)
+  if (spec.runsAs === 'host') requireMaySubmitHostUnit(permissions, spec, fileName)
+  else requireMaySubmitContainer(permissions, { spec, options }, fileName)
 }
 
 /**
- * Like `authorizeSubmit`, for a unit that is made from a stored file, with the rights that the file's `submitter` had.
+ * Like `authorizeSubmit`, for a unit that is made from a stored file, with the permissions that the file's `submitter` had.
  * `%i` and variables can give the unit settings that the check of the stored file did not see.
  */
 export function requireFileSubmitterMaySubmit(
-  submitter: SenderRights | undefined,
+  submitter: SenderPermissions | undefined,
   parsed: Parameters<typeof authorizeSubmit>[1],
   fileName: string,
 ): void {
   if (submitter === undefined) return
   try {
-    authorizeSubmit(restoreRights(submitter), parsed, fileName)
+    authorizeSubmit(restorePermissions(submitter), parsed, fileName)
   } catch (error) {
     if (!isJangadaError(error, 'JGD_FORBIDDEN')) throw error
     throw forbiddenError({
@@ -150,8 +157,12 @@ export function requireFileSubmitterMaySubmit(
   }
 }
 
-function requireMaySubmitHostUnit(rights: Rights, spec: HostUnitSpec, fileName: string): void {
-  if (!rights.mayUseHostUnits) {
+function requireMaySubmitHostUnit(
+  permissions: Permissions,
+  spec: HostUnitSpec,
+  fileName: string,
+): void {
+  if (!permissions.mayUseHostUnits) {
     throw forbiddenError({
       message: `you may not submit host units, and ${describeHostUnit(spec, fileName)}`,
       hint: 'make the unit a container, or use a token that may: jangada token create --scope deploy --host-units',
@@ -159,7 +170,7 @@ function requireMaySubmitHostUnit(rights: Rights, spec: HostUnitSpec, fileName: 
   }
   const { name, placement: rules, dependencies } = spec
   const unit = { name, rules, before: dependencies.before, volumes: [], networks: [], blobs: [] }
-  const problem = rights.limits && findLimitProblem(rights.limits, unit)
+  const problem = permissions.limits && findLimitProblem(permissions.limits, unit)
   if (problem !== undefined) throw forbiddenError(problem)
 }
 
@@ -167,27 +178,31 @@ function requireMaySubmitHostUnit(rights: Rights, spec: HostUnitSpec, fileName: 
 export const describeHostUnit = ({ cause }: HostUnitSpec, fileName: string): string =>
   `${fileName} is a host unit (${cause.line === 0 ? '' : `line ${cause.line}: `}${cause.reason})`
 
-function requireMaySubmitContainer(rights: Rights, parsed: ParsedFile, fileName: string): void {
+function requireMaySubmitContainer(
+  permissions: Permissions,
+  parsed: ParsedFile,
+  fileName: string,
+): void {
   const { spec } = parsed
-  const [first, ...more] = rights.isPrivileged ? [] : privilegedSettings(parsed)
+  const [first, ...more] = permissions.isPrivileged ? [] : privilegedSettings(parsed)
   if (first !== undefined) {
     const others = more.length === 0 ? '' : ` (and ${more.length} more)`
     const message = `${describeSetting(fileName, first)}${others}: you may not submit privileged units`
     const hint = `${first.instead}, or use a token that may: jangada token create --scope deploy --privileged`
     throw forbiddenError({ message, hint }, { settings: [first, ...more] })
   }
-  if (rights.limits === undefined) return
+  if (permissions.limits === undefined) return
   if (
     spec.overlay !== undefined ||
     spec.forwardedPorts.length > 0 ||
     spec.orderScope === 'cluster'
   ) {
     throw forbiddenError({
-      message: `${fileName}: OverlayNetwork=, ForwardPorts= and OrderScope=cluster concern all machines, but your rights are limited`,
+      message: `${fileName}: OverlayNetwork=, ForwardPorts= and OrderScope=cluster concern all machines, but your permissions are limited`,
       hint: 'use a token without --units and --machines',
     })
   }
-  const problem = findLimitProblem(rights.limits, {
+  const problem = findLimitProblem(permissions.limits, {
     name: spec.name,
     rules: spec.placement,
     before: spec.dependencies.before,
@@ -202,20 +217,20 @@ function requireMaySubmitContainer(rights: Rights, parsed: ParsedFile, fileName:
  * Throws JGD_FORBIDDEN when a command in the unit's container could do more than a unit that the sender may
  * submit. A command has the mounts, devices and namespaces of its container.
  */
-export function requireMayExec(rights: Rights, { name, file }: UnitRecord): void {
+export function requireMayExec(permissions: Permissions, { name, file }: UnitRecord): void {
   const parsed = parseContainerUnit(name, file)
   if (!parsed.ok && parseUnit(name, file).ok) {
     throw new JangadaError('JGD_CONFLICT', `${name} is a host unit, so it has no container`, {
       hint: `log in to its machine: jangada status ${name}`,
     })
   }
-  if (rights.limits !== undefined && parsed.ok && parsed.spec.clusterSocket !== undefined) {
+  if (permissions.limits !== undefined && parsed.ok && parsed.spec.clusterSocket !== undefined) {
     throw forbiddenError({
-      message: `${name} can read the labels of other units through ClusterSocket=, but your rights are limited`,
+      message: `${name} can read the labels of other units through ClusterSocket=, but your permissions are limited`,
       hint: 'use a token without --units and --machines',
     })
   }
-  if (rights.isPrivileged) return
+  if (permissions.isPrivileged) return
   const [first] = parsed.ok ? privilegedSettings(parsed) : []
   if (parsed.ok && first === undefined) return
   const why = first === undefined ? `this node cannot read ${name}` : describeSetting(name, first)
@@ -232,27 +247,27 @@ const describeSetting = (fileName: string, { line, setting, effect }: Privileged
 export interface VisibleRecords {
   /** Responses are built from these records. */
   readonly visible: ClusterRecords
-  /** For the scheduler, whose decisions depend on all units. Pass the scheduler's messages through `hideOthers`. */
+  /** For the scheduler, whose decisions depend on all units. Pass the scheduler's messages through `redactOthers`. */
   readonly all: ClusterRecords
   readonly isVisible: (unit: string) => boolean
   /** Replaces the names of other units in a text. */
-  readonly hideOthers: (text: string) => string
+  readonly redactOthers: (text: string) => string
   /** Returns the events that the sender may see. */
   readonly visibleEvents: (events: readonly PublicEvent[]) => readonly PublicEvent[]
 }
 
-type UnitVisibility = Pick<VisibleRecords, 'isVisible' | 'hideOthers' | 'visibleEvents'>
+type UnitVisibility = Pick<VisibleRecords, 'isVisible' | 'redactOthers' | 'visibleEvents'>
 
 const fullVisibility: UnitVisibility = {
   isVisible: () => true,
-  hideOthers: (text) => text,
+  redactOthers: (text) => text,
   visibleEvents: (events) => events,
 }
 
-export function visibleTo({ limits }: Rights, all: ClusterRecords): VisibleRecords {
+export function visibleTo({ limits }: Permissions, all: ClusterRecords): VisibleRecords {
   if (limits === undefined) return { visible: all, all, ...fullVisibility }
   const units = new Map([...all.units].filter(([, unit]) => coversUnit(limits, unit)))
-  const { isVisible, hideOthers, visibleEvents } = visibilityOf(limits, all.units)
+  const { isVisible, redactOthers, visibleEvents } = visibilityOf(limits, all.units)
   const machines = new Map(
     [...all.machines].filter(([, { metadata }]) => coversMachine(limits, metadata)),
   )
@@ -268,7 +283,7 @@ export function visibleTo({ limits }: Rights, all: ClusterRecords): VisibleRecor
     states: new Map([...all.states].filter(([, state]) => hasVisibleUnit(state))),
     volumes: all.volumes.filter(({ name }) => coversVolume(limits, name)),
   }
-  return { visible, all, isVisible, hideOthers, visibleEvents }
+  return { visible, all, isVisible, redactOthers, visibleEvents }
 }
 
 const unitNamePattern = /[\w:.\\@-]+\.(?:service|timer|socket|path|mount|automount)\b/g
@@ -281,19 +296,19 @@ function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord
     // Without a record, only the name can tell whose unit it was.
     return limits.machines === undefined && coversName(limits, name)
   }
-  const hideOthers = (text: string): string =>
+  const redactOthers = (text: string): string =>
     text.replace(unitNamePattern, (name) => (isVisible(name) ? name : 'another unit'))
   const visibleEvents = (events: readonly PublicEvent[]): readonly PublicEvent[] =>
     events
       .filter(({ unit }) => unit !== '' && isVisible(unit))
-      .map((event) => ({ ...event, message: hideOthers(event.message) }))
-  return { isVisible, hideOthers, visibleEvents }
+      .map((event) => ({ ...event, message: redactOthers(event.message) }))
+  return { isVisible, redactOthers, visibleEvents }
 }
 
 /** Like `visibleTo`, but reads only the units in `names`. The result must be used only for those. */
 export async function readUnitVisibility(
   store: RecordReader,
-  { limits }: Rights,
+  { limits }: Permissions,
   names: readonly string[],
 ): Promise<UnitVisibility> {
   if (limits === undefined) return fullVisibility
@@ -309,13 +324,13 @@ export async function readUnitVisibility(
 /** The events that the sender may see, without the names of other units. */
 export async function readVisibleEvents(
   store: RecordReader,
-  rights: Rights,
+  permissions: Permissions,
   events: readonly PublicEvent[],
 ): Promise<readonly PublicEvent[]> {
-  if (rights.limits === undefined) return events
+  if (permissions.limits === undefined) return events
   const names = events.flatMap(({ unit, message }) => [
     unit,
     ...(message.match(unitNamePattern) ?? []),
   ])
-  return (await readUnitVisibility(store, rights, names)).visibleEvents(events)
+  return (await readUnitVisibility(store, permissions, names)).visibleEvents(events)
 }

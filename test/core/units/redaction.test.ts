@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
-import { hideValues } from '../../../src/core/units/hidden-values.ts'
+import { redactValues } from '../../../src/core/units/redaction.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { onMachine } from './helpers.ts'
 
@@ -83,11 +83,11 @@ t.test('a reason still says what is wrong, and where the value is from', async (
     /-p: 99999:80: expected/,
     'ports are shown',
   )
-  t.equal(hideValues('nothing of it', []), 'nothing of it')
+  t.equal(redactValues('nothing of it', []), 'nothing of it')
   const many = Array.from({ length: 2000 }, (_, n) => `word${n}`).join(' ')
   t.notMatch(
-    hideValues(`x ${secret}`, [many, secret]),
+    redactValues(`x ${secret}`, [many, secret]),
     secret,
-    'whatever the amount of text to hide',
+    'whatever the amount of text to redact',
   )
 })

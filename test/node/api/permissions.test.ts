@@ -16,11 +16,23 @@ import {
   unitFile,
 } from './fixture.ts'
 
-type TokenRights = Partial<Pick<TokenRecord, 'privileged' | 'hostUnits' | 'units' | 'machines'>>
+type TokenPermissions = Partial<
+  Pick<TokenRecord, 'privileged' | 'hostUnits' | 'units' | 'machines'>
+>
 
 /** Sends requests with a new token. */
-async function clientWith(node: Node, scope: TokenRecord['scope'], rights: TokenRights = {}) {
-  const request = { scope, roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...rights } as const
+async function clientWith(
+  node: Node,
+  scope: TokenRecord['scope'],
+  permissions: TokenPermissions = {},
+) {
+  const request = {
+    scope,
+    roleCeiling: 'worker',
+    uses: 1,
+    lifetimeMs: 60_000,
+    ...permissions,
+  } as const
   const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
   const as = { listener: 'tls', bearer: text } as const
   return (method: string, path: string, body?: unknown, more = {}): Promise<Answer> =>
@@ -45,7 +57,7 @@ async function withMachines(): Promise<Node> {
 }
 
 t.test(
-  'a deploy token submits host units only with the right for them, and within its limits',
+  'a deploy token submits host units only with the permission for them, and within its limits',
   async (t) => {
     const node = await withMachines()
     await node.ask('PATCH', '/v1/settings', { settings: { 'host-units': 'on' } })
@@ -132,8 +144,8 @@ t.test('a new instance of a privileged template counts as a new file', async (t)
 t.test('a command in a privileged unit needs a privileged token', async (t) => {
   const node = await withMachines()
   await node.ask('PUT', '/v1/units/web.service', { file: withHostMount, ...launched })
-  const exec = async (rights: TokenRights): Promise<Answer> => {
-    const client = await clientWith(node, 'deploy', rights)
+  const exec = async (permissions: TokenPermissions): Promise<Answer> => {
+    const client = await clientWith(node, 'deploy', permissions)
     async function* upload(): AsyncGenerator<Uint8Array> {
       yield utf8('')
     }
@@ -152,9 +164,9 @@ t.test('a plan refuses what a submit with the same token would refuse', async (t
   const body = { units: [{ name: 'web.service', file: withHostMount }] }
   const changeFor = async (
     scope: 'read' | 'deploy',
-    rights: TokenRights = {},
+    permissions: TokenPermissions = {},
   ): Promise<unknown> => {
-    const { value } = await (await clientWith(node, scope, rights))('POST', '/v1/plan', body)
+    const { value } = await (await clientWith(node, scope, permissions))('POST', '/v1/plan', body)
     return value.rows.map(({ unit, change }: Record<string, string>) => `${unit} ${change}`)
   }
   t.same(await changeFor('deploy'), ['web.service refused'])
@@ -224,8 +236,8 @@ t.test('a limited token reads the metrics of its own units and machines only', a
   const machines = ['/machines/n1', '/machines/n2']
   const web = ['/units/web@1.service', '/units/web@.service']
   const scopes = ['', ...machines, '/units/db.service', ...web, '/units/gone.service']
-  const readableWith = async (rights: TokenRights): Promise<string[]> => {
-    const client = await clientWith(node, 'monitor', rights)
+  const readableWith = async (permissions: TokenPermissions): Promise<string[]> => {
+    const client = await clientWith(node, 'monitor', permissions)
     const readable: string[] = []
     for (const scope of scopes) {
       const { status } = await client('GET', `/v1${scope}/metrics/history`)
@@ -287,7 +299,7 @@ const routesOf = ({ api }: Node): readonly { readonly route: Route; readonly pat
       .map((route) => ({ route, path: `${prefix}${route.url}` })),
   )
 
-const allLimits: readonly TokenRights[] = [
+const allLimits: readonly TokenPermissions[] = [
   { units: ['web-*'] },
   { machines: { disk: ['ssd'] } },
   { units: ['web-*'], machines: { disk: ['ssd'] } },
@@ -396,7 +408,7 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
   ])
 })
 
-t.test('a token gets only rights that its scope can have', async (t) => {
+t.test('a token gets only permissions that its scope can have', async (t) => {
   const { ask } = await makeNode()
   // In the API, `role` is the scope.
   const create = (body: object): Promise<Answer> => ask('POST', '/v1/tokens', body)
@@ -409,12 +421,12 @@ t.test('a token gets only rights that its scope can have', async (t) => {
   ]) {
     t.equal(codeOf(await create(body)), 'JGD_BAD_REQUEST', JSON.stringify(body))
   }
-  const rights = { privileged: true, units: ['web'], machines: { disk: ['ssd'] } }
-  const { value } = await create({ role: 'deploy', ...rights })
+  const permissions = { privileged: true, units: ['web'], machines: { disk: ['ssd'] } }
+  const { value } = await create({ role: 'deploy', ...permissions })
   const { tokens } = (await ask('GET', '/v1/tokens')).value
   t.match(
     tokens.find(({ id }: { id: string }) => id === value.id),
-    { ...rights, units: ['web.service'] },
+    { ...permissions, units: ['web.service'] },
   )
 })
 
