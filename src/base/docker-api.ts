@@ -14,7 +14,7 @@ export interface DockerRequest {
   readonly filters: string | undefined
 }
 
-export interface DockerAnswer {
+export interface DockerResponse {
   readonly status: number
   /** A string is sent as plain text, and anything else as JSON. */
   readonly body: unknown

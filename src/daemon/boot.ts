@@ -6,7 +6,7 @@ import { formatIpv4, formatSubnet, hasRoomForMachines, parseIpv4 } from '../base
 import type { Ipv4, Subnet } from '../base/ipv4.ts'
 import type { NonceRequest } from '../core/netboot/nonce.ts'
 import type { NodeNetwork, SubnetSettings } from '../core/netboot/subnet-settings.ts'
-import type { ImageRow } from '../node/api/answers.ts'
+import type { ImageRow } from '../node/api/response-schemas.ts'
 import type { ApiContext } from '../node/api/context.ts'
 import { imageRow } from '../node/api/machines/images.ts'
 import { Assets } from '../node/assets/assets.ts'

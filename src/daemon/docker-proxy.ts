@@ -32,7 +32,7 @@ const createBytesMax = 4 * 1024 * 1024
 /** The groups: the path before the container, the container, and the action with its slash. */
 const containerUrl = /^((?:\/v[\d.]+)?\/containers\/)([^/?]+)(\/\w+)?/
 
-/** Both fields are missing in the answer for a container that does not exist. */
+/** Both fields are missing in the response for a container that does not exist. */
 interface Inspected {
   readonly Name?: string
   readonly HostConfig?: HostConfig
@@ -160,9 +160,9 @@ async function forward(
   })
   upstream.on('error', (error) => fail(response, error))
   response.once('close', () => upstream.destroy())
-  upstream.once('response', (answer) => {
-    response.writeHead(answer.statusCode ?? 502, answer.headers).flushHeaders()
-    pipeline(answer, response, () => undefined)
+  upstream.once('response', (engineResponse) => {
+    response.writeHead(engineResponse.statusCode ?? 502, engineResponse.headers).flushHeaders()
+    pipeline(engineResponse, response, () => undefined)
   })
   if (body === undefined) request.pipe(upstream)
   else upstream.end(body)
@@ -229,12 +229,12 @@ async function withEngineNames(
   return { ...request, HostConfig: { ...request.HostConfig, ...renamed } }
 }
 
-/** Resolves with the engine's answer, which may be its error object. */
+/** Resolves with the engine's response, which may be its error object. */
 async function ask<T>(socketPath: string, path: string): Promise<T> {
-  const answer = await new Promise<http.IncomingMessage>((resolve, reject) => {
+  const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
     http.get({ socketPath, agent: false, path }, resolve).on('error', reject)
   })
-  return (await readJson(answer)) as T
+  return (await readJson(response)) as T
 }
 
 async function readJson(request: http.IncomingMessage): Promise<object> {

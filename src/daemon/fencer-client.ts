@@ -11,7 +11,7 @@ import { kernelMonotonicMs } from '../platform/clock.ts'
 import { LineReader, pidFile, readResponse, writeRequest } from './fencer-messages.ts'
 
 /** A fencer that does not answer in this time is considered dead; the agent starts another. */
-const answerTimeoutMs = 1000
+const responseTimeoutMs = 1000
 /**
  * If a timer fires this late, the machine was suspended. The fencer was suspended too, so its timeout starts over.
  */
@@ -55,7 +55,7 @@ export class FencerClient implements Fencer {
     const answered = new Promise<FencerResponse>((resolve, reject) => {
       this.#pendingRequests.set(number, { resolve, reject })
     })
-    const timer = this.#afterRunningFor(answerTimeoutMs, () => {
+    const timer = this.#afterRunningFor(responseTimeoutMs, () => {
       this.#isUnresponsive = true
       socket.destroy(fencerDownError('it does not answer'))
     })
@@ -161,7 +161,7 @@ export class FencerClient implements Fencer {
           this.#pendingRequests.get(response.number)?.resolve(response)
         }
       } catch {
-        socket.destroy(fencerDownError('its answer is not valid'))
+        socket.destroy(fencerDownError('its response is not valid'))
       }
     })
     socket.on('error', (error) => {

@@ -73,14 +73,14 @@ class FencerProcess {
     socket.on('error', () => undefined)
     socket.on('data', (bytes) => {
       try {
-        for (const line of lines.push(bytes)) socket.write(this.#answer(line))
+        for (const line of lines.push(bytes)) socket.write(this.#respond(line))
       } catch {
         socket.destroy()
       }
     })
   }
 
-  #answer(line: string): string {
+  #respond(line: string): string {
     const { number, request } = readRequest(line)
     this.#recordSuspension()
     const response = this.#state.handle(request, kernelMonotonicMs())

@@ -41,9 +41,9 @@ import {
   type RotationRequest,
 } from '../node/enrol/rotate-ca.ts'
 import {
-  type EnrolAnswer,
+  type EnrolResponse,
   type EnrolRequest,
-  isEnrolAnswer,
+  isEnrolResponse,
   isEnrolRequest,
   isRenewRequest,
   type RenewRequest,
@@ -157,7 +157,7 @@ export class NodeForwarder {
     }
   }
 
-  #enrolFor(peer: PeerIdentity, body: unknown): Promise<EnrolAnswer> {
+  #enrolFor(peer: PeerIdentity, body: unknown): Promise<EnrolResponse> {
     const { request, remoteAddress } = (body ?? {}) as Record<string, unknown>
     if (!isEnrolRequest(request) || typeof remoteAddress !== 'string') throw malformedRequestError()
     // A token is sufficient proof by itself. A boot nonce is valid only together with the joining machine's address,
@@ -216,35 +216,35 @@ export class NodeForwarder {
     throw new JangadaError('JGD_UNREACHABLE', 'this machine has no copy of the store')
   }
 
-  async enrol(request: EnrolRequest, remoteAddress: string): Promise<EnrolAnswer> {
-    const answer = await this.#callLocalOrMember(
+  async enrol(request: EnrolRequest, remoteAddress: string): Promise<EnrolResponse> {
+    const response = await this.#callLocalOrMember(
       () => enrol(this.#options.core().enrol, request, remoteAddress),
       'enrol.ask',
       { request, remoteAddress },
     )
-    if (!isEnrolAnswer(answer)) throw malformedRequestError()
-    return answer
+    if (!isEnrolResponse(response)) throw malformedRequestError()
+    return response
   }
 
   async renew(peer: PeerIdentity, request: RenewRequest): Promise<{ certificatePem: string }> {
-    const answer = await this.#callLocalOrMember(
+    const response = await this.#callLocalOrMember(
       () => renewCertificate(this.#options.core().enrol, peer, request),
       'enrol.renew',
       { peer, request },
     )
-    const { certificatePem } = (answer ?? {}) as { certificatePem?: unknown }
+    const { certificatePem } = (response ?? {}) as { certificatePem?: unknown }
     if (typeof certificatePem !== 'string') throw malformedRequestError()
     return { certificatePem }
   }
 
   /** Issues the certificate of a user, here or on a machine that has the CA's key. */
   readonly issueUserCertificate: ApiContext['issueUserCertificate'] = async (request) => {
-    const answer = await this.#callLocalOrMember(
+    const response = await this.#callLocalOrMember(
       () => issueUserCertificate(this.#options.core().enrol, request),
       'user.certificate',
       request,
     )
-    const { certificatePem } = (answer ?? {}) as { certificatePem?: unknown }
+    const { certificatePem } = (response ?? {}) as { certificatePem?: unknown }
     if (typeof certificatePem !== 'string') throw malformedRequestError()
     return certificatePem
   }
@@ -272,13 +272,13 @@ export class NodeForwarder {
    * voter.
    */
   async bootNonce(machine: NonceRequest): Promise<string> {
-    const answer = await this.#callLocalOrMember(
+    const response = await this.#callLocalOrMember(
       () => createBootNonce(this.#options.core().enrol, machine),
       'boot.nonce',
       encodeNonceRequest(machine),
     )
-    if (!isBootNonce(answer)) throw malformedRequestError()
-    return answer
+    if (!isBootNonce(response)) throw malformedRequestError()
+    return response
   }
 
   /** Whether the machine that presents this nonce is still booting; see `isUnusedBootNonce`. */

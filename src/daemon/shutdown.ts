@@ -10,7 +10,7 @@ import type { Clock } from '../ports/clock.ts'
 const plannedSilenceMs = 15_000
 /**
  * A stopping agent announces its stop to the members, and waits at most this long after SIGTERM for their
- * answers. This takes longest on a busy machine with a new address, which first has to connect again. The
+ * responses. This takes longest on a busy machine with a new address, which first has to connect again. The
  * rest of `exitMs` (`platform/exit-deadline.ts`) is reserved for closing the Raft log.
  */
 const announceStopMs = 750

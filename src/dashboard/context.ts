@@ -26,7 +26,11 @@ export interface Action {
 }
 
 /** Calls the node's API with the browser's credentials. */
-export type Api = <Answer>(method: string, path: string, body?: unknown) => Promise<Answer>
+export type Api = <CachedResponse>(
+  method: string,
+  path: string,
+  body?: unknown,
+) => Promise<CachedResponse>
 
 /** The things that only a browser can do. */
 export interface Browser {

@@ -57,17 +57,17 @@ import { type KnownMember, toKnownMember } from './replica/member-directory.ts'
 import { noQuorumError } from './replica/errors.ts'
 import { transferLeadership } from './replica/leadership-transfer.ts'
 import {
-  checkIdentityAnswer,
+  checkIdentityResponse,
   checkIdentityRequest,
   hasRunSinceBoot,
-  type IdentityAnswer,
+  type IdentityResponse,
   recordRunSinceBoot,
   requireUnusedIdentity,
 } from './replica/identity-check.ts'
 import type { Leadership } from './replica/member-options.ts'
 import type { MemberStore } from './replica/member-store.ts'
 import { HeartbeatRelay } from './replica/heartbeat-relay.ts'
-import type { Heartbeat, HeartbeatAnswer } from './replica/heartbeat-messages.ts'
+import type { Heartbeat, AgentHeartbeatResponse } from './replica/heartbeat-messages.ts'
 import { RemoteStore } from './replica/remote-store.ts'
 import { leaveWhenRemoved } from './replica/removal.ts'
 import { type MemberSizes, LocalReplica } from './replica/local-replica.ts'
@@ -79,10 +79,10 @@ import { askForSecret, askWhetherSecretMatches, secretMethods } from './secrets/
 import type { SecretComparison, SecretRequest } from './secrets/secrets.ts'
 import {
   checkMachineReport,
-  checkUpgradeAnswer,
+  checkUpgradeResponse,
   type ImageRequest,
   imageUpgradeMethod,
-  type UpgradeAnswer,
+  type UpgradeResponse,
   upgradeMethod,
   type UpgradeRequest,
 } from './upgrade/messages.ts'
@@ -92,7 +92,7 @@ import { Discovery } from './wire/discovery.ts'
 import { PeerConnections } from './wire/peer-connections.ts'
 import { type AddressSource, OwnAddress } from './wire/own-address.ts'
 
-/** A voter that takes longer to relay the leader's answer counts as silent. */
+/** A voter that takes longer to relay the leader's response counts as silent. */
 const heartbeatTimeoutMs = 1000
 const quorumTimeoutMs = 2000
 const identityTimeoutMs = 1000
@@ -153,7 +153,7 @@ export interface ClusterCoreOptions extends Pick<
   /** The port of this node's web pages, to which notifications link. */
   readonly webPort: number
   /** Upgrades this machine while it leads the cluster. Only some tests leave this out. */
-  readonly upgradeOwnMachine?: (request: UpgradeRequest) => Promise<UpgradeAnswer>
+  readonly upgradeOwnMachine?: (request: UpgradeRequest) => Promise<UpgradeResponse>
   /** Like `upgradeOwnMachine`, for the system image. Set only on netbooted machines. */
   readonly upgradeOwnImage?: (request: ImageRequest) => Promise<MachineReport>
   /** The calls that the leader uses to switch machines on and off. */
@@ -392,9 +392,11 @@ export class ClusterCore {
     const { bootId, clock, disk, log, machineId: ownMachineId } = this.#options
     const isRestart = await hasRunSinceBoot(disk, bootId).catch(() => false)
     const otherMembers = this.#memberMachines().filter((machine) => machine !== ownMachineId)
-    const ask = async (machine: string, isRefused: boolean): Promise<IdentityAnswer> => {
+    const ask = async (machine: string, isRefused: boolean): Promise<IdentityResponse> => {
       const calls = await this.connections.callStreamTo(machine)
-      return checkIdentityAnswer(await calls.call('identity.ask', { isRefused }, identityTimeoutMs))
+      return checkIdentityResponse(
+        await calls.call('identity.ask', { isRefused }, identityTimeoutMs),
+      )
     }
     try {
       await requireUnusedIdentity({
@@ -408,8 +410,8 @@ export class ClusterCore {
       // Tell one member after the other that this machine is refused, until one of them writes the alarm.
       // Only a member that has received heartbeats from the other machine with this identity writes it.
       for (const machine of otherMembers) {
-        const answer = await ask(machine, true).catch(() => undefined)
-        if (answer?.lastHeartbeat !== undefined) break
+        const response = await ask(machine, true).catch(() => undefined)
+        if (response?.lastHeartbeat !== undefined) break
       }
       throw error
     }
@@ -420,7 +422,7 @@ export class ClusterCore {
     })
   }
 
-  #answerIdentity(body: unknown, { peer }: CallContext): IdentityAnswer {
+  #answerIdentity(body: unknown, { peer }: CallContext): IdentityResponse {
     const { machineId: machine, remoteAddress } = peer
     const identity = isMachineId(machine) ? this.relay.bootIdentities.get(machine) : undefined
     const isLeader = this.#leaderControllers?.handleHeartbeats !== undefined
@@ -555,17 +557,21 @@ export class ClusterCore {
     return {
       targets: () => this.#memberMachines().map((id) => ({ machine: machineId(id) })),
       send: async ({ machine }, heartbeat) => {
-        const answer = await this.#sendHeartbeat(machine, heartbeat)
+        const response = await this.#sendHeartbeat(machine, heartbeat)
         this.#leaderAnsweredMs = this.#options.clock.monotonicMs()
-        return answer
+        return response
       },
     }
   }
 
-  async #sendHeartbeat(machine: MachineId, heartbeat: Heartbeat): Promise<HeartbeatAnswer> {
+  async #sendHeartbeat(machine: MachineId, heartbeat: Heartbeat): Promise<AgentHeartbeatResponse> {
     if (machine === this.#options.machineId) return this.relay.receive(machine, heartbeat)
     const calls = await this.connections.callStreamTo(machine)
-    return (await calls.call('heartbeat.send', heartbeat, heartbeatTimeoutMs)) as HeartbeatAnswer
+    return (await calls.call(
+      'heartbeat.send',
+      heartbeat,
+      heartbeatTimeoutMs,
+    )) as AgentHeartbeatResponse
   }
 
   #createDiscovery(): Discovery {
@@ -726,12 +732,12 @@ export class ClusterCore {
     return [...all].toSorted((a, b) => rank(a) - rank(b))
   }
 
-  async #upgradeMachine(machine: MachineId, request: UpgradeRequest): Promise<UpgradeAnswer> {
+  async #upgradeMachine(machine: MachineId, request: UpgradeRequest): Promise<UpgradeResponse> {
     const { machineId: ownMachineId, upgradeOwnMachine } = this.#options
     if (machine === ownMachineId && upgradeOwnMachine !== undefined)
       return upgradeOwnMachine(request)
     const calls = await this.connections.callStreamTo(machine)
-    return checkUpgradeAnswer(await calls.call(upgradeMethod, request, upgradeTimeoutMs))
+    return checkUpgradeResponse(await calls.call(upgradeMethod, request, upgradeTimeoutMs))
   }
 
   async #sendImageRequest(machine: MachineId, request: ImageRequest): Promise<MachineReport> {
@@ -759,8 +765,8 @@ export class ClusterCore {
     const { clock, streams } = this.#options
     const isRefused = (peer: PeerIdentity): boolean => this.keyStatusOf(peer) === 'refused'
     const closeUnlisted = (): void => {
-      // A machine that removes itself waits for the answer to the write that has revoked its key.
-      streams.closeDisallowedPeers(this.connections.closeAfterAnswers(isRefused, [forwardMethod]))
+      // A machine that removes itself waits for the response to the write that has revoked its key.
+      streams.closeDisallowedPeers(this.connections.closeAfterResponses(isRefused, [forwardMethod]))
     }
     const remoteSource: RecordSource = {
       // A machine without a member has no contact to the leader itself. Only `barrier` shows whether its records are

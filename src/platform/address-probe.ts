@@ -52,7 +52,7 @@ export function arpProbe(codeDirectory: string): AddressProbe {
 }
 
 /**
- * Each probe has its own socket. Datagrams that wait for an ARP answer use up the send buffer of their socket, and
+ * Each probe has its own socket. Datagrams that wait for an ARP response use up the send buffer of their socket, and
  * would delay the next ones. Returns undefined on failure, for example when the interface is gone.
  */
 function connectTo(codeDirectory: string, address: string, device: string): number | undefined {

@@ -57,14 +57,14 @@ class RequestQueue {
   /** Rejects only after a bug. */
   #last: Promise<void> = Promise.resolve()
 
-  add(response: ServerResponse, answer: () => void): void {
+  add(response: ServerResponse, respond: () => void): void {
     // Node gives a response its socket only when the response before it has ended. So a missing socket means a
     // pipelined request. Refuse it, or one connection could queue any number of requests.
     if (response.socket === null) return void response.req.socket.destroy()
     this.#last = this.#last.then(async () => {
       if (response.req.socket.destroyed) return
       const startMs = performance.now()
-      answer()
+      respond()
       await setTimeout(pauseFactor * (performance.now() - startMs))
     })
   }
@@ -78,7 +78,7 @@ function respond(handler: SocketHandler, request: IncomingMessage, response: Ser
     if (response.writableLength > unreadBytesMax) response.destroy()
     else response.write(`${JSON.stringify(event)}\n`)
   }
-  const answer = handler(
+  const result = handler(
     {
       method: request.method ?? '',
       path: url?.pathname ?? '',
@@ -91,8 +91,8 @@ function respond(handler: SocketHandler, request: IncomingMessage, response: Ser
     ostype: 'linux',
     'content-type': 'application/json',
   }
-  if (answer === 'streaming') return response.writeHead(200, headers).flushHeaders()
-  const { status, body } = answer
+  if (result === 'streaming') return response.writeHead(200, headers).flushHeaders()
+  const { status, body } = result
   if (typeof body === 'string')
     response.writeHead(status, { ...headers, 'content-type': 'text/plain' }).end(body)
   else response.writeHead(status, headers).end(JSON.stringify(body))

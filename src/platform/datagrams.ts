@@ -68,7 +68,7 @@ function readInterfaceNumber(name: string, file: 'ifindex' | 'mtu'): number | un
  * A port that receives broadcasts uses two sockets, because the kernel delivers broadcasts only to a socket on
  * 0.0.0.0. The other socket has the address of the link, and sends the unicast datagrams. Datagrams for a host
  * that does not answer ARP stay in the send buffer until the kernel gives up on the host, seconds later. On a
- * shared socket, a few hundred answers to a machine that has disappeared would delay every broadcast behind
+ * shared socket, a few hundred responses to a machine that has disappeared would delay every broadcast behind
  * them.
  *
  * Opening the first socket briefly writes a file to `codeDirectory`. Its file system must allow programs.

@@ -166,10 +166,10 @@ async function* upload(
   file.on('error', (error) => failure.abort(error))
   const abortSignal = AbortSignal.any([signal, failure.signal])
   try {
-    const answer = await connection.call((docker) =>
+    const response = await connection.call((docker) =>
       openStream(docker, { ...request, method: 'POST', file, abortSignal }),
     )
-    yield* jsonLines(answer) as AsyncIterable<EngineMessage>
+    yield* jsonLines(response) as AsyncIterable<EngineMessage>
   } finally {
     file.destroy()
     failure.signal.throwIfAborted()
@@ -183,8 +183,8 @@ const openStream = (
 ): Promise<AsyncIterable<Uint8Array>> =>
   new Promise((resolve, reject) => {
     const options = { ...request, isStream: true, statusCodes: { 200: true } }
-    docker.modem.dial(options, (error, answer) => {
+    docker.modem.dial(options, (error, response) => {
       if (error) reject(error)
-      else resolve(answer as AsyncIterable<Uint8Array>)
+      else resolve(response as AsyncIterable<Uint8Array>)
     })
   })

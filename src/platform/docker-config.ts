@@ -96,8 +96,8 @@ async function askHelper(
 ): Promise<RegistryAuth | undefined> {
   try {
     const options = { timeoutMs: helperTimeoutMs, input: key, ...(signal && { signal }) }
-    const answer = await runCommand(`docker-credential-${helper}`, ['get'], options)
-    const { Username: username, Secret: secret } = JSON.parse(answer) as Record<string, unknown>
+    const response = await runCommand(`docker-credential-${helper}`, ['get'], options)
+    const { Username: username, Secret: secret } = JSON.parse(response) as Record<string, unknown>
     if (typeof username !== 'string' || typeof secret !== 'string') return undefined
     return username === tokenUser ? { identityToken: secret } : { username, password: secret }
   } catch {

@@ -32,7 +32,7 @@ interface ModemRequest {
   path: string
   abortSignal?: AbortSignal | undefined
 }
-type ModemCallback = (error: unknown, answer: unknown) => void
+type ModemCallback = (error: unknown, response: unknown) => void
 
 /**
  * docker-modem formats the options of each request for a debug message, including the `http.Agent` and all its
@@ -105,16 +105,16 @@ export class DockerConnection {
     return this.call(async (docker) => {
       const signal = AbortSignal.timeout(limitMs)
       this.#currentTimeout = signal
-      let answer: Promise<T>
+      let response: Promise<T>
       try {
-        answer = send(docker, signal)
+        response = send(docker, signal)
       } finally {
         this.#currentTimeout = undefined
       }
       try {
-        return await answer
+        return await response
       } catch (error) {
-        throw signal.aborted ? new Error(`no answer within ${limitMs} ms`) : error
+        throw signal.aborted ? new Error(`no response within ${limitMs} ms`) : error
       }
     })
   }
@@ -153,10 +153,10 @@ export class DockerConnection {
   #dial(dial: Modem['dial'], request: ModemRequest, callback: ModemCallback): void {
     const { path } = request
     request.path = `/v${this.#apiVersion}${path}`
-    dial(request, (error, answer) => {
+    dial(request, (error, response) => {
       const supportedVersion = readSupportedVersion(error)
       if (supportedVersion === undefined) {
-        callback(error, answer)
+        callback(error, response)
         return
       }
       this.#apiVersion = supportedVersion

@@ -69,8 +69,8 @@ export async function dockerAttach(
   const timer = globalThis.setTimeout(() => timeout.abort(), attachTimeoutMs)
   const dial = (docker: Docker): Promise<Duplex> =>
     new Promise((resolve, reject) => {
-      docker.modem.dial({ ...request, abortSignal: timeout.signal }, (error, answer) =>
-        error ? reject(error) : resolve(answer as Duplex),
+      docker.modem.dial({ ...request, abortSignal: timeout.signal }, (error, response) =>
+        error ? reject(error) : resolve(response as Duplex),
       )
     })
   const stream = await connection.call(dial).finally(() => clearTimeout(timer))

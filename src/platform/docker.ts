@@ -175,7 +175,7 @@ class DockerEngine implements Containers {
       try {
         await this.#connection.read(request)
       } catch (error) {
-        // An error with an HTTP status is an answer too.
+        // An error with an HTTP status is a response too.
         if (statusOf(error) === undefined) return command
       }
     }

@@ -83,7 +83,7 @@ function serveUnary(
 ): void {
   const reader = new GrpcFrameReader(grpcRequestBytesMax)
   let isRead = false
-  const answer = (response: Uint8Array): void => {
+  const respond = (response: Uint8Array): void => {
     held.hold(response.length)
     if (isClosed(stream)) return
     stream.respond(responseHeaders, { waitForTrailers: true })
@@ -95,7 +95,7 @@ function serveUnary(
     try {
       const [request] = reader.read(chunk)
       if (request === undefined) return
-      api.unary(call, request).then(answer, (error: unknown) => fail(stream, error))
+      api.unary(call, request).then(respond, (error: unknown) => fail(stream, error))
     } catch (error) {
       fail(stream, error)
     }

@@ -25,7 +25,7 @@ export class EtcdHttpServer {
   constructor(api: EtcdApi) {
     this.#api = api
     this.#server.on('request', (request, response) => {
-      this.#answer(request, response).catch(() => request.socket.destroy())
+      this.#respond(request, response).catch(() => request.socket.destroy())
     })
     // This server never listens itself, but Node enforces the time limits only after this event.
     this.#server.emit('listening')
@@ -41,7 +41,7 @@ export class EtcdHttpServer {
     this.#server.close()
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { socket, headers, method = '', url = '' } = request
     const connection = this.#connections.get(socket)
     if (connection === undefined) throw new Error('the listener has not accepted this connection')
@@ -54,7 +54,7 @@ export class EtcdHttpServer {
       return refuse(response, 413, `a request has at most ${httpBodyBytesMax} bytes`)
     }
     const [path = ''] = url.split('?', 1)
-    const answer = await this.#api.http({
+    const result = await this.#api.http({
       method,
       path,
       query: url.slice(path.length + 1),
@@ -63,16 +63,16 @@ export class EtcdHttpServer {
       client: withToken(connection.client, headers.authorization),
       signal,
     })
-    response.statusCode = answer.status
-    for (const [name, value] of Object.entries(answer.headers)) response.setHeader(name, value)
-    if (typeof answer.body === 'string') {
-      held.hold(answer.body.length)
-      return void response.end(answer.body)
+    response.statusCode = result.status
+    for (const [name, value] of Object.entries(result.headers)) response.setHeader(name, value)
+    if (typeof result.body === 'string') {
+      held.hold(result.body.length)
+      return void response.end(result.body)
     }
     response.flushHeaders()
     // A watch keeps its request in memory.
     const output: HeldRequest = { ...held, hold: (bytes) => held.hold(body.length + bytes) }
-    for await (const chunk of answer.body) await writeChunk(response, chunk, output, signal)
+    for await (const chunk of result.body) await writeChunk(response, chunk, output, signal)
     response.end()
   }
 }

@@ -15,7 +15,7 @@ import { JangadaError } from '../base/errors.ts'
 import type { Api, RouteGroup } from '../node/api/api.ts'
 import type { ApiClient, ApiListener, ApiReply, Caller, Route } from '../node/api/route.ts'
 import { crossOriginError } from './cross-origin.ts'
-import { toSlices } from './http-answers.ts'
+import { toSlices } from './http-responses.ts'
 
 declare module 'fastify' {
   interface FastifyRequest {

@@ -21,7 +21,7 @@ import { createApp, registerApi } from './http-app.ts'
 import type { Metrics } from '../ports/metrics.ts'
 import { reportLimits } from './client-limits.ts'
 import type { ConnectionLimits } from './connection-limits.ts'
-import { type AnswerLimits, HttpAnswers } from './http-answers.ts'
+import { type ResponseLimits, HttpResponses } from './http-responses.ts'
 import { HttpClients } from './http-clients.ts'
 import { LimitedServer } from './limited-server.ts'
 
@@ -47,7 +47,7 @@ export interface OpenListener {
   close(): Promise<void>
 }
 
-export interface HttpLimits extends AnswerLimits {
+export interface HttpLimits extends ResponseLimits {
   /**
    * The time limit for receiving a buffered body. A streamed upload only has to make progress within this time.
    */
@@ -81,7 +81,7 @@ const commonLimits = {
   anonymousBytesPerSecond: 32 * mebibyte,
 }
 
-/** `ConnectionLimits` and `AnswerLimits` explain these limits, and docs/operations.md lists them. */
+/** `ConnectionLimits` and `ResponseLimits` explain these limits, and docs/operations.md lists them. */
 const limitsOf: Readonly<Record<ApiListener, HttpLimits>> = {
   // No client of this port authenticates, so it has the smallest share of the memory.
   plain: {
@@ -139,7 +139,10 @@ export async function openListener(
   { limits, metrics, isMachineAddress = () => false }: ListenerOptions = {},
 ): Promise<OpenListener> {
   let identity = address.kind === 'tls' ? new TlsIdentity(address.identity) : undefined
-  const { bodyDeadlineMs, connections, ...answerLimits } = { ...limitsOf[address.kind], ...limits }
+  const { bodyDeadlineMs, connections, ...responseLimits } = {
+    ...limitsOf[address.kind],
+    ...limits,
+  }
   const onLimit = reportLimits(address.kind, log, metrics)
   const app = await createApp(api, serverOptions(address.kind, identity))
   const { server } = app
@@ -154,7 +157,7 @@ export async function openListener(
     (socket) => limitedServer.setAuthenticated(socket),
   )
   clients.addHooks(app)
-  limitRequests(app, limitedServer, new HttpAnswers(answerLimits, onLimit))
+  limitRequests(app, limitedServer, new HttpResponses(responseLimits, onLimit))
   await registerApi(app, api, {
     listener: address.kind,
     clientOf: clients.clientOf,
@@ -191,9 +194,13 @@ export async function openListener(
 
 /**
  * Reports to `server` which connections have requests and which clients have authenticated, and applies the response
- * limits of `answers`.
+ * limits of `responses`.
  */
-function limitRequests(app: FastifyInstance, server: LimitedServer, answers: HttpAnswers): void {
+function limitRequests(
+  app: FastifyInstance,
+  server: LimitedServer,
+  responses: HttpResponses,
+): void {
   app.addHook('onRequest', ({ raw: { socket } }, { raw }, done) => {
     raw.once('close', server.beginRequest(socket))
     done()
@@ -207,7 +214,7 @@ function limitRequests(app: FastifyInstance, server: LimitedServer, answers: Htt
     }
     done()
   })
-  app.addHook('onSend', answers.onSend)
+  app.addHook('onSend', responses.onSend)
 }
 
 function serverOptions(

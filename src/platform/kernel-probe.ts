@@ -22,7 +22,7 @@ export function probeKernel(to: StreamAddress, timeoutMs: number): Promise<boole
       resolve(isReachable)
     }
     const attempt = (): void => {
-      // `unref` lets this process end without waiting for an answer.
+      // `unref` lets this process end without waiting for a response.
       const socket = connect({ host: to.host, port: to.port }).unref()
       socket.once('connect', () => finish(true))
       socket.on('error', (error: NodeJS.ErrnoException) => {

@@ -9,7 +9,7 @@ let isScheduled = false
 /**
  * Calls `callback` once at the end of this turn. If `callback` registers another callback, that one runs at
  * the end of this turn too. For example, one callback handles all messages of the turn and writes the
- * answers, and the next callback sends these answers together.
+ * responses, and the next callback sends these responses together.
  */
 export function atEndOfLoopTurn(callback: () => void): void {
   callbacks.push(callback)

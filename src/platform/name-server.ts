@@ -10,13 +10,13 @@ import { nameServerPort } from '../base/overlay.ts'
 import type { ResolveName } from '../ports/overlay.ts'
 
 const refused = 5
-/** The containers of a service change within seconds. nginx and Java cache an answer for its whole TTL. */
+/** The containers of a service change within seconds. nginx and Java cache a response for its whole TTL. */
 const ttlSeconds = 1
 /**
- * The maximum size of an answer without EDNS (RFC 1035), and the largest answer that fits into a packet of the
+ * The maximum size of a response without EDNS (RFC 1035), and the largest response that fits into a packet of the
  * overlay.
  */
-const [answerBytesMin, answerBytesMax] = [512, 1232]
+const [responseBytesMin, responseBytesMax] = [512, 1232]
 
 export async function serveNames(
   address: string,
@@ -26,9 +26,9 @@ export async function serveNames(
   const { default: dns } = await import('dns-packet')
   const socket = createSocket({ type: 'udp4', signal })
   socket.on('message', (message, from) => {
-    const answer = answerTo(dns, message, (name) => resolve(name, from.address))
-    if (answer !== undefined && from.port > 0)
-      socket.send(answer, from.port, from.address, () => undefined)
+    const response = responseTo(dns, message, (name) => resolve(name, from.address))
+    if (response !== undefined && from.port > 0)
+      socket.send(response, from.port, from.address, () => undefined)
   })
   socket.bind(nameServerPort, address)
   try {
@@ -37,12 +37,12 @@ export async function serveNames(
     if (!signal.aborted) socket.close()
     throw error
   }
-  // Socket errors are ignored, because a client retries when it gets no answer.
+  // Socket errors are ignored, because a client retries when it gets no response.
   socket.on('error', () => undefined)
 }
 
 /** Undefined for a message that is not a query with one question. */
-export function answerTo(
+export function responseTo(
   dns: typeof DnsPacket,
   message: Buffer,
   resolve: (name: string) => readonly string[] | undefined,
@@ -61,9 +61,9 @@ export function answerTo(
       questions,
     } as const
     const offered = additionals.find((each) => each.type === 'OPT')?.udpPayloadSize ?? 0
-    const bytesMax = Math.min(answerBytesMax, Math.max(answerBytesMin, offered))
-    // A record has its name, 2 bytes that frame the name, and 14 other bytes. A truncated answer would make the client
-    // ask again over TCP, so the answer has as many addresses as fit.
+    const bytesMax = Math.min(responseBytesMax, Math.max(responseBytesMin, offered))
+    // A record has its name, 2 bytes that frame the name, and 14 other bytes. A truncated response would make the client
+    // ask again over TCP, so the response has as many addresses as fit.
     const count = Math.floor((bytesMax - dns.encodingLength(empty)) / (name.length + 16))
     const answers = (question.type === 'A' ? (addresses ?? []) : [])
       .slice(0, Math.max(1, count))

@@ -22,7 +22,7 @@ async function attempt(
 ): Promise<SendResult> {
   const ended = new AbortController()
   const timeout = Promise.withResolvers<SendResult>()
-  const reason = `no answer in ${timeoutMs / 1000} s`
+  const reason = `no response in ${timeoutMs / 1000} s`
   const timer = setTimeout(() => timeout.resolve({ kind: 'unavailable', reason }), timeoutMs)
   try {
     return await Promise.race([send(ended.signal).catch(failureOf), timeout.promise])
@@ -83,7 +83,7 @@ async function sendMail(
   return { kind: 'accepted' }
 }
 
-/** Messages of errors quote hosts, URLs and the answers of servers, so the reason has only codes. */
+/** Messages of errors quote hosts, URLs and the responses of servers, so the reason has only codes. */
 function failureOf(error: unknown): SendResult {
   const { code, errno, message, responseCode } = (error ?? {}) as Record<string, unknown>
   const name = typeof code === 'string' && /^\w{1,64}$/.test(code) ? code : 'unknown error'

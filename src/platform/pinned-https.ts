@@ -47,7 +47,7 @@ export function connectPinned(target: PinnedTarget, deadline: AbortSignal): Prom
       socket.destroy()
       reject(error)
     }
-    const onDeadline = (): void => fail(unreachableError(target, 'there was no answer in time'))
+    const onDeadline = (): void => fail(unreachableError(target, 'there was no response in time'))
     deadline.addEventListener('abort', onDeadline, { once: true })
     socket.on('error', (error) => fail(unreachableError(target, error)))
     socket.on('close', () => fail(unreachableError(target, 'the connection was closed')))
@@ -105,7 +105,7 @@ export async function readBody(response: IncomingMessage, bytesMax: number): Pro
   for await (const part of response as AsyncIterable<Uint8Array>) {
     bytes += part.length
     if (bytes > bytesMax) {
-      throw new JangadaError('JGD_TOO_LARGE', `the answer has more than ${bytesMax} bytes`)
+      throw new JangadaError('JGD_TOO_LARGE', `the response has more than ${bytesMax} bytes`)
     }
     parts.push(part)
   }

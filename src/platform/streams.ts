@@ -184,7 +184,7 @@ class NodeTlsStreams implements TlsStreams {
           fail(new StreamError('untrusted', check.message))
           return
         }
-        readAnswerByte(socket, (refusal) => {
+        readResponseByte(socket, (refusal) => {
           if (refusal !== undefined) {
             fail(refusal)
             return
@@ -306,7 +306,10 @@ class NodeTlsStreams implements TlsStreams {
 }
 
 /** Waits for the server's byte. Bytes after it stay in the socket for the stream's handlers. */
-function readAnswerByte(socket: TLSSocket, done: (refusal: StreamError | undefined) => void): void {
+function readResponseByte(
+  socket: TLSSocket,
+  done: (refusal: StreamError | undefined) => void,
+): void {
   const readByte = (): void => {
     const byte = socket.read(1) as Uint8Array | null
     if (byte === null) return

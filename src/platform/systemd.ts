@@ -4,7 +4,7 @@ import net from 'node:net'
 /** The socket at which systemd itself answers root, without a bus daemon. `systemctl` uses it too. */
 const managerSocket = '/run/systemd/private'
 /** Shorter than the time in which a stopping node must exit. */
-const answerTimeoutMs = 400
+const responseTimeoutMs = 400
 
 /**
  * The property `SystemState`, which `systemctl is-system-running` prints: `stopping` while the machine shuts
@@ -20,7 +20,7 @@ export function systemState(): Promise<string | undefined> {
       socket.destroy()
       resolve(state)
     }
-    const timeout = setTimeout(end, answerTimeoutMs)
+    const timeout = setTimeout(end, responseTimeoutMs)
     const reader = new ReplyReader()
     // Send AUTH and BEGIN together, but the request later: systemd ignores a message that arrives in the same read as
     // BEGIN.

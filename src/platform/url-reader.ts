@@ -21,7 +21,7 @@ export function networkUrlReader(timeoutMs = readTimeoutMs): UrlReader {
       try {
         return await get(new URL(url), { signal, lookup })
       } catch (error) {
-        if (signal.aborted) return failed(`no answer in ${timeoutMs / 1000} s`)
+        if (signal.aborted) return failed(`no response in ${timeoutMs / 1000} s`)
         // The message of an error may quote the URL.
         const { code } = (error ?? {}) as { readonly code?: unknown }
         return failed(typeof code === 'string' && /^\w{1,64}$/.test(code) ? code : 'unknown error')

@@ -1,5 +1,5 @@
 /** The unix sockets on which a node serves the read-only Docker API to containers. */
-import type { DockerAnswer, DockerRequest } from '../base/docker-api.ts'
+import type { DockerResponse, DockerRequest } from '../base/docker-api.ts'
 
 /** The name of the socket in the directory of a unit. */
 export const socketFileName = 'docker.sock'
@@ -20,4 +20,4 @@ export interface SocketServer {
 export type SocketHandler = (
   request: DockerRequest,
   stream: { readonly send: (event: unknown) => void; readonly signal: AbortSignal },
-) => DockerAnswer | 'streaming'
+) => DockerResponse | 'streaming'

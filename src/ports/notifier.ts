@@ -37,6 +37,6 @@ export type SendResult =
   | {
       /** `refused`: the server says that the request is wrong. `unavailable`: a later attempt may succeed. */
       readonly kind: 'refused' | 'unavailable'
-      /** Made of status and error codes, such as `HTTP 503`. It quotes neither the request nor the answer. */
+      /** Made of status and error codes, such as `HTTP 503`. It quotes neither the request nor the response. */
       readonly reason: string
     }

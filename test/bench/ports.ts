@@ -3,7 +3,7 @@
  * power cut. n4 is the client, and belongs to no cluster.
  */
 import path from 'node:path'
-import type { MachinesAnswer } from '../../src/node/api/answers.ts'
+import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
 import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
 import { busyboxImage } from '../../src/tools/rack/images.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
@@ -140,8 +140,10 @@ async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): P
       await rack.powerOff(victim)
       await sleep(rack.clock, 6000)
     })
-    const answer = await rack.sh(others[0] ?? '', [jangadaPath, 'machines', '--json'])
-    const lost = (JSON.parse(answer) as MachinesAnswer).machines.find(({ name }) => name === victim)
+    const response = await rack.sh(others[0] ?? '', [jangadaPath, 'machines', '--json'])
+    const lost = (JSON.parse(response) as MachinesResponse).machines.find(
+      ({ name }) => name === victim,
+    )
     const lostMs = lost?.statusSinceMs ?? NaN
     // If no request failed, the time of the power cut stands in for the last failure.
     samples.push(Math.max(cutMs, ...failures.map(({ sentMs }) => sentMs)) - lostMs)

@@ -134,8 +134,8 @@ async function watchLeaders(
 ): Promise<ReadonlySet<string>> {
   const leaders = new Set<string>()
   for (let at = 0; performance.now() < untilMs; at += 1) {
-    const answer = await statusOf(rack, hosts[at % hosts.length] ?? '').catch(() => undefined)
-    if (answer !== undefined) leaders.add(answer.leader?.name ?? 'no leader')
+    const response = await statusOf(rack, hosts[at % hosts.length] ?? '').catch(() => undefined)
+    if (response !== undefined) leaders.add(response.leader?.name ?? 'no leader')
     await pause(checkEveryMs)
   }
   return leaders

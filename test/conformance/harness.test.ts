@@ -212,9 +212,9 @@ t.test('what a command prints does not depend on the expected output', { skip },
     })
     const { passed, failures } = runFile(path, commandsOnly.join('\n'))
     t.equal(passed, 0)
-    const answers = failures.map((failure) => failure.split('\nactual:\n')[1]?.trimEnd())
+    const responses = failures.map((failure) => failure.split('\nactual:\n')[1]?.trimEnd())
     t.same(
-      answers,
+      responses,
       commands.map(({ expected }) => expected.trimEnd()),
       path,
     )

@@ -338,8 +338,8 @@ export class InteractionSuite {
     this.#print(work.text)
     work.perform()
     this.#print('Responses:')
-    for (const answer of work.answers) this.#print(answer.text)
-    this.#wire.transmit(work.answers)
+    for (const response of work.responses) this.#print(response.text)
+    this.#wire.transmit(work.responses)
   }
 
   #stabilize(nodes: readonly ScriptNode[]): void {

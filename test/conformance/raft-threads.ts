@@ -19,7 +19,7 @@ type EntryText = (entry: Entry) => string
 
 export interface ThreadWork {
   readonly text: string
-  readonly answers: readonly Packet[]
+  readonly responses: readonly Packet[]
   readonly perform: () => void
 }
 
@@ -32,10 +32,10 @@ export const packetOf = (message: Message, entryText: EntryText): Packet => ({
 })
 
 /** Formats a message to a thread with its responses, as in etcd's `Ready`. */
-export const describeWork = ({ text, answers }: ThreadWork): string =>
-  answers.length === 0
+export const describeWork = ({ text, responses }: ThreadWork): string =>
+  responses.length === 0
     ? text
-    : `${text} Responses:[\n${answers.map((answer) => `  ${answer.text}\n`).join('')}]`
+    : `${text} Responses:[\n${responses.map((response) => `  ${response.text}\n`).join('')}]`
 
 const describeEntries = (entries: readonly Entry[], entryText: EntryText): string => {
   if (entries.length === 0) return ''
@@ -91,16 +91,16 @@ export class Threads {
     const append = assertPresent(ready.append, 'a write')
     this.#trackLog(append)
     const afterWrite = [...append.whenDurable]
-    const selfAddressed = this.#selfAddressedAnswers(append)
-    const answers: Packet[] = [
+    const selfAddressed = this.#selfAddressedResponses(append)
+    const responses: Packet[] = [
       ...selfAddressed,
       ...afterWrite.map((message) => packetOf(message, this.#entryText)),
     ]
     const isUnwritten = this.#reportedIndex < this.#last.index
-    if (isUnwritten) answers.push(this.#storageAnswer(append.token))
+    if (isUnwritten) responses.push(this.#storageResponse(append.token))
     const work: ThreadWork = {
       text: this.#appendText(append.hardState, append.entries),
-      answers,
+      responses,
       perform: () => {
         this.#node.write(append)
         // No response will report this write, so report it here.
@@ -115,7 +115,7 @@ export class Threads {
    * The messages that etcd's node sends to itself after the write. Jangada's core has no such
    * messages, so they are derived from the written data.
    */
-  #selfAddressedAnswers({ token, entries, hardState }: AppendEffect): readonly Packet[] {
+  #selfAddressedResponses({ token, entries, hardState }: AppendEffect): readonly Packet[] {
     const { id, raft } = this.#node
     const { role, term } = raft.status()
     const texts: string[] = []
@@ -142,7 +142,7 @@ export class Threads {
     )
   }
 
-  #storageAnswer(token: AppendToken): Packet {
+  #storageResponse(token: AppendToken): Packet {
     const { index, term } = this.#last
     const termAtWrite = this.#node.raft.status().term
     return {
@@ -152,7 +152,7 @@ export class Threads {
       isLocal: true,
       onArrival: () => {
         this.#report(token)
-        return this.#describeStorageAnswer(termAtWrite, index, term)
+        return this.#describeStorageResponse(termAtWrite, index, term)
       },
     }
   }
@@ -162,7 +162,7 @@ export class Threads {
    * reports from earlier terms. Jangada's core handles them differently, so this affects only the
    * printed output.
    */
-  #describeStorageAnswer(termAtWrite: Term, index: Index, term: Term): string | undefined {
+  #describeStorageResponse(termAtWrite: Term, index: Index, term: Term): string | undefined {
     const { id, raft } = this.#node
     const { term: currentTerm } = raft.status()
     if (termAtWrite < currentTerm) {
@@ -195,7 +195,7 @@ export class Threads {
     const { id, raft } = this.#node
     const fields = `Term:0 Log:0/0${describeEntries(entries, this.#entryText)}`
     const upto = assertPresent(entries.at(-1), 'an entry').index
-    const answer: Packet = {
+    const response: Packet = {
       to: id,
       text: `ApplyThread->${id} MsgStorageApplyResp ${fields}`,
       message: undefined,
@@ -207,7 +207,7 @@ export class Threads {
       },
     }
     const text = `${id}->ApplyThread MsgStorageApply ${fields}`
-    const work: ThreadWork = { text, answers: [answer], perform: () => undefined }
+    const work: ThreadWork = { text, responses: [response], perform: () => undefined }
     this.applies.push(work)
     return work
   }

@@ -322,5 +322,5 @@ async function answersTcp(t: Test, fixture: StreamsFixture): Promise<void> {
   const to = { host: other.host, port: listener.port }
   t.ok(await fixture.run(first.streams.answersTcp(to, timeoutMs)))
   await listener.close()
-  t.ok(await fixture.run(first.streams.answersTcp(to, timeoutMs)), 'a refusal is an answer too')
+  t.ok(await fixture.run(first.streams.answersTcp(to, timeoutMs)), 'a refusal is a response too')
 }

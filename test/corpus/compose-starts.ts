@@ -10,7 +10,7 @@
 import { cp, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { describeError } from '../../src/base/errors.ts'
-import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
+import type { ProjectRow } from '../../src/node/api/projects/response-schemas.ts'
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { busyboxImage } from '../../src/tools/rack/images.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'

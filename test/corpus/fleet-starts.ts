@@ -3,7 +3,7 @@
  * subject submits them to a cluster. Both start and then stop the unit, and a user must observe the same.
  */
 import path from 'node:path'
-import type { UnitsAnswer } from '../../src/node/api/answers.ts'
+import type { UnitsResponse } from '../../src/node/api/response-schemas.ts'
 import { sleep } from '../../src/ports/clock.ts'
 import { bringUpCluster } from '../../src/tools/rack/cluster.ts'
 import { jangada } from '../../src/tools/rack/demo/expected-state.ts'
@@ -227,9 +227,9 @@ async function clusterSide(rack: Rack): Promise<Side> {
     async () => (await statusOf(rack, host)).machines[0]?.id,
   )
   const socket = `/proc/${await rack.initPid(host)}/root/run/jangada/jangada.sock`
-  const listUnits = async (): Promise<UnitsAnswer['units']> => {
+  const listUnits = async (): Promise<UnitsResponse['units']> => {
     const request = { method: 'GET', path: '/v1/units', timeoutMs: requestTimeoutMs } as const
-    return (JSON.parse(await requestSocket(socket, request)) as UnitsAnswer).units
+    return (JSON.parse(await requestSocket(socket, request)) as UnitsResponse).units
   }
   const fileOf = (name: string): string => `/run/corpus/units/${name}`
   return {

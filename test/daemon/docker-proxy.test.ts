@@ -64,25 +64,28 @@ async function startProxy(t: Test, caller: HostUnitOwner | undefined) {
 
 t.test('a new container gets the labels of its unit, and keeps its large numbers', async (t) => {
   const post = await startProxy(t, owner)
-  const answer = await post(
+  const response = await post(
     '/v1.41/containers/create?name=x',
     '{"Labels":{"a":"b"},"HostConfig":{"Memory":9223372036854775807}}',
   )
   t.match(
-    answer,
+    response,
     '"Labels":{"a":"b","jangada.kind":"unit","jangada.cluster":"c","jangada.host-unit":"a.service"}',
   )
-  t.match(answer, '"HostConfig":{"Memory":9223372036854775807}')
+  t.match(response, '"HostConfig":{"Memory":9223372036854775807}')
   t.equal(await post('/v1.41/containers/outside/start', 'as it is'), '200 as it is')
 })
 
 t.test('a fenced unit creates and starts containers only in its slice', async (t) => {
   const post = await startProxy(t, fenced)
-  const answer = await post(
+  const response = await post(
     '/containers/create',
     '{"HostConfig":{"RestartPolicy":{"Name":"always"}}}',
   )
-  t.match(answer, '"HostConfig":{"RestartPolicy":{"Name":"no"},"CgroupParent":"jangada-f00.slice"}')
+  t.match(
+    response,
+    '"HostConfig":{"RestartPolicy":{"Name":"no"},"CgroupParent":"jangada-f00.slice"}',
+  )
   t.equal(await post('/v1.41/containers/inside/start'), '200 ')
   t.match(
     await post('/v1.41/containers/outside/restart?t=1'),

@@ -1,6 +1,6 @@
 /** Debian's etcdctl and curl against three voters and a worker. The tests share the cluster and run in order. */
 import t from 'tap'
-import type { MembersAnswer, TokenCreated } from '../../src/node/api/answers.ts'
+import type { MembersResponse, TokenCreated } from '../../src/node/api/response-schemas.ts'
 import { eventually, type NodeHost, setEtcd, startNodes } from '../support/etcd-hosts.ts'
 
 t.setTimeout(600_000)
@@ -12,11 +12,11 @@ const voters = [n1, n2, n3]
 /** The leader, and then the followers. */
 const byRole = (): Promise<readonly [NodeHost, NodeHost, NodeHost]> =>
   eventually('all voters know the same leader', async () => {
-    const answers = await Promise.all(
-      voters.map((host) => host.api<MembersAnswer>('GET', '/v1/members')),
+    const responses = await Promise.all(
+      voters.map((host) => host.api<MembersResponse>('GET', '/v1/members')),
     )
     const names = new Set(
-      answers.map(({ members }) => members.find(({ isLeader }) => isLeader)?.name),
+      responses.map(({ members }) => members.find(({ isLeader }) => isLeader)?.name),
     )
     const leader = voters.find(({ name }) => names.size === 1 && names.has(name))
     return (
@@ -149,7 +149,8 @@ t.test('without a quorum, only serializable reads succeed', async (t) => {
     gateway('health', ''),
   ])
   t.match(written.stdout, /Error: etcdserver: no leader/)
-  for (const answer of [read, renewed]) t.match(answer, /"etcdserver: no leader","code":14} 503$/)
+  for (const response of [read, renewed])
+    t.match(response, /"etcdserver: no leader","code":14} 503$/)
   t.equal(health, '{"health":"false"} 503')
   t.equal(await survivor.output('etcdctl get q --consistency s --print-value-only'), '1')
   for (const { node } of [leader, follower]) node.signal('SIGCONT')

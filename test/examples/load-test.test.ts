@@ -44,7 +44,7 @@ t.test(
 t.test('the percentiles of the run come from all messages, not from its steps', async (t) => {
   const { steps, total } = summarize([
     [latency(0, 1), latency(1, 2), latency(10, 900)],
-    [latency(9.999, 3), at(25, { type: 'error', message: 'no answer' })],
+    [latency(9.999, 3), at(25, { type: 'error', message: 'no response' })],
   ])
   t.strictSame(
     steps.map(({ messages, p50, errors }) => [messages, p50, errors]),

@@ -93,8 +93,8 @@ t.test('requests succeed or are refused, and leave the system alone', async (t) 
   const { store, context } = await makeNode()
   const etcd = createEtcdApi(context)
   const systemKeys = () => store.store.range({ key: '/jangada/', rangeEnd: '/jangada0' })
-  const itemsOf = (answer: ReturnType<typeof systemKeys>) =>
-    answer.kind === 'range' && answer.result.items
+  const itemsOf = (response: ReturnType<typeof systemKeys>) =>
+    response.kind === 'range' && response.result.items
   const before = itemsOf(systemKeys())
   const viaGrpc = async (name: string, message: Uint8Array): Promise<string> => {
     const call = { path: `/etcdserverpb.${name}`, client: localClient, requiresLeader: false }
@@ -114,16 +114,16 @@ t.test('requests succeed or are refused, and leave the system alone', async (t) 
       descriptor,
       jsonCodec.decode(descriptor, json) as Record<string, unknown>,
     )
-    const grpcAnswer = await viaGrpc(method.name, damaged(binary, changes)).catch(
+    const grpcResponse = await viaGrpc(method.name, damaged(binary, changes)).catch(
       (error: unknown) => {
         if (error instanceof GrpcError && error.code !== grpcCodes.internal) return ''
         throw error
       },
     )
-    const gatewayAnswer = await viaGateway(method.paths[0], damaged(json, changes))
+    const gatewayResponse = await viaGateway(method.paths[0], damaged(json, changes))
     // No request names this prefix of the system's keys. `L2ph…` is its base64.
-    const revealsSystem = /\/jangada\/adm|"L2phbmdhZGEvYWRt/.test(grpcAnswer + gatewayAnswer)
-    return !revealsSystem && !gatewayAnswer.includes('code":13')
+    const revealsSystem = /\/jangada\/adm|"L2phbmdhZGEvYWRt/.test(grpcResponse + gatewayResponse)
+    return !revealsSystem && !gatewayResponse.includes('code":13')
   })
   await fc.assert(property, { numRuns: 1000 })
   t.same(itemsOf(systemKeys()), before)

@@ -127,11 +127,11 @@ t.test('every request succeeds or is refused with an error code', async (t) => {
         return entry[1] !== undefined
       })
       const url = `/v1/kv${path}?${new URLSearchParams(parameters).toString()}`
-      const answer = await node.ask(method, url, toJson(requestBody))
-      const code: string = answer.value?.error?.code ?? 'done'
+      const response = await node.ask(method, url, toJson(requestBody))
+      const code: string = response.value?.error?.code ?? 'done'
       codeCounts.set(code, (codeCounts.get(code) ?? 0) + 1)
       if (code !== 'done') {
-        t.ok(code in errorCodes && code !== 'JGD_INTERNAL', JSON.stringify(answer.value))
+        t.ok(code in errorCodes && code !== 'JGD_INTERNAL', JSON.stringify(response.value))
       }
     }),
     { numRuns: 3000 },

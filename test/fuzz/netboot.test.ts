@@ -75,7 +75,7 @@ t.test(`${packetCount} damaged TFTP packets cause no error and no oversized repl
     const effects = transfer.step(tick ? { kind: 'tick' } : { kind: 'packet', packet }, i * 20)
     counts.sent += effects.length
     // A little more than the largest window, which has 64 blocks (`windowBlocksMax`).
-    if (effects.length > 66) t.fail('the answer to one packet is larger than a window')
+    if (effects.length > 66) t.fail('the response to one packet is larger than a window')
     if (transfer.finished) {
       counts.finished += 1
       transfer = undefined

@@ -122,7 +122,7 @@ const tftp: Receiver = {
       const all = [...sockets]
       const receive = random.chance(0.5) ? all[0] : random.pick(all)
       receive?.(input, { address: client.address, port: random.integer(2000, 2003) })
-      const result = sent === 0 ? 'no answer' : 'answer'
+      const result = sent === 0 ? 'no response' : 'response'
       return received % 20 === 0 ? time.runFor(500).then(() => result) : result
     }
   },

@@ -1,5 +1,5 @@
 /**
- * Many clients that send requests to all nodes and record the answers. They use only a few keys at
+ * Many clients that send requests to all nodes and record the responses. They use only a few keys at
  * a time, so that their operations overlap. Each key is replaced after some time, so that its
  * history stays short enough for the checker.
  */

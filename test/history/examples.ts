@@ -57,7 +57,7 @@ interface PlannedOperation {
   readonly operation: Operation
   /** The time at which the operation takes effect. */
   readonly effectAt: number
-  /** True if the client gets no answer. */
+  /** True if the client gets no response. */
   readonly isLost: boolean
 }
 

@@ -1,7 +1,7 @@
 /** Records the client history of a real five-machine cluster while faults are injected. */
 import { setTimeout as pause } from 'node:timers/promises'
 import { SeededRandom } from '../../src/base/random.ts'
-import type { StatusReport } from '../../src/node/api/answers.ts'
+import type { StatusReport } from '../../src/node/api/response-schemas.ts'
 import { retryJangada, waitForStatus, votersOf } from '../../src/tools/rack/demo/expected-state.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { requestSocket } from '../../src/tools/rack/socket.ts'

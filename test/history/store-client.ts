@@ -4,7 +4,7 @@
  */
 import { Agent, request as httpRequest } from 'node:http'
 import type { ErrorBody } from '../../src/base/errors.ts'
-import type { KvCasAnswer, KvGetAnswer } from '../../src/node/api/kv/answers.ts'
+import type { KvCasResponse, KvGetResponse } from '../../src/node/api/kv/response-schemas.ts'
 
 export type Request =
   | { readonly op: 'get'; readonly key: string }
@@ -95,10 +95,10 @@ export class StoreClient {
 
 /** Throws if the response is incomplete because the connection broke. */
 function outcomeOf({ op }: Request, text: string): Outcome {
-  const answer: unknown = JSON.parse(text)
-  if (op === 'get') return { kind: 'read', value: (answer as KvGetAnswer).item?.value ?? null }
+  const response: unknown = JSON.parse(text)
+  if (op === 'get') return { kind: 'read', value: (response as KvGetResponse).item?.value ?? null }
   if (op === 'put') return { kind: 'written' }
-  return { kind: (answer as KvCasAnswer).succeeded ? 'written' : 'swapRefused' }
+  return { kind: (response as KvCasResponse).succeeded ? 'written' : 'swapRefused' }
 }
 
 function codeOf(text: string): string | undefined {

@@ -5,7 +5,7 @@
  *     npm run test:long -- autoscale      (as root; the results are in docs/bench/autoscale.md)
  */
 import t from 'tap'
-import type { AutoscalerRow } from '../../src/node/api/autoscalers/answers.ts'
+import type { AutoscalerRow } from '../../src/node/api/autoscalers/response-schemas.ts'
 import { jangada } from '../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
 import { until } from '../../src/tools/rack/until.ts'

@@ -7,7 +7,11 @@
  */
 import { execFileSync, spawn } from 'node:child_process'
 import t from 'tap'
-import type { EventsAnswer, MachinesAnswer, PendingMachine } from '../../src/node/api/answers.ts'
+import type {
+  EventsResponse,
+  MachinesResponse,
+  PendingMachine,
+} from '../../src/node/api/response-schemas.ts'
 import { bringUpCluster } from '../../src/tools/rack/cluster.ts'
 import { importImage } from '../../src/tools/rack/demo/blank-steps.ts'
 import { kernelArguments } from '../../src/tools/rack/demo/cluster-steps.ts'
@@ -70,7 +74,7 @@ await t.test('an event shows how to accept the relay', async (t) => {
   const udhcpc = spawn('ip', ['netns', 'exec', laptop, ...client], { stdio: 'ignore' })
   t.teardown(() => udhcpc.kill())
   const event = await until(rack.clock, { what: 'the event', ...wait }, async () => {
-    const { events } = JSON.parse(await jangada(rack, 'n1', 'events', '--json')) as EventsAnswer
+    const { events } = JSON.parse(await jangada(rack, 'n1', 'events', '--json')) as EventsResponse
     return events.find(({ kind }) => kind === 'boot.unknown-relay')
   })
   t.comment(event.message)
@@ -86,16 +90,16 @@ await t.test('the machine boots behind the router, and joins', async (t) => {
     rack.clock,
     { what: 'the machine asks for admission', ...wait },
     async () => {
-      const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
-      return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
+      const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
+      return (JSON.parse(response) as { machines: readonly PendingMachine[] }).machines[0]
     },
   )
   say('the machine asks for admission')
   t.match(pending, { id, address: /^10\.5\.0\./ })
   await jangada(rack, 'n1', 'admit', id)
   await until(rack.clock, { what: 'the machine is ready', ...wait }, async () => {
-    const answer = await jangada(rack, 'n1', 'machines', '--json')
-    const { machines } = JSON.parse(answer) as MachinesAnswer
+    const response = await jangada(rack, 'n1', 'machines', '--json')
+    const { machines } = JSON.parse(response) as MachinesResponse
     return machines.find((machine) => machine.id === id && machine.status === 'ready')
   })
   say('the machine is ready')

@@ -7,7 +7,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import t from 'tap'
-import type { ImageRow } from '../../src/node/api/answers.ts'
+import type { ImageRow } from '../../src/node/api/response-schemas.ts'
 import { serialLog } from '../../src/tools/rack/blank.ts'
 import { bringUpCluster } from '../../src/tools/rack/cluster.ts'
 import { importImage } from '../../src/tools/rack/demo/blank-steps.ts'
@@ -35,8 +35,8 @@ await t.test('all boot nodes copy the image from the node that imported it', asy
   await importImage(rack, 'n1')
   say('n1 has the image')
   const nodes = await until(rack.clock, { what: 'n2 and n3 have the image', ...wait }, async () => {
-    const answer = await retryJangada(rack, 'n2', 'image', 'ls', '--json')
-    const [row] = (JSON.parse(answer) as { images: readonly ImageRow[] }).images
+    const response = await retryJangada(rack, 'n2', 'image', 'ls', '--json')
+    const [row] = (JSON.parse(response) as { images: readonly ImageRow[] }).images
     const complete = row?.nodes.filter(({ bytes }) => bytes === row.bytes) ?? []
     return complete.length === 3 ? complete : undefined
   })

@@ -11,7 +11,7 @@ import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { describeError } from '../../src/base/errors.ts'
 import type { RowResult } from '../../src/core/jobs/results.ts'
-import type { JobInterruption, JobSummary } from '../../src/node/api/jobs/answers.ts'
+import type { JobInterruption, JobSummary } from '../../src/node/api/jobs/response-schemas.ts'
 import {
   buildBinary,
   formCluster,

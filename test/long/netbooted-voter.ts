@@ -7,7 +7,7 @@
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
-import type { MachinesAnswer, PendingMachine } from '../../src/node/api/answers.ts'
+import type { MachinesResponse, PendingMachine } from '../../src/node/api/response-schemas.ts'
 import { kernelArguments } from '../../src/tools/rack/demo/cluster-steps.ts'
 import { importImage, serveRegistry } from '../../src/tools/rack/demo/blank-steps.ts'
 import { jangada, retryJangada } from '../../src/tools/rack/demo/expected-state.ts'
@@ -37,7 +37,9 @@ const say = (what: string): void =>
 const memberOf = async () =>
   (await statusOf(rack, 'n1')).members.find(({ machineId }) => machineId === id)
 const machineOf = async () => {
-  const { machines } = JSON.parse(await jangada(rack, 'n1', 'machines', '--json')) as MachinesAnswer
+  const { machines } = JSON.parse(
+    await jangada(rack, 'n1', 'machines', '--json'),
+  ) as MachinesResponse
   return machines.find((machine) => machine.id === id)
 }
 
@@ -47,8 +49,8 @@ await t.test('an operator sees the disk, and admits the machine with it', async 
     rack.clock,
     { what: 'the machine asks for admission', ...wait },
     async () => {
-      const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
-      return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
+      const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
+      return (JSON.parse(response) as { machines: readonly PendingMachine[] }).machines[0]
     },
   )
   say('the machine asks for admission')

@@ -7,7 +7,7 @@
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
-import type { BootsAnswer } from '../../src/node/api/answers.ts'
+import type { BootsResponse } from '../../src/node/api/response-schemas.ts'
 import { runCommand } from '../../src/platform/commands.ts'
 import { copyOneFile, namesIn, readText, removeTree } from '../../src/platform/file-tree.ts'
 import { defaultCacheDirectory } from '../../src/tools/image/build.ts'
@@ -78,8 +78,8 @@ await t.test('a machine boots a live system, as its profile says', async (t) => 
     return / login: /.test(text) || undefined
   })
   say('the live system has started')
-  const answer = await retryJangada(rack, 'n1', 'boots', '--json')
-  const [boot] = (JSON.parse(answer) as BootsAnswer).boots
+  const response = await retryJangada(rack, 'n1', 'boots', '--json')
+  const [boot] = (JSON.parse(response) as BootsResponse).boots
   t.match(boot, {
     mac: blank.mac,
     stage: 'has started debian, which does not join the cluster',

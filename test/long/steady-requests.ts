@@ -22,7 +22,7 @@ const steps = [
 ]
 const print = (line: string): void => void process.stdout.write(`${line}\n`)
 
-const { sent, answers, failures } = await withRack(
+const { sent, responses, failures } = await withRack(
   { hosts: 4, clusterHosts: hosts },
   async (rack) => {
     const api = projectOn(rack, 'api')
@@ -42,7 +42,7 @@ const { sent, answers, failures } = await withRack(
   },
 )
 print(
-  `${sent} requests, answered by ${Object.keys(answers).length} containers; ${failures.length} failed`,
+  `${sent} requests, answered by ${Object.keys(responses).length} containers; ${failures.length} failed`,
 )
 for (const { url, cause } of failures.slice(0, 10)) print(`${url}: ${cause}`)
 process.exitCode = failures.length === 0 && sent >= count ? 0 : 1

@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util'
 import t from 'tap'
 import { machines as machineRecords } from '../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../src/core/records/schemas.ts'
-import type { MachinesAnswer, PendingMachine } from '../../src/node/api/answers.ts'
+import type { MachinesResponse, PendingMachine } from '../../src/node/api/response-schemas.ts'
 import { serialLog } from '../../src/tools/rack/blank.ts'
 import { bringUpCluster } from '../../src/tools/rack/cluster.ts'
 import { importImage } from '../../src/tools/rack/demo/blank-steps.ts'
@@ -52,8 +52,8 @@ const waitForConsole = (what: string, pattern: RegExp, from = 0): Promise<RegExp
   })
 
 const machineOf = async () => {
-  const answer = await retryJangada(rack, 'n1', 'machines', '--json')
-  const { machines } = JSON.parse(answer) as MachinesAnswer
+  const response = await retryJangada(rack, 'n1', 'machines', '--json')
+  const { machines } = JSON.parse(response) as MachinesResponse
   return machines.find((machine) => machine.id === id)
 }
 
@@ -66,8 +66,8 @@ const bootIdOf = async (): Promise<string> => {
 await t.test('a machine with a disk stores the system that it runs', async (t) => {
   await rack.blankUp(blank.name)
   await until(rack.clock, { what: 'the machine asks for admission', ...wait }, async () => {
-    const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
-    return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
+    const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
+    return (JSON.parse(response) as { machines: readonly PendingMachine[] }).machines[0]
   })
   await jangada(rack, 'n1', 'admit', id, '--disk')
   say('the machine is admitted with its disk')

@@ -26,7 +26,7 @@ const importImage = `tar -ch -C / $(ldd /bin/sh | grep -o ' */[^ ]*' | cut -d/ -
 await rack.sh('n2', ['sh', '-ec', importImage], { timeoutMs: 300_000 })
 
 /** The distinct responses to 18 requests spread over the given hosts. A failed request gives an empty string. */
-async function answersOf(site: string, through: readonly string[]): Promise<readonly string[]> {
+async function responsesOf(site: string, through: readonly string[]): Promise<readonly string[]> {
   const urls = Array.from(
     { length: 18 },
     (_, at) => rack.host(through[at % through.length]!).address,
@@ -38,10 +38,10 @@ async function answersOf(site: string, through: readonly string[]): Promise<read
   return [...new Set(lines.slice(0, -1))]
 }
 
-const waitForAnswers = (site: string, count: number, through = hosts) =>
+const waitForResponses = (site: string, count: number, through = hosts) =>
   until(rack.clock, wait(`${count} containers answer for ${site}`), async () => {
-    const answers = await answersOf(site, through)
-    return (answers.length === count && !answers.includes('')) || undefined
+    const responses = await responsesOf(site, through)
+    return (responses.length === count && !responses.includes('')) || undefined
   })
 
 const server = `${image}, restart: always, networks: [edge], command: "sh -c 'hostname >/tmp/index.html; exec httpd -fp 8000 -h /tmp'"`
@@ -71,7 +71,7 @@ await t.test('the Docker provider finds three replicas on three machines', async
     await deploy(provider, `expose: [8000], labels: [${labelsOf('shop')}], deploy: {replicas: 3}`),
   )
   t.same(await machinesOf(shop, 'shop'), hosts)
-  t.ok(await waitForAnswers('shop.test', 3))
+  t.ok(await waitForResponses('shop.test', 3))
 })
 
 await t.test(
@@ -85,7 +85,7 @@ await t.test(
       `services: {web: {${server}, expose: [8000], labels: [${labelsOf('blog')}]}}\n${edge}`,
     )
     await blog.run('jangada compose up')
-    t.ok(await waitForAnswers('blog.test', 1))
+    t.ok(await waitForResponses('blog.test', 1))
     t.same(
       (await shop.containers()).map(({ containerId }) => containerId),
       before,
@@ -112,10 +112,10 @@ await t.test('a container cannot be stopped through the socket', async (t) => {
 await t.test('the Swarm provider reads deploy.labels, and adapts to a power cut', async (t) => {
   const port = '"traefik.http.services.store.loadbalancer.server.port=8000"'
   await deploy(swarm, `deploy: {replicas: 3, labels: [${labelsOf('store')}, ${port}]}`)
-  t.ok(await waitForAnswers('store.test', 3))
-  const before = await answersOf('store.test', hosts)
+  t.ok(await waitForResponses('store.test', 3))
+  const before = await responsesOf('store.test', hosts)
   await rack.powerOff('n3')
-  await waitForAnswers('store.test', 3, ['n1', 'n2'])
-  const after = await answersOf('store.test', ['n1', 'n2'])
+  await waitForResponses('store.test', 3, ['n1', 'n2'])
+  const after = await responsesOf('store.test', ['n1', 'n2'])
   t.equal(after.filter((name) => before.includes(name)).length, 2, 'one container is new')
 })

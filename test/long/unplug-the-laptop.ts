@@ -10,7 +10,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
-import type { PendingMachine, StatusReport } from '../../src/node/api/answers.ts'
+import type { PendingMachine, StatusReport } from '../../src/node/api/response-schemas.ts'
 import { serialLog } from '../../src/tools/rack/blank.ts'
 import { bringUpCluster } from '../../src/tools/rack/cluster.ts'
 import { importImage, serveRegistry } from '../../src/tools/rack/demo/blank-steps.ts'
@@ -82,8 +82,8 @@ const waitForStatus = async (
 ): Promise<StatusReport> => {
   const status = await until(rack.clock, { what, ...wait }, async () => {
     const text = await onNetwork(rack, fetchFirst, addresses).catch(() => undefined)
-    const answer = text === undefined ? undefined : (JSON.parse(text) as StatusReport)
-    return answer !== undefined && accepts(answer) ? answer : undefined
+    const response = text === undefined ? undefined : (JSON.parse(text) as StatusReport)
+    return response !== undefined && accepts(response) ? response : undefined
   })
   say(what)
   return status
@@ -97,8 +97,8 @@ const runsOnAll = ({ units }: StatusReport): boolean =>
 await t.test('three blank machines join with their disks, and run a unit', async (t) => {
   for (const { name } of racked) await rack.blankUp(name)
   await until(rack.clock, { what: 'three machines ask to join', ...wait }, async () => {
-    const answer = await jangada(rack, laptop, 'machines', '--pending', '--json')
-    const { machines } = JSON.parse(answer) as { machines: readonly PendingMachine[] }
+    const response = await jangada(rack, laptop, 'machines', '--pending', '--json')
+    const { machines } = JSON.parse(response) as { machines: readonly PendingMachine[] }
     return machines.length === racked.length ? true : undefined
   })
   say('three machines ask to join')

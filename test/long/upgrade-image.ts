@@ -12,8 +12,8 @@ import { assertPresent } from '../../src/base/assert.ts'
 import { rootImageOf } from '../../src/base/image-manifest.ts'
 import { machines as machineRecords } from '../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../src/core/records/schemas.ts'
-import type { PendingMachine } from '../../src/node/api/answers.ts'
-import type { UpgradeAnswer } from '../../src/node/api/operation-answers.ts'
+import type { PendingMachine } from '../../src/node/api/response-schemas.ts'
+import type { UpgradeResponse } from '../../src/node/api/operation-response-schemas.ts'
 import { readImageManifest } from '../../src/tools/image/read-manifest.ts'
 import { serialLog } from '../../src/tools/rack/blank.ts'
 import { bringUpCluster } from '../../src/tools/rack/cluster.ts'
@@ -68,7 +68,7 @@ function followUpgrade(): Promise<string> {
   let lastReason = ''
   return until(rack.clock, { what: 'the upgrade ends', ...wait }, async () => {
     const { stdout } = await rack.exec('n1', [jangadaPath, 'upgrade', 'status', '--json'])
-    const { state = 'running', reason = '' } = (JSON.parse(stdout) as UpgradeAnswer).upgrade ?? {}
+    const { state = 'running', reason = '' } = (JSON.parse(stdout) as UpgradeResponse).upgrade ?? {}
     if (reason !== lastReason && reason !== '') say(reason)
     lastReason = reason
     return state === 'running' ? undefined : state
@@ -84,8 +84,8 @@ await t.test('a blank machine joins, and runs a unit that cannot move', async (t
   const run = `/usr/bin/docker run --init ${await serveRegistry(rack, 'n1')} sleep 1000000`
   await writeFile(file, `[Service]\nExecStart=${run}\nRestart=always\n[X-Fleet]\nMachineID=${id}\n`)
   await until(rack.clock, { what: 'the machine asks for admission', ...wait }, async () => {
-    const answer = await jangada(rack, 'n1', 'machines', '--pending', '--json')
-    return (JSON.parse(answer) as { machines: readonly PendingMachine[] }).machines[0]
+    const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
+    return (JSON.parse(response) as { machines: readonly PendingMachine[] }).machines[0]
   })
   await jangada(rack, 'n1', 'admit', id)
   await retryJangada(rack, 'n1', 'start', '--no-block', file)

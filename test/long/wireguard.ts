@@ -177,7 +177,7 @@ async function exchangeKeys(): Promise<DriverResult['setup']> {
   return second.setup
 }
 
-/** The container on n2 requests a page from the container on n1. Undefined if it gets no answer. */
+/** The container on n2 requests a page from the container on n1. Undefined if it gets no response. */
 async function getFromContainer(page: string, seconds = 60): Promise<string | undefined> {
   const wget = `${mediaDirectory}/busybox wget -qO- http://${n1.container}/${page}`
   const { code, output } = await n2.run(`ip netns exec container timeout ${seconds} ${wget}`)

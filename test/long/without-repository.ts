@@ -11,14 +11,14 @@ import path from 'node:path'
 import t from 'tap'
 import { utf8 } from '../../src/base/bytes.ts'
 import type {
-  EventsAnswer,
+  EventsResponse,
   ImageRow,
-  MachinesAnswer,
+  MachinesResponse,
   PendingMachine,
   PublicUnitRow,
   StatusReport,
-  UnitsAnswer,
-} from '../../src/node/api/answers.ts'
+  UnitsResponse,
+} from '../../src/node/api/response-schemas.ts'
 import { systemClock } from '../../src/platform/clock.ts'
 import { runCommand } from '../../src/platform/commands.ts'
 import { digestOfFile } from '../../src/platform/digest.ts'
@@ -230,7 +230,7 @@ await t.test('a restart with --link keeps all containers running', async (t) => 
   await startNode('--metadata disk=ssd --link eth0')
   await waitFor('the node is ready again', unitsMsMax, () => isMachineReady(hostId))
   // Network boot becomes ready later than the API, because the node first hashes the files that it serves.
-  // Firmware that gets no answer in time gives up permanently.
+  // Firmware that gets no response in time gives up permanently.
   await waitFor('the node serves blank machines', unitsMsMax, async () => {
     const { code } = await host.run('journalctl --unit jangada | grep -q "network boot is ready"')
     return code === 0 || undefined
@@ -267,13 +267,13 @@ await t.test('a blank machine waits for admission, and gets no units until then'
   t.equal(waiting.uuid.toLowerCase(), blankIdentity.uuid)
   t.same(waiting.macs, [blankIdentity.mac])
   t.match(readFileSync(consoleOf('blank'), 'utf8'), new RegExp(`jangada admit ${waiting.id}`))
-  const { machines } = await json<MachinesAnswer>('machines')
+  const { machines } = await json<MachinesResponse>('machines')
   t.same(
     machines.map(({ id }) => id),
     [hostId],
     'the blank machine does not belong to the cluster yet',
   )
-  const { units } = await json<UnitsAnswer>('units')
+  const { units } = await json<UnitsResponse>('units')
   t.notOk(
     units.some(({ machine }) => machine === blankId),
     'the blank machine has no unit',
@@ -288,7 +288,7 @@ await t.test('an admitted machine becomes ready and gets units', async (t) => {
   // Only states from the machine's own agent count. While an emulated processor starts an engine, a heartbeat
   // may be so late that the machine counts as lost, and then the leader reports the state of its units.
   const triedUnits = await waitFor('the machine tries to start units', unitsMsMax, async () => {
-    const { units } = await json<UnitsAnswer>('units')
+    const { units } = await json<UnitsResponse>('units')
     const rows = units.filter(
       ({ machine, message }) => machine === blankId && lacksImage.test(message),
     )
@@ -315,7 +315,7 @@ await t.test('after a power cut the blank machine joins again without an admissi
   })
   await waitFor('the blank machine is ready again', bootMsMax, () => isMachineReady(blankId))
   printStep('the blank machine is ready again')
-  const { events } = await json<EventsAnswer>('events')
+  const { events } = await json<EventsResponse>('events')
   const approvals = events.filter(({ kind }) => kind === 'machine.approved')
   t.equal(approvals.length, 1, 'there was only one admission')
 })

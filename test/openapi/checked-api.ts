@@ -1,4 +1,4 @@
-/** A client that calls operations by their ids, and checks each request and each answer against the API document. */
+/** A client that calls operations by their ids, and checks each request and each response against the API document. */
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import type { JsonSchema } from '../../src/node/api/openapi/components.ts'
 import type { OpenApiDocument, Operation } from '../../src/node/api/openapi/document.ts'
@@ -26,13 +26,13 @@ export interface RawRequest {
   readonly body: Uint8Array | string | undefined
 }
 
-export interface RawAnswer {
+export interface RawResponse {
   readonly status: number
   readonly contentType: string
   readonly chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 }
 
-export type Transport = (request: RawRequest) => Promise<RawAnswer>
+export type Transport = (request: RawRequest) => Promise<RawResponse>
 
 export interface Call {
   /** The values of the parameters in the path, in their order. */
@@ -41,7 +41,7 @@ export interface Call {
   /** Bytes, or a value that is sent as JSON. */
   readonly body?: object
   readonly token?: string
-  /** The status that the answer must have. By default, any 2xx status. */
+  /** The status that the response must have. By default, any 2xx status. */
   readonly status?: number
   /** Ends an endless stream after the first complete line or event that matches. */
   readonly until?: RegExp
@@ -71,23 +71,23 @@ export class CheckedApi {
     return this.operations.flatMap(({ operationId: id }) => (this.#succeeded.has(id) ? [] : id))
   }
 
-  /** Rejects when the request or the answer differs from the document, or when the status is not `call.status`. */
+  /** Rejects when the request or the response differs from the document, or when the status is not `call.status`. */
   async call(id: string, call: Call = {}): Promise<Value> {
     const operation = this.operations.find(({ operationId }) => operationId === id)
     if (operation === undefined) throw new Error(`the document has no operation ${id}`)
     if ((call.status ?? 200) < 400) this.#checkRequest(operation, call)
-    const answer = await (call.transport ?? this.#transport)(requestOf(operation, call))
-    const [mediaType = ''] = answer.contentType.split(';')
-    const text = await readText(answer, mediaType, call.until)
-    const { status } = answer
-    const what = `the answer of ${id} (${status} ${mediaType})`
+    const response = await (call.transport ?? this.#transport)(requestOf(operation, call))
+    const [mediaType = ''] = response.contentType.split(';')
+    const text = await readText(response, mediaType, call.until)
+    const { status } = response
+    const what = `the response of ${id} (${status} ${mediaType})`
     if (call.status === undefined ? status >= 300 : status !== call.status) {
       throw new Error(`${what} has an unexpected status: ${text}`)
     }
-    const response =
+    const documented =
       operation.responses[status] ?? (status >= 400 ? operation.responses['default'] : undefined)
-    const schema = response?.content?.[mediaType]?.schema
-    const isEmpty = response !== undefined && response.content === undefined && text === ''
+    const schema = documented?.content?.[mediaType]?.schema
+    const isEmpty = documented !== undefined && documented.content === undefined && text === ''
     if (schema === undefined && !isEmpty) throw new Error(`${what} is not in the document`)
     const value = parse(mediaType, text)
     this.#check(what, schema ?? {}, value)
@@ -153,7 +153,11 @@ function requestOf({ method, path }: OperationWithRoute, call: Call): RawRequest
   }
 }
 
-async function readText({ chunks }: RawAnswer, mediaType: string, until?: RegExp): Promise<string> {
+async function readText(
+  { chunks }: RawResponse,
+  mediaType: string,
+  until?: RegExp,
+): Promise<string> {
   const decoder = new TextDecoder()
   const itemEnd = mediaType === 'text/event-stream' ? '\n\n' : '\n'
   let text = ''

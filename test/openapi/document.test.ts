@@ -1,11 +1,11 @@
-/** The API document, and the client that is generated from it. `test/scenarios/api.test.ts` checks real answers. */
+/** The API document, and the client that is generated from it. `test/scenarios/api.test.ts` checks real responses. */
 import { readFileSync } from 'node:fs'
 import { Validator } from '@seriousme/openapi-schema-validator'
 import t from 'tap'
 import * as Type from 'typebox'
 import { utf8 } from '../../src/base/bytes.ts'
-import type { MachinesAnswer, StatusReport } from '../../src/node/api/answers.ts'
-import type { UpgradeAnswer } from '../../src/node/api/operation-answers.ts'
+import type { MachinesResponse, StatusReport } from '../../src/node/api/response-schemas.ts'
+import type { UpgradeResponse } from '../../src/node/api/operation-response-schemas.ts'
 import type * as generated from '../../src/tools/cli/generated/api.ts'
 import { Components } from '../../src/node/api/openapi/components.ts'
 import { makeNode } from '../node/api/fixture.ts'
@@ -26,8 +26,8 @@ t.test('every port serves the same document without a credential', async (t) => 
   const { ask } = await makeNode()
   const { text } = await ask('GET', '/openapi.json')
   for (const listener of ['plain', 'tls'] as const) {
-    const answer = await ask('GET', '/openapi.json', undefined, { listener })
-    t.ok(answer.status === 200 && answer.text === text, listener)
+    const response = await ask('GET', '/openapi.json', undefined, { listener })
+    t.ok(response.status === 200 && response.text === text, listener)
   }
 })
 
@@ -57,7 +57,7 @@ t.test('the document has every route of the API, and no pages', async (t) => {
   t.same(undescribed, [], 'every parameter has a description')
 })
 
-t.test('an operation states its scope, its parameters and its answers', async (t) => {
+t.test('an operation states its scope, its parameters and its responses', async (t) => {
   const { paths } = await readDocument()
   const json = (name: string) => ({
     content: { 'application/json': { schema: { $ref: `#/components/schemas/${name}` } } },
@@ -69,9 +69,9 @@ t.test('an operation states its scope, its parameters and its answers', async (t
       { name: 'name', in: 'path', required: true },
       { name: 'force', in: 'query', required: false, schema: { default: false } },
     ],
-    responses: { 200: json('Removed'), default: json('ErrorAnswer') },
+    responses: { 200: json('Removed'), default: json('ErrorResponse') },
   })
-  t.has(paths['/fleet/v1/units']?.['get']?.responses, { default: json('FleetErrorAnswer') })
+  t.has(paths['/fleet/v1/units']?.['get']?.responses, { default: json('FleetErrorResponse') })
   t.same(paths['/health']?.['get']?.security, [])
 })
 
@@ -102,11 +102,11 @@ t.test('CheckedApi rejects responses that differ from the OpenAPI document', asy
  * A compile-time check that the handlers' response types are assignable to the generated client types. It is needed
  * because, for some schemas, the generator silently drops `null` from the type of a nullable field.
  */
-type Accepts<Generated, Answer extends Generated> = Answer
-export type CheckedAnswers = [
+type Accepts<Generated, Body extends Generated> = Body
+export type CheckedResponses = [
   Accepts<generated.StatusReport, StatusReport>,
-  Accepts<generated.MachinesAnswer, MachinesAnswer>,
-  Accepts<generated.UpgradeAnswer, UpgradeAnswer>,
+  Accepts<generated.MachinesResponse, MachinesResponse>,
+  Accepts<generated.UpgradeResponse, UpgradeResponse>,
 ]
 
 t.test("the CLI's client is up to date", async (t) => {

@@ -40,7 +40,7 @@ class ScriptedEngine {
   readonly pulls = new Map<string, PullReports>()
   /** The oldest and newest version of the API that the engine accepts. The defaults are those of Docker 20.10. */
   versions: readonly [number, number] = [1.12, 1.41]
-  #delayedAnswers: (() => void)[] = []
+  #delayedResponses: (() => void)[] = []
   #onDelayed: () => void = () => undefined
   #events: ServerResponse | undefined
   #eventsVersion = 0
@@ -52,7 +52,7 @@ class ScriptedEngine {
   readonly untilDelayed = (): Promise<void> => new Promise((resolve) => (this.#onDelayed = resolve))
 
   release(): void {
-    for (const answer of this.#delayedAnswers.splice(0)) answer()
+    for (const respond of this.#delayedResponses.splice(0)) respond()
   }
 
   /** API 1.52 and later omit `id` and `status`. */
@@ -113,7 +113,7 @@ class ScriptedEngine {
     } else if (what === 'json') {
       const inspection = running(id, this.health, this.failedChecks)
       if (!this.delayed.has(id)) return json({ ...inspection, HostConfig: this.hostConfig })
-      this.#delayedAnswers.push(() => json(running(id)))
+      this.#delayedResponses.push(() => json(running(id)))
       this.#onDelayed()
     } else if (pathname.endsWith('/images/create')) {
       void this.#pull(response, this.pulls.get(searchParams.get('fromImage') ?? ''))
@@ -349,7 +349,7 @@ t.test('requests to an engine that hangs leave no connection open', async (t) =>
   const { scriptedEngine, engine } = await startEngine(t)
   await t.rejects(engine.imageId('unanswered'), {
     code: 'JGD_ENGINE_DOWN',
-    message: /no answer within 5000 ms/,
+    message: /no response within 5000 ms/,
   })
   await scriptedEngine.untilDisconnected()
 })

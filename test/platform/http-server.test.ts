@@ -88,7 +88,7 @@ const get = async (client: HttpClient, target: string) =>
   read(await client.request({ method: 'GET', path: target }))
 
 t.test('boot responses spell Content-Length with capitals, as GRUB requires', async (t) => {
-  const answers: Readonly<Record<string, string | AsyncIterable<Uint8Array>>> = {
+  const responses: Readonly<Record<string, string | AsyncIterable<Uint8Array>>> = {
     '/boot/script.grub': 'a script',
     '/boot/grubx64.efi': (async function* () {
       yield utf8('a loader')
@@ -100,18 +100,18 @@ t.test('boot responses spell Content-Length with capitals, as GRUB requires', as
     bootRoutes: async ({ path: file }) => ({
       status: 200,
       headers: { 'content-length': '8' },
-      body: answers[file] ?? '',
+      body: responses[file] ?? '',
     }),
   })
-  for (const file of Object.keys(answers)) {
+  for (const file of Object.keys(responses)) {
     for (const method of ['HEAD', 'GET']) {
       const socket = connect(listener.port ?? 0, '127.0.0.1')
       socket.write(`${method} ${file} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`)
-      let answer = ''
-      for await (const bytes of socket) answer += String(bytes)
-      t.match(answer, /^HTTP\/1\.1 200 OK\r\n/)
-      t.equal(answer.split('Content-Length: 8\r\n').length, 2, `${method} ${file}`)
-      t.notMatch(answer, 'content-length')
+      let response = ''
+      for await (const bytes of socket) response += String(bytes)
+      t.match(response, /^HTTP\/1\.1 200 OK\r\n/)
+      t.equal(response.split('Content-Length: 8\r\n').length, 2, `${method} ${file}`)
+      t.notMatch(response, 'content-length')
     }
   }
 })
@@ -125,9 +125,9 @@ t.test('a boot file is sent in slices of 256 KiB', async (t) => {
   })
   const socket = connect(listener.port ?? 0, '127.0.0.1')
   socket.write('GET /boot/file HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n')
-  let answer = ''
-  for await (const bytes of socket) answer += String(bytes)
-  const sizes = answer.match(/^[0-9a-f]+$/gm)?.map((hex) => Number.parseInt(hex, 16) / 1024)
+  let response = ''
+  for await (const bytes of socket) response += String(bytes)
+  const sizes = response.match(/^[0-9a-f]+$/gm)?.map((hex) => Number.parseInt(hex, 16) / 1024)
   t.same(sizes, [256, 256, 88, 0])
 })
 
@@ -144,9 +144,9 @@ t.test('a request for a boot file may contain the whole URL', async (t) => {
   socket.write(
     'GET http://x:7380/boot/script.ipxe?mac=1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n',
   )
-  let answer = ''
-  for await (const bytes of socket) answer += String(bytes)
-  t.match(answer, '\r\n/boot/script.ipxe 1')
+  let response = ''
+  for await (const bytes of socket) response += String(bytes)
+  t.match(response, '\r\n/boot/script.ipxe 1')
 })
 
 t.test('the connection of a boot file can be reset', async (t) => {
@@ -328,8 +328,8 @@ t.test('an idle exec terminal stays connected', async (t) => {
   }
   const body = { kind: 'stream', chunks: typing() } as const
   const client = openHttpClient({ kind: 'socket', path: socketFile })
-  const answer = client.request({ method: 'POST', path: '/v1/units/a.service/exec', body })
-  t.match(await read(await answer), { status: 200, text: /typed late/ })
+  const response = client.request({ method: 'POST', path: '/v1/units/a.service/exec', body })
+  t.match(await read(await response), { status: 200, text: /typed late/ })
 })
 
 t.test('the time limit for bodies does not apply to responses', async (t) => {
@@ -361,8 +361,8 @@ t.test('the body of an unauthorized request is not read', async (t) => {
 t.test('the plain listener accepts no bodies, and answers without reading them', async (t) => {
   const { listener } = await serve(t, () => ({ kind: 'plain', host: '127.0.0.1', port: 0 }))
   const head = 'POST /health HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n'
-  const answer = await responseTo(t, { port: listener.port ?? 0 }, head)
-  t.match(answer, /^HTTP\/1\.1 400 [^]*connection: close/i)
+  const response = await responseTo(t, { port: listener.port ?? 0 }, head)
+  t.match(response, /^HTTP\/1\.1 400 [^]*connection: close/i)
 })
 
 t.test('an upload that is refused immediately still gets its response', async (t) => {
@@ -435,11 +435,11 @@ t.test('a slow stream that fails before its first byte returns its error code', 
     kind: 'stream',
     chunks: Readable.from(encodeExecJson('open', { command: ['ls'] })),
   } as const
-  const answer = client.request({ method: 'POST', path: '/v1/units/a.service/exec', body })
+  const response = client.request({ method: 'POST', path: '/v1/units/a.service/exec', body })
   // The API waits for the first output for one second, then it passes the stream on to the server. The
   // server sends no status before the first byte, so it can still send the error's status.
   setTimeout(() => fail(new JangadaError('JGD_MACHINE_UNREACHABLE', 'n1 is off')), 1500)
-  const { status, text } = await read(await answer)
+  const { status, text } = await read(await response)
   t.match(JSON.parse(text), { error: { code: 'JGD_MACHINE_UNREACHABLE', message: 'n1 is off' } })
   t.equal(status, errorCodes['JGD_MACHINE_UNREACHABLE'].status)
 })
@@ -548,13 +548,13 @@ t.test('unread large responses block further large responses, but not small ones
   slowClient.pause()
   slowClient.write('GET /v1/kv?key=big HTTP/1.1\r\nhost: x\r\n\r\n')
   const client = openHttpClient({ kind: 'socket', path: socketFile })
-  let answer = await get(client, '/v1/kv?key=big')
-  while (answer.status === 200) answer = await get(client, '/v1/kv?key=big')
-  t.match(answer, { status: 503, text: /JGD_OVERLOADED/ })
+  let response = await get(client, '/v1/kv?key=big')
+  while (response.status === 200) response = await get(client, '/v1/kv?key=big')
+  t.match(response, { status: 503, text: /JGD_OVERLOADED/ })
   t.match(await get(client, '/v1/machines'), { status: 200 })
   slowClient.destroy()
-  while (answer.status === 503) answer = await get(client, '/v1/kv?key=big')
-  t.equal(answer.status, 200, 'there is room again')
+  while (response.status === 503) response = await get(client, '/v1/kv?key=big')
+  t.equal(response.status, 200, 'there is room again')
 })
 
 t.test('all responses buffered for slow clients share one memory limit', async (t) => {
@@ -652,12 +652,12 @@ t.test(
     const changes = { apiForwarder: () => forwarder }
     const { node, listener } = await serve(t, onTls, changes, { connections })
     const client = openHttpClient(targetOf(node, listener.port))
-    const answer = await client.request({ method: 'GET', path: '/v1/units' })
+    const response = await client.request({ method: 'GET', path: '/v1/units' })
     const idle = await connectIdle(t, listener.port ?? 0, '127.0.0.1')
     const other = await connectIdle(t, listener.port ?? 0, '127.0.0.1')
     await Promise.race([once(idle, 'close'), once(other, 'close')])
     release()
-    t.same(await read(answer), { status: 200, text: '{"units":[]}' })
+    t.same(await read(response), { status: 200, text: '{"units":[]}' })
     t.not(idle.closed, other.closed, 'only one of the clients without a token is disconnected')
   },
 )

@@ -1,6 +1,6 @@
 import dns from 'dns-packet'
 import t from 'tap'
-import { answerTo } from '../../src/platform/name-server.ts'
+import { responseTo } from '../../src/platform/name-server.ts'
 
 const addresses = Array.from({ length: 200 }, (_, at) => `10.192.2.${at}`)
 
@@ -12,12 +12,12 @@ function ask(question: dns.Question, udpPayloadSize?: number) {
     questions: [question],
     additionals: udpPayloadSize ? [opt] : [],
   })
-  const answer =
-    answerTo(dns, query, (name) => (name === 'worker' ? addresses : undefined)) ?? Buffer.alloc(0)
-  return { ...dns.decode(answer), bytes: answer.length }
+  const response =
+    responseTo(dns, query, (name) => (name === 'worker' ? addresses : undefined)) ?? Buffer.alloc(0)
+  return { ...dns.decode(response), bytes: response.length }
 }
 
-t.test('an answer has as many addresses as the client accepts', async (t) => {
+t.test('a response has as many addresses as the client accepts', async (t) => {
   t.match(ask({ type: 'A', name: 'worker' }), {
     id: 7,
     rcode: 'NOERROR',
@@ -32,11 +32,11 @@ t.test('a service has no IPv6 address, and other names are left to the next serv
   t.match(ask({ type: 'A', name: 'example.org' }), { rcode: 'REFUSED' })
 })
 
-t.test('a message that is not a query gets no answer', async (t) => {
+t.test('a message that is not a query gets no response', async (t) => {
   const response = dns.encode({ type: 'response', questions: [{ type: 'A', name: 'worker' }] })
   for (const message of [Buffer.alloc(0), Buffer.from('hello'), response])
     t.equal(
-      answerTo(dns, message, () => addresses),
+      responseTo(dns, message, () => addresses),
       undefined,
     )
 })

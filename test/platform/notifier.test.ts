@@ -50,7 +50,7 @@ t.test('a server that never answers loses its connection', async (t) => {
   for (const send of sends) {
     const sockets: Socket[] = []
     server.once('connection', (socket) => sockets.push(socket.resume()))
-    t.same(await send(), { kind: 'unavailable', reason: 'no answer in 0.5 s' })
+    t.same(await send(), { kind: 'unavailable', reason: 'no response in 0.5 s' })
     for (const socket of sockets) if (!socket.closed) await once(socket, 'close')
   }
 })

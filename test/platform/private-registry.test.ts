@@ -45,9 +45,9 @@ await t.test('an image is pulled with the credentials of its registry', async (t
     errorDetails,
   }
   await until(deps.clock, wait, async () => {
-    const answer = await rack.exec('n1', ['sh', '-c', login])
-    output = JSON.stringify(answer)
-    return answer.code === 0 || undefined
+    const response = await rack.exec('n1', ['sh', '-c', login])
+    output = JSON.stringify(response)
+    return response.code === 0 || undefined
   })
   await rack.sh('n1', ['docker', 'tag', 'busybox:jangada', image])
   await rack.sh('n1', ['docker', '--config', '/tmp/login', 'push', image])

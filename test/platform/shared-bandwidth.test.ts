@@ -13,10 +13,10 @@ t.test('responses take turns, and send no more than the limit', async (t) => {
   t.teardown(() => mock.timers.reset())
   const bandwidth = new SharedBandwidth(200)
   const sent: string[] = []
-  const send = async (answer: string, slices: number): Promise<void> => {
+  const send = async (response: string, slices: number): Promise<void> => {
     for (let count = 0; count < slices; count += 1) {
       await bandwidth.takeTurn(() => false)
-      sent.push(answer)
+      sent.push(response)
     }
   }
   const all = Promise.all([send('a', 3), send('b', 3), send('c', 1)])

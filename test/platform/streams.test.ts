@@ -51,7 +51,7 @@ async function startListener(
 /**
  * Connects a client. Resolves to the first byte from the listener, or to how the connection ended.
  */
-function firstAnswer(port: number, options: ConnectionOptions): Promise<string> {
+function firstResponse(port: number, options: ConnectionOptions): Promise<string> {
   return new Promise((resolve) => {
     const socket = tlsConnect({
       host: '127.0.0.1',
@@ -77,17 +77,17 @@ const clientOptions = (identity: TestIdentity): ConnectionOptions => ({
 t.test('a client without a certificate, or with an older TLS, is refused', async (t) => {
   const server = await startListener(t)
   const machine = await cluster.machine('2'.repeat(32))
-  t.equal(await firstAnswer(server.port, {}), wrongClusterByte, 'no certificate')
+  t.equal(await firstResponse(server.port, {}), wrongClusterByte, 'no certificate')
   t.equal(
-    await firstAnswer(server.port, { ...clientOptions(machine), maxVersion: 'TLSv1.2' }),
+    await firstResponse(server.port, { ...clientOptions(machine), maxVersion: 'TLSv1.2' }),
     'error',
   )
   t.equal(
-    await firstAnswer(server.port, { ...clientOptions(machine), ALPNProtocols: ['http/1.1'] }),
+    await firstResponse(server.port, { ...clientOptions(machine), ALPNProtocols: ['http/1.1'] }),
     'error',
   )
   t.equal(
-    await firstAnswer(server.port, clientOptions(machine)),
+    await firstResponse(server.port, clientOptions(machine)),
     acceptedByte,
     'a machine of the cluster is accepted',
   )
@@ -105,8 +105,8 @@ t.test('a user is refused, even if the records list the key for a machine', asyn
     notBeforeMs: Date.UTC(2026, 0, 1),
     notAfterMs: Date.UTC(2046, 0, 1),
   })
-  const answer = await firstAnswer(server.port, { key: key.privateKeyPem, cert })
-  t.not(answer, acceptedByte)
+  const response = await firstResponse(server.port, { key: key.privateKeyPem, cert })
+  t.not(response, acceptedByte)
   t.same(server.accepted, [])
   t.match(server.refusals, [{ code: 'JGD_KEY_UNKNOWN', message: /certificate of a user/ }])
 })
@@ -115,7 +115,7 @@ t.test('the CA as a client, and a certificate signed by a machine, are refused',
   const server = await startListener(t)
   const { key, certificatePem } = cluster.ca
   t.equal(
-    await firstAnswer(server.port, { key: key.privateKeyPem, cert: certificatePem }),
+    await firstResponse(server.port, { key: key.privateKeyPem, cert: certificatePem }),
     wrongClusterByte,
   )
   const leaf = await cluster.machine('3'.repeat(32))
@@ -133,7 +133,7 @@ t.test('the CA as a client, and a certificate signed by a machine, are refused',
     },
   )
   const cert = grandchild + leaf.certificatePem
-  t.equal(await firstAnswer(server.port, { key: child.privateKeyPem, cert }), wrongClusterByte)
+  t.equal(await firstResponse(server.port, { key: child.privateKeyPem, cert }), wrongClusterByte)
   t.equal(server.accepted.length, 0)
 })
 
@@ -147,21 +147,21 @@ t.test('the CA matters only for a key that the records do not contain yet', asyn
     if (machineId === member.machineId && keyHash === member.keyHash) return 'listed'
     return records.areOld ? 'unknown' : 'refused'
   })
-  t.equal(await firstAnswer(server.port, clientOptions(member)), acceptedByte, 'a listed key')
+  t.equal(await firstResponse(server.port, clientOptions(member)), acceptedByte, 'a listed key')
   t.equal(
-    await firstAnswer(server.port, clientOptions(attacker)),
+    await firstResponse(server.port, clientOptions(attacker)),
     unknownKeyByte,
     'another key for the same machine, while the records are up to date',
   )
   records.areOld = true
   t.equal(
-    await firstAnswer(server.port, clientOptions(attacker)),
+    await firstResponse(server.port, clientOptions(attacker)),
     wrongClusterByte,
     'the records may lack the key, so the CA decides',
   )
   const unknown = await cluster.machine('3'.repeat(32))
   t.equal(
-    await firstAnswer(server.port, clientOptions(unknown)),
+    await firstResponse(server.port, clientOptions(unknown)),
     acceptedByte,
     'it may have just joined',
   )
@@ -170,7 +170,7 @@ t.test('the CA matters only for a key that the records do not contain yet', asyn
     cert: attacker.certificatePem + member.certificatePem,
   }
   t.equal(
-    await firstAnswer(server.port, borrowed),
+    await firstResponse(server.port, borrowed),
     wrongClusterByte,
     'appending a listed certificate to the chain does not vouch for the key',
   )
@@ -243,7 +243,7 @@ t.test('invalid bytes end only their own connection', async (t) => {
     })
   }
   t.equal(
-    await firstAnswer(server.port, clientOptions(await cluster.machine('7'.repeat(32)))),
+    await firstResponse(server.port, clientOptions(await cluster.machine('7'.repeat(32)))),
     acceptedByte,
   )
 })
@@ -259,7 +259,7 @@ t.test('idle connections of one address do not keep machines out', async (t) => 
     idle.push(socket)
   }
   const machine = clientOptions(await cluster.machine('9'.repeat(32)))
-  t.equal(await firstAnswer(server.port, machine), acceptedByte)
+  t.equal(await firstResponse(server.port, machine), acceptedByte)
   t.ok(server.limits.length > 0)
   t.match(server.limits[0], ['connections', '127.0.0.2'])
   t.ok(idle.filter(({ closed }) => !closed).length < 200, 'the oldest of them were closed')

@@ -42,7 +42,9 @@ t.test('a part of a body is never taken for the number', async (t) => {
     else socket.write('HTTP/1.0 200 OK\r\n\r\n1')
   })
   t.same(await reader.read(`http://${host}/cut`), { kind: 'failed', reason: 'ECONNRESET' })
-  t.match(await networkUrlReader(200).read(`http://${host}/slow`), { reason: 'no answer in 0.2 s' })
+  t.match(await networkUrlReader(200).read(`http://${host}/slow`), {
+    reason: 'no response in 0.2 s',
+  })
 })
 
 t.test('a server that switches the protocol cannot hold the request', async (t) => {

@@ -4,7 +4,7 @@
  * the first volume was lost, the unit that had written to it started with the empty volume.
  */
 import t from 'tap'
-import type { VolumesAnswer } from '../../src/node/api/answers.ts'
+import type { VolumesResponse } from '../../src/node/api/response-schemas.ts'
 import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
 import {
   machinesRunning,
@@ -16,7 +16,7 @@ import {
 
 const fileWithVolume = unitFile('', { flags: '-v data:/d' })
 const machinesWithVolumes = async (cluster: Parameters<typeof request>[0]): Promise<unknown[]> =>
-  (await request<VolumesAnswer>(cluster, 'GET', '/v1/volumes')).volumes.map(
+  (await request<VolumesResponse>(cluster, 'GET', '/v1/volumes')).volumes.map(
     ({ machineName }) => machineName,
   )
 

@@ -61,7 +61,7 @@ t.test('the fencer does not kill a container of a committed image', async (t) =>
   const fenced = { 'jangada.fence-grace-ms': '0' }
   const id = await runCommitted(fixture, containerId, 'debug', fenced)
   await fixture.time.runFor(1000)
-  fixture.answer = () => Promise.reject(new Error('no voter answers'))
+  fixture.respond = () => Promise.reject(new Error('no voter answers'))
   await fixture.time.runFor(30_000)
   t.ok(runningIds(fixture).includes(id))
 })

@@ -27,7 +27,7 @@ t.test('a deposed leader does not acknowledge heartbeats after a partition', asy
     [oldLeader.host],
     others.map(({ host }) => host),
   )
-  const answer = oldLeader.process!.core!.relay.receive(others[0]!.id, heartbeat).then(
+  const response = oldLeader.process!.core!.relay.receive(others[0]!.id, heartbeat).then(
     ({ verdict }) => verdict,
     (error: unknown) => isJangadaError(error, 'JGD_NOT_LEADER') && 'not the leader',
   )
@@ -35,7 +35,7 @@ t.test('a deposed leader does not acknowledge heartbeats after a partition', asy
     cluster.leader !== undefined && cluster.leader.machine !== oldLeader
   t.ok(await cluster.runUntil(hasNewLeader, limitMs), 'there is a new leader')
   cluster.network.healAll()
-  t.equal(await cluster.time.runUntilSettled(answer, limitMs), 'not the leader')
+  t.equal(await cluster.time.runUntilSettled(response, limitMs), 'not the leader')
 })
 
 /**
@@ -54,9 +54,9 @@ t.test(
       relay.receive(first!.id, invalid),
       relay.receive(second!.id, heartbeatOf(second!)),
     ])
-    const answers = await cluster.time.runUntilSettled(answered, limitMs)
+    const responses = await cluster.time.runUntilSettled(answered, limitMs)
     t.same(
-      answers.map(({ verdict }) => verdict),
+      responses.map(({ verdict }) => verdict),
       ['ok', 'ok'],
     )
   },

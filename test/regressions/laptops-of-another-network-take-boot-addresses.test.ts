@@ -31,7 +31,7 @@ t.test(
       const { output } = await runIn(namespace, ...client, '-t', String(tries), '-T', '1')
       return /^lease .*$/m.exec(output)?.[0]
     }
-    t.equal(await lease(laptop, 2), undefined, 'a laptop gets no answer')
+    t.equal(await lease(laptop, 2), undefined, 'a laptop gets no response')
     t.notOk(
       (await boot.counters())['jangada_dhcp_packets_received_total'],
       'the node does not read its packets',

@@ -1,7 +1,7 @@
 /**
  * A DHCP client sends DECLINE when another host already uses the address that it was given. A single spoofed DECLINE
  * removed a machine's binding, although the machine was still using its address.
- * Its renewals then got no answer, and it lost the address when the lease ended.
+ * Its renewals then got no response, and it lost the address when the lease ended.
  */
 import t from 'tap'
 import { ip, mac, requested, server } from '../core/netboot/clients.ts'

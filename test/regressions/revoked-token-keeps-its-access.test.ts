@@ -68,17 +68,17 @@ t.test('a watch and a terminal end when their token is revoked', async (t) => {
       body: { kind: 'stream', chunks: typing() },
     },
   ]
-  const answers = await Promise.all(requests.map((request) => client.request(request)))
-  const ends = answers.map(async ({ status, chunks }) => {
+  const responses = await Promise.all(requests.map((request) => client.request(request)))
+  const ends = responses.map(async ({ status, chunks }) => {
     for await (const _ of chunks);
     return `${status}, and no error`
   })
   const errors = Promise.all(ends.map((end) => end.catch(({ code }: { code: string }) => code)))
   await deleteToken(node.context, record.id)
   t.same(await errors, ['JGD_UNREACHABLE', 'JGD_UNREACHABLE'])
-  const answerAfterwards = await client.request({ method: 'GET', path: '/v1/units' })
-  t.equal(answerAfterwards.status, 401)
-  for await (const _ of answerAfterwards.chunks);
+  const responseAfterwards = await client.request({ method: 'GET', path: '/v1/units' })
+  t.equal(responseAfterwards.status, 401)
+  for await (const _ of responseAfterwards.chunks);
 })
 
 t.test(
@@ -88,10 +88,10 @@ t.test(
     let isBehind = false
     let laterMs = 0
     /** The stale results that the local copy returns while it is behind. */
-    const oldAnswers = new Map<string, Awaited<ReturnType<StoreAccess['range']>>>()
+    const oldResponses = new Map<string, Awaited<ReturnType<StoreAccess['range']>>>()
     const range: StoreAccess['range'] = async (request, consistency) => {
       if (consistency === 'linearizable') isBehind = false
-      const old = isBehind ? oldAnswers.get(request.key) : undefined
+      const old = isBehind ? oldResponses.get(request.key) : undefined
       return old ?? store.range(request, consistency)
     }
     const node = await makeNode({
@@ -102,7 +102,7 @@ t.test(
     const ask = () => node.ask('GET', '/v1/kv?prefix=a', undefined, { listener: 'tls', bearer })
     t.equal((await ask()).status, 200)
     const key = tokens.key(record.id)
-    oldAnswers.set(key, await store.range({ key }, 'local'))
+    oldResponses.set(key, await store.range({ key }, 'local'))
     await deleteToken(node.context, record.id)
     isBehind = true
     laterMs += upToDateMs

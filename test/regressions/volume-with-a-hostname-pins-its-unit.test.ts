@@ -4,7 +4,7 @@
  * machine was lost.
  */
 import t from 'tap'
-import type { VolumesAnswer } from '../../src/node/api/answers.ts'
+import type { VolumesResponse } from '../../src/node/api/response-schemas.ts'
 import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
 import {
   machinesRunning,
@@ -21,7 +21,7 @@ for (const specifier of ['%H', '%m']) {
     await startUnit(cluster, 'web.service', unitFile('', { flags: `-v cache-${specifier}:/c` }))
     await startUnit(cluster, 'pinned.service', file)
     await waitUntilEachHasOneCopy(cluster, 'web.service', 'pinned.service')
-    const { volumes } = await request<VolumesAnswer>(cluster, 'GET', '/v1/volumes')
+    const { volumes } = await request<VolumesResponse>(cluster, 'GET', '/v1/volumes')
     t.same(
       volumes.map(({ name }) => name),
       ['own'],

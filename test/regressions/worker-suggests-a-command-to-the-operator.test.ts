@@ -31,10 +31,10 @@ t.test('a worker cannot pose as a boot node', async (t) => {
 })
 
 t.test('a boot node’s response is rejected if it contains an invalid MAC address', (t) => {
-  const answer = (mac: string): unknown => ({ wallMs: 1, boots: [bootOf(mac)] })
-  t.ok(checkBootsOfNode(answer('52:54:00:00:00:04')))
-  t.throws(() => checkBootsOfNode(answer(shellText)))
-  t.throws(() => checkBootsOfNode(answer('$(reboot)')), 'even if the injected command is short')
+  const respond = (mac: string): unknown => ({ wallMs: 1, boots: [bootOf(mac)] })
+  t.ok(checkBootsOfNode(respond('52:54:00:00:00:04')))
+  t.throws(() => checkBootsOfNode(respond(shellText)))
+  t.throws(() => checkBootsOfNode(respond('$(reboot)')), 'even if the injected command is short')
   t.end()
 })
 

@@ -1,5 +1,5 @@
 /**
- * Calls every operation of the API document on two hosts with real engines. `api.call` rejects when an answer has a
+ * Calls every operation of the API document on two hosts with real engines. `api.call` rejects when a response has a
  * status, a media type or a field that the served document does not declare. The last test fails when an operation
  * has no successful call. The tests share the cluster and run in order.
  */
@@ -35,16 +35,20 @@ const tlsOrigin = `https://${address}:7381`
 const plain = overCurl(rack, 'n2', `http://${address}:7380`)
 const tls = overCurl(rack, 'n2', tlsOrigin)
 
-/** Repeats a call until `fits` accepts its answer. An answer that differs from the document ends the wait. */
-async function callUntil(id: string, call: Call, fits: (answer: Value) => boolean): Promise<Value> {
+/** Repeats a call until `fits` accepts its response. A response that differs from the document ends the wait. */
+async function callUntil(
+  id: string,
+  call: Call,
+  fits: (response: Value) => boolean,
+): Promise<Value> {
   const result = await waitFor(rack, `${id}: ${fits.toString()}`, () =>
     api.call(id, call).then(
-      (answer) => fits(answer) && { answer },
+      (response) => fits(response) && { response },
       (error: unknown) => ({ error }),
     ),
   )
   if ('error' in result) throw result.error
-  return result.answer
+  return result.response
 }
 
 const tokenOf = async (role: string): Promise<string> =>
@@ -181,7 +185,7 @@ await t.test('jobs', async (t) => {
   const table = await api.call('uploadJobTable', { body: utf8('["CODE"]\n["0"]\n["1"]\n') })
   const file = unitFile('', { command: `sh -c 'echo hi > /results/word; exit \${CODE}'` })
   await api.call('startJob', { ...job, body: { file, table }, status: 201 })
-  await callUntil('getJob', job, (answer) => answer.job.state === 'failed')
+  await callUntil('getJob', job, (response) => response.job.state === 'failed')
   await api.call('listJobs')
   t.match(await api.call('readJobResults', job), [
     { result: { status: 'done', files: { word: { text: 'hi\n' } } } },

@@ -1,6 +1,6 @@
 /** The CA is rotated while units run and a worker is off: four hosts. */
 import t from 'tap'
-import type { CaAnswer } from '../../src/node/api/answers.ts'
+import type { CaResponse } from '../../src/node/api/response-schemas.ts'
 import { clusterStateDir, jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { jangada, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning, requestNode } from '../../src/tools/rack/demo/view.ts'
@@ -67,8 +67,8 @@ await t.test('a worker that was off gets a new certificate and its secret', asyn
   t.equal(await readSecretOn(worker), 'hunter2')
   const wait = { what: `${worker} has a new certificate`, timeoutMs: 60_000, pollMs: 100 }
   await until(rack.clock, wait, async () => {
-    const answer = JSON.parse(await requestNode(rack, 'n1', 'GET', '/v1/ca')) as CaAnswer
-    return answer.machines.every(({ hasNewCertificate }) => hasNewCertificate) ? true : undefined
+    const response = JSON.parse(await requestNode(rack, 'n1', 'GET', '/v1/ca')) as CaResponse
+    return response.machines.every(({ hasNewCertificate }) => hasNewCertificate) ? true : undefined
   })
   await waitForStatus(rack, 'n1', 'the unit is reported as active on all hosts', ({ units }) => {
     return units.filter(({ active }) => active === 'active').length === voters.length + 1

@@ -1,6 +1,6 @@
 /** Compose projects on a rack. Commands run on n1, the only host that has the project files. */
 import path from 'node:path'
-import type { ProjectRow, ProjectsAnswer } from '../../src/node/api/projects/answers.ts'
+import type { ProjectRow, ProjectsResponse } from '../../src/node/api/projects/response-schemas.ts'
 import { requestNode } from '../../src/tools/rack/demo/view.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
@@ -27,8 +27,8 @@ export function projectOn(rack: Rack, name: string) {
   }
   /** Asks the API, because tests poll this, and each start of `jangada compose ps` costs processor time. */
   const containers = async (): Promise<ProjectRow['units']> => {
-    const answer = await requestNode(rack, 'n1', 'GET', `/v1/projects?name=${name}`)
-    return (JSON.parse(answer) as ProjectsAnswer).projects[0]?.units ?? []
+    const response = await requestNode(rack, 'n1', 'GET', `/v1/projects?name=${name}`)
+    return (JSON.parse(response) as ProjectsResponse).projects[0]?.units ?? []
   }
   return {
     run,
@@ -73,15 +73,15 @@ export async function underLoad(
   work: () => Promise<void>,
 ): Promise<RequestsReport> {
   const stopFile = '/run/stop-requests'
-  await rack.sh(client, ['rm', '-f', stopFile, `${stopFile}.answers`])
+  await rack.sh(client, ['rm', '-f', stopFile, `${stopFile}.responses`])
   const script = path.join(import.meta.dirname, 'steady-requests.ts')
   const program = [process.execPath, script, String(rate), stopFile, ...urls]
   const load = rack.sh(client, program, { timeoutMs: 1_000_000 })
   load.catch(() => undefined)
   try {
     if (answersFirst !== undefined) {
-      await until(rack.clock, wait(`${answersFirst} different answers`), async () => {
-        const count = Number(await readHostFile(rack, client, `${stopFile}.answers`))
+      await until(rack.clock, wait(`${answersFirst} different responses`), async () => {
+        const count = Number(await readHostFile(rack, client, `${stopFile}.responses`))
         return count >= answersFirst || undefined
       })
     }

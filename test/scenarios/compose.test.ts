@@ -1,6 +1,6 @@
 /** Compose projects that run on one of three hosts with real engines. `stack.test.ts` covers spread projects. */
 import t from 'tap'
-import type { ProjectRow } from '../../src/node/api/projects/answers.ts'
+import type { ProjectRow } from '../../src/node/api/projects/response-schemas.ts'
 import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
 import { readyMachines, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { until } from '../../src/tools/rack/until.ts'

@@ -4,7 +4,7 @@
  * A firewall is reloaded. A disk is not mounted.
  */
 import t from 'tap'
-import type { StatusReport } from '../../src/node/api/answers.ts'
+import type { StatusReport } from '../../src/node/api/response-schemas.ts'
 import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
 import { containerStart, listUnitContainers } from '../../src/tools/rack/engine.ts'
 import { jangada, waitForStatus, votersOf } from '../../src/tools/rack/demo/expected-state.ts'

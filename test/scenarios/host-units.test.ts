@@ -2,7 +2,7 @@
 import t from 'tap'
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import type { UnitRow, UnitsAnswer } from '../../src/node/api/answers.ts'
+import type { UnitRow, UnitsResponse } from '../../src/node/api/response-schemas.ts'
 import {
   jangada,
   retryJangada,
@@ -42,7 +42,7 @@ const waitForRow = (
   waitFor(rack, `${unit} is ${state.source}`, async () => {
     const { units } = JSON.parse(
       await retryJangada(rack, through, 'units', '--json'),
-    ) as UnitsAnswer
+    ) as UnitsResponse
     const row = units.find(
       ({ name, active, sub, message }) =>
         name === unit && state.test(`${active}/${sub} ${message}`),

@@ -1,6 +1,10 @@
 /** Jobs over a table on real engines: a failing row, a full results store, and a power cut during and after rows. */
 import t from 'tap'
-import type { JobAnswer, JobResult, JobSummary } from '../../src/node/api/jobs/answers.ts'
+import type {
+  JobResponse,
+  JobResult,
+  JobSummary,
+} from '../../src/node/api/jobs/response-schemas.ts'
 import {
   jangada,
   retryJangada,
@@ -34,7 +38,7 @@ const waitForJob = (name: string, what: string, holds: (job: JobSummary) => bool
     `the job ${name} ${what}`,
     async () => {
       const text = await retryJangada(rack, host, 'job', 'ls', '--json')
-      const job = (JSON.parse(text) as { jobs: JobAnswer['job'][] }).jobs.find(
+      const job = (JSON.parse(text) as { jobs: JobResponse['job'][] }).jobs.find(
         (each) => each.name === name,
       )
       return job !== undefined && holds(job) && job

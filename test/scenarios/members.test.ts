@@ -1,7 +1,7 @@
 /** Four hosts: which of them are voters and standbys, and how this changes when machines come and go. */
 import path from 'node:path'
 import t from 'tap'
-import type { MembersAnswer, QuorumAnswer } from '../../src/node/api/answers.ts'
+import type { MembersResponse, QuorumResponse } from '../../src/node/api/response-schemas.ts'
 import {
   waitForNode,
   nodeService,
@@ -33,8 +33,8 @@ t.setTimeout(400_000)
 const hosts = ['n1', 'n2', 'n3', 'n4']
 const rack = await startRack(t, { hosts: 4, cluster: {} })
 
-const membersAt = async (host: string): Promise<MembersAnswer['members']> =>
-  (JSON.parse(await jangada(rack, host, 'members', '--json')) as MembersAnswer).members
+const membersAt = async (host: string): Promise<MembersResponse['members']> =>
+  (JSON.parse(await jangada(rack, host, 'members', '--json')) as MembersResponse).members
 
 /** Resolves when `host` reports this many voters and standbys. */
 async function waitForRoles(host: string, voters: number, standbys: number): Promise<string[]> {
@@ -55,7 +55,7 @@ function waitForQuorumText(host: string, pattern: RegExp): Promise<string> {
   return waitFor(rack, `the quorum text on ${host} matches ${pattern}`, async () => {
     const { summary } = JSON.parse(
       await requestNode(rack, host, 'GET', '/v1/quorum'),
-    ) as QuorumAnswer
+    ) as QuorumResponse
     return pattern.test(summary) && summary
   })
 }

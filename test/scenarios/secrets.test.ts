@@ -74,14 +74,14 @@ await t.test('no API response contains the secret', async (t) => {
   // A watch does not end, and the paths below /boot are files of the system image.
   const paths = routes.filter((url) => !url.includes('watch') && !url.includes('boot'))
   t.ok(paths.length > 20)
-  const answers: string[] = []
+  const responses: string[] = []
   for (const path of [...paths, '/v1/kv?prefix=/jangada/', '/v1/kv?prefix=/&encoding=base64']) {
     const url = path.replace(/:\w+/g, unit)
-    const answer = await requestNode(rack, 'n1', 'GET', url).catch(String)
-    t.notOk(includesCanary(answer), url)
-    answers.push(answer)
+    const response = await requestNode(rack, 'n1', 'GET', url).catch(String)
+    t.notOk(includesCanary(response), url)
+    responses.push(response)
   }
-  t.match(answers.join('\n'), 'target=PASSWORD', 'the responses contain the unit file')
+  t.match(responses.join('\n'), 'target=PASSWORD', 'the responses contain the unit file')
 })
 
 await t.test('the secret appears in no log and in no file of a state directory', async (t) => {

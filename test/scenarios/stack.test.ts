@@ -241,7 +241,7 @@ await t.test('no request fails while a service is updated, scaled and drained', 
   t.same(await machinesOf(api, 'api'), ['n2', 'n3'])
   for (const host of hosts) await page(host, 8083, /^old/)
   const urls = hosts.map((host) => urlOf(host, 8083))
-  const { answers, failures } = await underLoad(
+  const { responses, failures } = await underLoad(
     rack,
     { client: 'n4', urls, rate: 20, answersFirst: 2 },
     async () => {
@@ -256,7 +256,7 @@ await t.test('no request fails while a service is updated, scaled and drained', 
     },
   )
   t.same(failures, [])
-  const versions = Object.keys(answers).map((answer) => answer.replace(/-.*/, ''))
+  const versions = Object.keys(responses).map((response) => response.replace(/-.*/, ''))
   t.same(new Set(versions), new Set(['old', 'new']))
   t.equal(versions.filter((each) => each === 'old').length, 2, 'both replicas have answered')
   await jangada('undrain', 'n3')

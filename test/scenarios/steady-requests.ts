@@ -1,6 +1,6 @@
 /**
  * `node steady-requests.ts RATE STOP_FILE URL…` sends RATE requests per second, to the URLs in turn and each on a new
- * connection, until the file exists. It prints a `RequestsReport` as JSON. Meanwhile, `STOP_FILE.answers`
+ * connection, until the file exists. It prints a `RequestsReport` as JSON. Meanwhile, `STOP_FILE.responses`
  * holds the number of distinct response bodies.
  */
 import { existsSync, writeFileSync } from 'node:fs'
@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 export interface RequestsReport {
   readonly sent: number
   /** The number of responses, by body. */
-  readonly answers: Readonly<Record<string, number>>
+  readonly responses: Readonly<Record<string, number>>
   /** `sentMs` is on the wall clock. */
   readonly failures: readonly {
     readonly url: string
@@ -26,7 +26,7 @@ const durationMsMax = 900_000
 const timeoutMs = 20_000
 
 const [rate = '', stopFile = '', ...urls] = process.argv.slice(2)
-const answers: Record<string, number> = {}
+const responses: Record<string, number> = {}
 const failures: RequestsReport['failures'][number][] = []
 
 async function request(url: string): Promise<void> {
@@ -38,9 +38,9 @@ async function request(url: string): Promise<void> {
         else reject(new Error(`status ${response.resume().statusCode}`))
       }).on('error', reject)
     })
-    const count = (answers[body.trim()] ?? 0) + 1
-    answers[body.trim()] = count
-    if (count === 1) writeFileSync(`${stopFile}.answers`, String(Object.keys(answers).length))
+    const count = (responses[body.trim()] ?? 0) + 1
+    responses[body.trim()] = count
+    if (count === 1) writeFileSync(`${stopFile}.responses`, String(Object.keys(responses).length))
   } catch (error) {
     failures.push({ url, sentMs, cause: String(error) })
   }
@@ -58,5 +58,5 @@ while (
 }
 await Promise.all(requests)
 process.stdout.write(
-  JSON.stringify({ sent: requests.length, answers, failures } satisfies RequestsReport),
+  JSON.stringify({ sent: requests.length, responses, failures } satisfies RequestsReport),
 )

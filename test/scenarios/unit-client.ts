@@ -1,11 +1,11 @@
 /** A client for tests of units on a rack. It uses the API, and reads the containers from each engine. */
 import type {
   UnitFileRow,
-  UnitFilesAnswer,
+  UnitFilesResponse,
   UnitRow,
-  UnitsAnswer,
-  WhyAnswer,
-} from '../../src/node/api/answers.ts'
+  UnitsResponse,
+  WhyResponse,
+} from '../../src/node/api/response-schemas.ts'
 import { sleep } from '../../src/ports/clock.ts'
 import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
 import { requestNode, containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
@@ -74,15 +74,15 @@ export class UnitClient {
   }
 
   async why(name: string): Promise<string[]> {
-    const answer = JSON.parse(await this.#request('GET', `/v1/units/${name}/why`)) as WhyAnswer
-    return answer.machines.map(({ reason }) => reason)
+    const response = JSON.parse(await this.#request('GET', `/v1/units/${name}/why`)) as WhyResponse
+    return response.machines.map(({ reason }) => reason)
   }
 
   /** Undefined when there is no such unit. */
   async unitFileRow(name: string): Promise<UnitFileRow | undefined> {
     const { unitFiles } = JSON.parse(
       await this.#request('GET', '/v1/unit-files'),
-    ) as UnitFilesAnswer
+    ) as UnitFilesResponse
     return unitFiles.find((row) => row.name === name)
   }
 
@@ -137,8 +137,8 @@ export class UnitClient {
     )
   }
 
-  async #unitRows(): Promise<UnitsAnswer['units']> {
-    return (JSON.parse(await this.#request('GET', '/v1/units')) as UnitsAnswer).units
+  async #unitRows(): Promise<UnitsResponse['units']> {
+    return (JSON.parse(await this.#request('GET', '/v1/units')) as UnitsResponse).units
   }
 
   #waitFor<T>(what: string, check: () => Promise<T | undefined>): Promise<T> {

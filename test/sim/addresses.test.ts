@@ -180,10 +180,10 @@ t.test(
     })
     t.match(unusedAddress, { status: 502, value: { error: { code: 'JGD_UNREACHABLE' } } })
     for (const { address, id } of others) {
-      const answer = await requestFrom(cluster, first, 'POST', '/v1/connect', {
+      const response = await requestFrom(cluster, first, 'POST', '/v1/connect', {
         address,
       })
-      t.match(answer, { status: 200, value: { machine: id } })
+      t.match(response, { status: 200, value: { machine: id } })
     }
     t.ok(
       await cluster.runUntil(() => hasRecovered(cluster, 3), timeoutMs),

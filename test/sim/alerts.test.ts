@@ -4,7 +4,10 @@ import { keepFiringMs } from '../../src/core/alerts/evaluate.ts'
 import type { alertmanagerPayload } from '../../src/core/alerts/formats.ts'
 import { rules } from '../../src/core/alerts/rules.ts'
 import { alertTimers, notifications, users } from '../../src/core/records/keyspace.ts'
-import type { AlertsAnswer, ReceiversAnswer } from '../../src/node/api/alerts/answers.ts'
+import type {
+  AlertsResponse,
+  ReceiversResponse,
+} from '../../src/node/api/alerts/response-schemas.ts'
 import { decideRemove } from '../../src/node/jobs/decisions.ts'
 import { calendarOf } from '../../src/node/schedules/calendar.ts'
 import { eventMessages, putKey, startCluster, write } from './cluster-helpers.ts'
@@ -139,7 +142,7 @@ t.test('every rule fires once and is resolved once', async (t) => {
   ]
   const firing = problems.map((each) => `firing ${each}`)
   t.same(acceptedBy(cluster, 'ops').toSorted(), firing)
-  const { alerts } = await request<AlertsAnswer>(cluster, 'GET', '/v1/alerts')
+  const { alerts } = await request<AlertsResponse>(cluster, 'GET', '/v1/alerts')
   t.equal(alerts.length, rules.length)
   for (const { rule, description } of alerts)
     t.match(description, /Next: \S/, `${rule} says what to do`)
@@ -166,7 +169,7 @@ t.test('every rule fires once and is resolved once', async (t) => {
     ...firing,
     ...problems.map((each) => `resolved ${each}`),
   ])
-  t.same((await request<AlertsAnswer>(cluster, 'GET', '/v1/alerts')).alerts, [])
+  t.same((await request<AlertsResponse>(cluster, 'GET', '/v1/alerts')).alerts, [])
   t.same(
     (await cluster.leader!.store.range(notifications.range, 'local')).items,
     [],
@@ -177,7 +180,7 @@ t.test('every rule fires once and is resolved once', async (t) => {
 t.test('a new leader continues the retries, after a rotation of the CA too', async (t) => {
   const cluster = await startCluster(3)
   for (const name of ['down', 'up']) await addWebhook(cluster, name)
-  cluster.receivers.answer = ({ url }) =>
+  cluster.receivers.respond = ({ url }) =>
     url.includes('down') ? unavailable : { kind: 'accepted' }
   await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
   await cluster.runUntil(() => attemptsAt(cluster, 'down').length === 3, limitMs)
@@ -193,26 +196,26 @@ t.test('a new leader continues the retries, after a rotation of the CA too', asy
     await cluster.runFor(5000)
   }
   await cluster.runUntil(() => acceptedBy(cluster, 'up').length === 2, limitMs)
-  const { receivers } = await request<ReceiversAnswer>(cluster, 'GET', '/v1/receivers')
+  const { receivers } = await request<ReceiversResponse>(cluster, 'GET', '/v1/receivers')
   t.match(receivers[0], { name: 'down', waiting: 2, failure: 'HTTP 503', deliveredMs: null })
   const failed = attemptsAt(cluster, 'down')
   t.equal(new Set(failed.map(({ from }) => from)).size, 2, 'both leaders have tried')
   t.equal(new Set(failed.map(({ id }) => id)).size, 1, 'the resolution waits for its alert')
 
-  cluster.receivers.answer = () => ({ kind: 'accepted' })
+  cluster.receivers.respond = () => ({ kind: 'accepted' })
   await cluster.runUntil(() => acceptedBy(cluster, 'down').length === 2, limitMs)
   await cluster.runFor(1000)
   await replaceLeader(cluster)
   await cluster.runFor(20_000)
   for (const name of ['down', 'up']) t.same(acceptedBy(cluster, name), [firing, resolved], name)
 
-  const answer = await requestFrom(
+  const response = await requestFrom(
     cluster,
     nonLeaders(cluster)[0]!,
     'POST',
     '/v1/receivers/up/test',
   )
-  t.same(answer.value, { name: 'up', failure: null })
+  t.same(response.value, { name: 'up', failure: null })
   t.equal(
     attemptsAt(cluster, 'up').at(-1)?.from,
     cluster.leader?.machine.name,
@@ -229,7 +232,7 @@ t.test('alerts fire and are resolved although the leader changes every minute', 
     for (let terms = 0; terms < 3 && !isSent(); terms += 1) {
       await replaceLeader(cluster)
       await cluster.runUntil(isSent, 58_000)
-      // The leader records the answer.
+      // The leader records the response.
       await cluster.runFor(1000)
     }
   }
@@ -253,7 +256,7 @@ t.test('alerts fire and are resolved although the leader changes every minute', 
   t.equal((await store.view()).revision, revision, 'a healthy cluster writes nothing')
 })
 
-t.test('a notification keeps its identity if the leader dies before the answer', async (t) => {
+t.test('a notification keeps its identity if the leader dies before the response', async (t) => {
   const cluster = await startCluster(3)
   await addWebhook(cluster, 'ops')
   const mail = { url: 'smtp://mail:25', from: 'jangada@example.com', to: ['ops@example.com'] }
@@ -281,7 +284,7 @@ t.test('the last voter reports the loss of the quorum by itself', async (t) => {
   await cluster.runFor(1000)
   const [survivor] = nonLeaders(cluster)
   const others = cluster.machines.filter((each) => each !== survivor)
-  cluster.receivers.answer = () =>
+  cluster.receivers.respond = () =>
     attemptsAt(cluster, 'ops').length < 2 ? unavailable : { kind: 'accepted' }
   for (const machine of others) machine.losePower()
   await cluster.runFor(90_000)
@@ -303,12 +306,12 @@ t.test('a voter that restarts neither repeats nor forgets the loss of the quorum
   const others = cluster.machines.filter((each) => each !== survivor)
   /** The receiver `late` fails until the restart. */
   const restartAfterNotification = async (count: number): Promise<void> => {
-    cluster.receivers.answer = ({ url }) =>
+    cluster.receivers.respond = ({ url }) =>
       url.includes('late') ? unavailable : { kind: 'accepted' }
     await cluster.runUntil(() => acceptedBy(cluster, 'up').length === count, 120_000)
     await cluster.runFor(1000)
     survivor.losePower()
-    cluster.receivers.answer = () => ({ kind: 'accepted' })
+    cluster.receivers.respond = () => ({ kind: 'accepted' })
     survivor.restorePower()
     await cluster.runFor(50_000)
   }
@@ -337,13 +340,13 @@ t.test('a late resolution does not end the next loss of the quorum', async (t) =
   const statuses = (): string[] => acceptedBy(cluster, 'ops').map((each) => each.split(' ')[0]!)
   for (const machine of others) machine.losePower()
   await cluster.runUntil(() => statuses().length === 1, limitMs)
-  cluster.receivers.answer = (attempt) =>
+  cluster.receivers.respond = (attempt) =>
     headline(attempt).startsWith('resolved') ? unavailable : { kind: 'accepted' }
   for (const machine of others) machine.restorePower()
   await cluster.runUntil(() => attemptsAt(cluster, 'ops').length === 2, limitMs)
   for (const machine of others) machine.losePower()
   await cluster.runUntil(() => statuses().length === 2, limitMs)
-  cluster.receivers.answer = () => ({ kind: 'accepted' })
+  cluster.receivers.respond = () => ({ kind: 'accepted' })
   await cluster.runFor(70_000)
   t.same(statuses(), ['firing', 'firing'])
 })

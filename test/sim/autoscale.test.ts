@@ -2,8 +2,11 @@
 import t from 'tap'
 import { fromUtf8 } from '../../src/base/bytes.ts'
 import { autoscalers } from '../../src/core/records/keyspace.ts'
-import type { AutoscalersAnswer } from '../../src/node/api/autoscalers/answers.ts'
-import type { ProjectsAnswer, RevisionAnswer } from '../../src/node/api/projects/answers.ts'
+import type { AutoscalersResponse } from '../../src/node/api/autoscalers/response-schemas.ts'
+import type {
+  ProjectsResponse,
+  RevisionResponse,
+} from '../../src/node/api/projects/response-schemas.ts'
 import { eventMessages } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
@@ -41,7 +44,7 @@ async function waitForCount(cluster: SimulatedCluster, count: number): Promise<v
 async function lastRound(cluster: SimulatedCluster) {
   const follower = nonLeaders(cluster).find(({ process }) => process?.server !== undefined)!
   const { value } = await requestFrom(cluster, follower, 'GET', '/v1/autoscalers')
-  return (value as AutoscalersAnswer).autoscalers[0]?.lastRound
+  return (value as AutoscalersResponse).autoscalers[0]?.lastRound
 }
 
 /** Spreads `load.cpus` evenly over all running containers. */
@@ -162,7 +165,7 @@ t.test('a service scales within its revision, and deployments keep its number', 
   const settings = { min: 1, max: 8, downWindowMs: 0, url: { address, perInstance: 1 } }
   await request(cluster, 'PUT', '/v1/autoscalers/my-shop-web@.service', settings)
   await waitForCount(cluster, 4)
-  t.match(await request<RevisionAnswer>(cluster, 'GET', '/v1/projects/my-shop/revision'), {
+  t.match(await request<RevisionResponse>(cluster, 'GET', '/v1/projects/my-shop/revision'), {
     number: 1,
     services: [{ replicas: 4 }],
     autoscaled: ['web'],
@@ -177,7 +180,7 @@ t.test('a service scales within its revision, and deployments keep its number', 
   await waitForCount(cluster, 2)
   await cluster.runFor(1000)
   t.same(versions(), ['v1', 'v2'], 'the canary does not become the only version')
-  const { projects } = await request<ProjectsAnswer>(cluster, 'GET', '/v1/projects')
+  const { projects } = await request<ProjectsResponse>(cluster, 'GET', '/v1/projects')
   t.equal(projects[0]?.history.length, 2)
 
   await request(cluster, 'DELETE', '/v1/projects/my-shop')

@@ -1,7 +1,7 @@
 /** Rotations of the CA in simulated clusters, while machines fail. */
 import t from 'tap'
 
-import type { CaAnswer, CaRotated } from '../../src/node/api/answers.ts'
+import type { CaResponse, CaRotated } from '../../src/node/api/response-schemas.ts'
 
 import { SeededRandom } from '../../src/base/random.ts'
 import { issueCertificate } from '../../src/node/enrol/issue.ts'
@@ -21,10 +21,10 @@ const pollEveryMs = 500
 const rotate = (cluster: SimulatedCluster, force = false): Promise<CaRotated> =>
   request<CaRotated>(cluster, 'POST', '/v1/ca/rotation', { force })
 
-async function waitUntilRotated(cluster: SimulatedCluster): Promise<CaAnswer> {
+async function waitUntilRotated(cluster: SimulatedCluster): Promise<CaResponse> {
   for (let waitedMs = 0; waitedMs < timeoutMs; waitedMs += pollEveryMs) {
-    const answer = await request<CaAnswer>(cluster, 'GET', '/v1/ca')
-    if (!answer.isRotating) return answer
+    const response = await request<CaResponse>(cluster, 'GET', '/v1/ca')
+    if (!response.isRotating) return response
     await cluster.runFor(pollEveryMs)
   }
   throw new Error('the rotation does not end')
@@ -51,7 +51,7 @@ t.test('all machines get new certificates, even if they were off, and nothing st
     cluster.machines.flatMap(({ engine }) => engine.running.map(({ id }) => id))
   const before = containers()
 
-  const first = await request<CaAnswer>(cluster, 'GET', '/v1/ca')
+  const first = await request<CaResponse>(cluster, 'GET', '/v1/ca')
   t.match(first, { isRotating: false, earlierKeyHashes: [] })
   const { isNewRotation, keyHash } = await rotate(cluster)
   t.ok(isNewRotation)

@@ -118,8 +118,8 @@ t.test('a member that needs compacted log entries catches up from a snapshot', a
     await cluster.runUntil(() => restored() !== undefined, limitMs),
     'it restarts while the others are off',
   )
-  const answer = restored()!.member.store.range({ key: 'key/699' })
-  t.match(answer, { kind: 'range', result: { items: [{ key: 'key/699' }] } })
+  const response = restored()!.member.store.range({ key: 'key/699' })
+  t.match(response, { kind: 'range', result: { items: [{ key: 'key/699' }] } })
 })
 
 /** Sending the snapshot of 8 MB takes so long that the connection can break several times meanwhile. */
@@ -178,9 +178,9 @@ function recordReceivedBytes(snapshots: Snapshots): number[] {
   const bytes: number[] = []
   const begin = snapshots.receiveBegin.bind(snapshots)
   snapshots.receiveBegin = async (snapshot, mayResume, sender) => {
-    const answer = await begin(snapshot, mayResume, sender)
-    bytes.push(answer.bytes)
-    return answer
+    const response = await begin(snapshot, mayResume, sender)
+    bytes.push(response.bytes)
+    return response
   }
   return bytes
 }

@@ -14,7 +14,7 @@ const keyCount = 4
 const clientCount = 4
 /** The pause between two requests of one client. */
 const pauseMsMax = 400
-const answerTimeoutMs = 10_000
+const responseTimeoutMs = 10_000
 
 export type Request =
   | { readonly kind: 'get'; readonly key: string }
@@ -109,7 +109,7 @@ export class Clients {
       for (const listener of this.#onDone) listener(operation)
       this.#scheduleRequest(client)
     }
-    const timer = this.#cluster.time.after(answerTimeoutMs, () => finish({ kind: 'unknown' }))
+    const timer = this.#cluster.time.after(responseTimeoutMs, () => finish({ kind: 'unknown' }))
     const store = process.core?.store
     if (store !== undefined) {
       void execute(store, request).then(finish, (error: unknown) =>

@@ -34,9 +34,9 @@ t.test(
         unitFile(`OverlayNetwork=edge\nMachineID=${machine}`, { flags: `--label route=${route}` }),
       )
     const routes = (): string | undefined => {
-      const answer = worker.socketServer.get('/containers/json')
-      if (typeof answer !== 'object' || answer.status !== 200) return undefined
-      const containers = answer.body as { Labels: Record<string, string> }[]
+      const response = worker.socketServer.get('/containers/json')
+      if (typeof response !== 'object' || response.status !== 200) return undefined
+      const containers = response.body as { Labels: Record<string, string> }[]
       return containers
         .flatMap(({ Labels }) => Labels['route'] ?? [])
         .toSorted()

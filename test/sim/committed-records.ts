@@ -124,19 +124,19 @@ export class CommittedRecords {
     let from = (this.#compared.get(store) ?? 0) + 1
     if (store.revision < from) return undefined
     while (from <= store.revision) {
-      const answer = store.history(revision(from), '', afterAllKeys)
-      if (answer.kind === 'compacted') {
+      const response = store.history(revision(from), '', afterAllKeys)
+      if (response.kind === 'compacted') {
         // The store was restored from a snapshot and lacks the revisions below its compact revision. These were
         // already read from the stores of other members.
-        assert(answer.compactRevision > from, 'compaction removes only earlier revisions')
-        from = answer.compactRevision
+        assert(response.compactRevision > from, 'compaction removes only earlier revisions')
+        from = response.compactRevision
         continue
       }
-      for (const batch of answer.batches) {
+      for (const batch of response.batches) {
         const diverged = this.#addBatch(batch)
         if (diverged !== undefined) return diverged
       }
-      from = answer.next
+      from = response.next
     }
     this.#compared.set(store, store.revision)
     return undefined

@@ -1,6 +1,6 @@
 /** Machines are drained. Simulated clusters, with all invariants checked. */
 import t from 'tap'
-import type { MachinesAnswer } from '../../src/node/api/answers.ts'
+import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
 import { machines, placements, units } from '../../src/core/records/keyspace.ts'
 import type { MachineRecord, UnitRecord } from '../../src/core/records/schemas.ts'
 import { readLabels } from '../../src/core/reconcile/labels.ts'
@@ -188,8 +188,8 @@ t.test('a drain ends only when all containers have stopped', async (t) => {
   const machine = cluster.machines.find((each) => runsOn(each, 'slow.service'))!
   await drain(cluster, machine)
   const unitsToMove = async (): Promise<number | undefined> => {
-    const answer = await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')
-    return answer.machines.find(({ id }) => id === machine.id)?.unitsToMove
+    const response = await request<MachinesResponse>(cluster, 'GET', '/v1/machines')
+    return response.machines.find(({ id }) => id === machine.id)?.unitsToMove
   }
   while ((await unitsToMove()) !== 0) await cluster.runFor(20)
   t.notOk(runsOn(machine, 'slow.service'))

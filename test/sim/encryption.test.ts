@@ -1,7 +1,7 @@
 /** How the WireGuard key of a machine reaches the tables of its peers, and how failures affect this. */
 import t from 'tap'
 import { parseSubnet } from '../../src/base/ipv4.ts'
-import type { MachinesAnswer } from '../../src/node/api/answers.ts'
+import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import { Stack } from './stack-story.ts'
 import { request } from './unit-helpers.ts'
@@ -24,7 +24,7 @@ t.test('machines learn new keys, and a copied key stays with its original owner'
   second.replaceDevice(keyOf(2))
   t.ok(await waitForKey(2))
   await cluster.runFor(10_000)
-  const { machines } = await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')
+  const { machines } = await request<MachinesResponse>(cluster, 'GET', '/v1/machines')
   t.strictSame(
     machines.slice(0, 3).map(({ overlay }) => overlay),
     [
@@ -42,7 +42,7 @@ t.test('machines learn new keys, and a copied key stays with its original owner'
   await cluster.runFor(10_000)
   t.equal(third.tables?.publicKey, keyOf(3).publicKey)
   t.strictSame(first.tables, before)
-  const rows = await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')
+  const rows = await request<MachinesResponse>(cluster, 'GET', '/v1/machines')
   t.match(
     rows.machines[2]?.overlay,
     { isEncrypted: false },

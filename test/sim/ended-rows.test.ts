@@ -2,7 +2,7 @@
 import t from 'tap'
 import { features } from '../../src/core/records/features.ts'
 import { clusterSettings, machines, placements } from '../../src/core/records/keyspace.ts'
-import type { MachinesAnswer } from '../../src/node/api/answers.ts'
+import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
 import { putVotingRecord, settingsOf, startCluster, timeoutMs, write } from './cluster-helpers.ts'
 import type { SimulatedCluster } from './cluster.ts'
 import {
@@ -81,9 +81,9 @@ t.test('a machine keeps the result of a blocked job past its drain deadline', as
   await drainAtOnce(cluster, machine)
   await setMetadata(cluster, machine, { pool: 'b' })
   await cluster.runFor(1000)
-  const answer = await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')
+  const response = await request<MachinesResponse>(cluster, 'GET', '/v1/machines')
   t.has(
-    answer.machines.find(({ id }) => id === machine.id),
+    response.machines.find(({ id }) => id === machine.id),
     { unitsToMove: 1, jobInstances: 1 },
     'the drain waits',
   )

@@ -20,9 +20,9 @@ export interface ConnectionOptions {
 }
 
 export function connectEngine({ engine, untilRunning, onStop }: ConnectionOptions): Containers {
-  const call = async <T>(answer: Promise<T>): Promise<T> => {
+  const call = async <T>(response: Promise<T>): Promise<T> => {
     try {
-      return await answer
+      return await response
     } finally {
       await untilRunning()
     }

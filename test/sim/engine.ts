@@ -65,7 +65,7 @@ const wallMsAtZero = 1_767_225_600_000
 const sigkillExitCode = 137
 const signalNumbers: Readonly<Record<string, number>> = { SIGHUP: 1, SIGINT: 2, SIGKILL: 9 }
 /** The time after which a real client stops waiting for a response. */
-const answerTimeoutMs = 5000
+const responseTimeoutMs = 5000
 /** The exit code that Docker reports for a container that was running when its machine lost power. */
 const lostExitCode = 255
 /** Same as Docker's `max-concurrent-downloads`. */
@@ -577,7 +577,7 @@ export class SimulatedEngine implements Containers {
     await this.#wait(minMs + this.#random.fraction() * (maxMs - minMs))
     const canAnswer = (): boolean =>
       this.#hangMode === 'never' || (this.#hangMode === 'changes' && !isChange)
-    await this.#waitUntil(canAnswer, answerTimeoutMs, neverAborted)
+    await this.#waitUntil(canAnswer, responseTimeoutMs, neverAborted)
     if (epoch !== this.#epoch || !this.#isUp) throw engineDownError()
     if (canAnswer()) return effect()
     void this.#waitUntil(canAnswer, undefined, neverAborted).then(() => {

@@ -3,7 +3,7 @@ import t from 'tap'
 import { etcdV2Nodes } from '../../src/core/records/keyspace.ts'
 import type { Caller } from '../../src/node/api/route.ts'
 import { sleep } from '../../src/ports/clock.ts'
-import { type V2Answer, V2Client } from '../support/etcd-v2-client.ts'
+import { type V2Response, V2Client } from '../support/etcd-v2-client.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { clusterInvariants } from './invariants/all.ts'
@@ -81,7 +81,7 @@ t.test('a client that resumes by index on any machine gets each event once', asy
   const { cluster, settle } = await start(3, 6)
   const [writerMachine, ...others] = nonLeaders(cluster)
   const writer = clientOn(writerMachine!)
-  const written: V2Answer[] = []
+  const written: V2Response[] = []
   for (const line of [
     'PUT /d/a?value=1',
     'PUT /d/a?value=2&prevValue=1',
@@ -117,12 +117,12 @@ t.test(
     const posts = clients.flatMap((v2) =>
       Array.from({ length: 8 }, () => v2.send('POST /lock?ttl=60')),
     )
-    const answers = (await settle(Promise.all(posts))).toSorted((a, b) => a.index - b.index)
-    t.same([...new Set(answers.map(({ status }) => status))], [201])
+    const responses = (await settle(Promise.all(posts))).toSorted((a, b) => a.index - b.index)
+    t.same([...new Set(responses.map(({ status }) => status))], [201])
     await cluster.runFor(1000)
     t.same(
       Object.keys(await settle(clients[0]!.files('/lock'))),
-      answers.map(({ node }) => node?.key),
+      responses.map(({ node }) => node?.key),
     )
   },
 )

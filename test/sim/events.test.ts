@@ -2,7 +2,7 @@
 import t from 'tap'
 import { authorText } from '../../src/base/author.ts'
 import { revision } from '../../src/base/ids.ts'
-import type { EventsAnswer } from '../../src/node/api/answers.ts'
+import type { EventsResponse } from '../../src/node/api/response-schemas.ts'
 import { followEvents } from '../../src/node/cluster-state/events.ts'
 import { startCluster, timeoutMs } from './cluster-helpers.ts'
 import type { SimulatedCluster } from './cluster.ts'
@@ -18,7 +18,7 @@ import {
 } from './unit-helpers.ts'
 
 async function listEvents(cluster: SimulatedCluster, query: string): Promise<string[]> {
-  const { events } = await request<EventsAnswer>(cluster, 'GET', `/v1/events?${query}`)
+  const { events } = await request<EventsResponse>(cluster, 'GET', `/v1/events?${query}`)
   return events.map(({ author, message }) => `${author && authorText(author)}: ${message}`)
 }
 
@@ -71,7 +71,7 @@ t.test('a reader that follows the events misses none when the leader is lost', a
   await cluster.runFor(5000)
   await startUnit(cluster, 'after.service', unitFile(''))
   await cluster.runFor(timeoutMs)
-  const { events } = await request<EventsAnswer>(cluster, 'GET', '/v1/events?limit=1000')
+  const { events } = await request<EventsResponse>(cluster, 'GET', '/v1/events?limit=1000')
   const all = events.map(({ message }) => message)
   t.match(all.join('\n'), /before.service was submitted[^]*is lost[^]*after.service was placed/)
   for (const messages of readers) t.same(messages, all)

@@ -105,7 +105,7 @@ export class SimulatedSystemd {
     const call = async <T>(act: () => T): Promise<T> => {
       await new Promise<void>((resolve) => this.#time.after(stepMs, resolve))
       await untilRunning()
-      if (!this.isAnswering) throw new JangadaError('JGD_COMMAND_FAILED', 'systemd: no answer')
+      if (!this.isAnswering) throw new JangadaError('JGD_COMMAND_FAILED', 'systemd: no response')
       return act()
     }
     return {

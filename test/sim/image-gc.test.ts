@@ -1,6 +1,6 @@
 /** Machines whose disks fill up with old images. Simulated clusters. */
 import t from 'tap'
-import type { SettingsAnswer } from '../../src/node/api/operation-answers.ts'
+import type { SettingsResponse } from '../../src/node/api/operation-response-schemas.ts'
 import type { SimulatedMachine } from './machine.ts'
 import { startCluster, timeoutMs, eventMessages } from './cluster-helpers.ts'
 import { destroyUnit, machinesRunning, startUnit, request, unitFile } from './unit-helpers.ts'
@@ -56,7 +56,7 @@ const versionsOn = ({ engine }: SimulatedMachine): number[] =>
 const changeSettings = (
   cluster: SimulatedCluster,
   settings: Readonly<Record<string, string>>,
-): Promise<SettingsAnswer> => request(cluster, 'PATCH', '/v1/settings', { settings })
+): Promise<SettingsResponse> => request(cluster, 'PATCH', '/v1/settings', { settings })
 
 t.test('old images are removed while a machine runs many versions of a unit', async (t) => {
   const cluster = await startCluster(3)

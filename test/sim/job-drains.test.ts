@@ -2,7 +2,7 @@
 import t from 'tap'
 import { drainWaitsForJobsMs } from '../../src/base/jobs.ts'
 import { machines } from '../../src/core/records/keyspace.ts'
-import type { MachinesAnswer } from '../../src/node/api/answers.ts'
+import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
 import { startCluster, timeoutMs, write } from './cluster-helpers.ts'
 import { interruptionsOf, jobFile, range, startCount, startJob, waitForJob } from './job-helpers.ts'
 import { explainPlacement, nonLeaders, request, requestFrom, unitsOn } from './unit-helpers.ts'
@@ -16,7 +16,7 @@ async function startClusterWithJob(seconds: number) {
     timeoutMs,
   )
   const detailsOf = async ({ id }: { readonly id: string }) =>
-    (await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')).machines.find(
+    (await request<MachinesResponse>(cluster, 'GET', '/v1/machines')).machines.find(
       (each) => each.id === id,
     )!
   return { cluster, detailsOf }

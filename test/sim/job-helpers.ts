@@ -35,7 +35,7 @@ export async function onLeader<T>(
   let hasEnded = false
   const result = work(contextOf(cluster.leader!.machine.process!))
   void result.catch(() => undefined).then(() => (hasEnded = true))
-  if (!(await cluster.runUntil(() => hasEnded, 10 * timeoutMs))) throw new Error('no answer')
+  if (!(await cluster.runUntil(() => hasEnded, 10 * timeoutMs))) throw new Error('no response')
   return result
 }
 

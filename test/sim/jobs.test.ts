@@ -128,7 +128,7 @@ t.test('a result that only its machine holds survives a restart of every node', 
   await cluster.runUntil(() => false, 3000)
   for (const machine of cluster.machines) machine.start()
   t.has(await waitForJob(cluster, 'once'), { state: 'succeeded' })
-  t.same((await resultsOf(cluster, 'once')).map(filesOf), [{ answer: '42\n' }])
+  t.same((await resultsOf(cluster, 'once')).map(filesOf), [{ response: '42\n' }])
   t.equal(startCount(cluster), 1)
 })
 
@@ -137,8 +137,10 @@ t.test('a container that exits with 0 because its machine shuts down is not done
   await startJob(cluster, 'patient', { file: jobFile('sleep 5;echo yes > /results/complete') })
   await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
   const machine = cluster.machines.find(({ engine }) => engine.starts === 1)!
-  const slowAnswer = new Promise<boolean>((resolve) => cluster.time.after(500, () => resolve(true)))
-  void machine.process!.stop({ isShuttingDown: slowAnswer })
+  const slowResponse = new Promise<boolean>((resolve) =>
+    cluster.time.after(500, () => resolve(true)),
+  )
+  void machine.process!.stop({ isShuttingDown: slowResponse })
   machine.engine.killContainer(machine.engine.running[0]!.id, 0)
   await cluster.runFor(1000)
   machine.losePower()

@@ -14,7 +14,7 @@ const prefix = 'lease/'
 const ttlMs = { min: 1500, max: 5000 }
 const pauseMsMax = 3000
 /** A client gives up on a request after this time and sends the next. The response may still arrive later. */
-const answerTimeoutMs = 8000
+const responseTimeoutMs = 8000
 const keepAlivesMax = 12
 
 export interface HeldLease {
@@ -115,11 +115,11 @@ export class LeaseHolders {
     const store = process?.core?.store
     if (process === undefined || store === undefined) return Promise.resolve(undefined)
     return new Promise((resolve, reject) => {
-      const timer = time.after(answerTimeoutMs, () => resolve(undefined))
-      const finish = (answer: T | undefined): void => {
+      const timer = time.after(responseTimeoutMs, () => resolve(undefined))
+      const finish = (response: T | undefined): void => {
         if (!process.isAlive) return
         timer.cancel()
-        resolve(answer)
+        resolve(response)
       }
       request(store).then(finish, (error: unknown) => {
         if (isJangadaError(error)) finish(undefined)

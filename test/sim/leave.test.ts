@@ -5,8 +5,8 @@
 import t from 'tap'
 import { features } from '../../src/core/records/features.ts'
 import { admissions, events, states } from '../../src/core/records/keyspace.ts'
-import type { MachinesAnswer } from '../../src/node/api/answers.ts'
-import type { LeaveAnswer } from '../../src/node/api/operation-answers.ts'
+import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
+import type { LeaveResponse } from '../../src/node/api/operation-response-schemas.ts'
 import {
   putKey,
   settingsOf,
@@ -54,21 +54,21 @@ async function removeMachine(
   machine: SimulatedMachine,
   force = false,
   through = cluster.machines.find((each) => each !== machine && each.process !== undefined)!,
-): Promise<LeaveAnswer> {
+): Promise<LeaveResponse> {
   for (let attempt = 0; attempt < 100; attempt += 1) {
     const path = `/v1/machines/${machine.id}/leave`
     const { status, value } = await requestFrom(cluster, through, 'POST', path, { force })
     // The node is briefly unavailable after its own member was removed.
     const isTemporary = /JGD_NO_QUORUM|JGD_SHUTTING_DOWN/.test(JSON.stringify(value))
     if (status !== 200 && !isTemporary) throw new Error(JSON.stringify(value))
-    if ((value as LeaveAnswer).isDone) return value as LeaveAnswer
+    if ((value as LeaveResponse).isDone) return value as LeaveResponse
     await cluster.runFor(500)
   }
   throw new Error(`${machine.name} does not leave`)
 }
 
 const machineNames = async (cluster: SimulatedCluster): Promise<string[]> =>
-  (await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')).machines.map(({ name }) => name)
+  (await request<MachinesResponse>(cluster, 'GET', '/v1/machines')).machines.map(({ name }) => name)
 
 for (const role of ['a follower', 'the leader'] as const) {
   t.test(`${role} is drained and removed from the cluster`, async (t) => {
@@ -116,14 +116,14 @@ const leavingMachines = {
 } satisfies Record<string, (cluster: SimulatedCluster) => SimulatedMachine | undefined>
 
 for (const [role, choose] of Object.entries(leavingMachines)) {
-  t.test(`${role} removes itself, gets the last answer, and is then refused`, async (t) => {
+  t.test(`${role} removes itself, gets the last response, and is then refused`, async (t) => {
     const shape = { machines: 5, voters: 3, workers: 1 } as const
     const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
     t.ok(await cluster.start())
     const machine = choose(cluster)!
     t.match(await removeMachine(cluster, machine, false, machine), { isDone: true })
     const outcome = await writeThrough(cluster, machine, putKey('late', 'write'))
-    t.not(outcome, undefined, 'the connection that carried the answer accepts no more requests')
+    t.not(outcome, undefined, 'the connection that carried the response accepts no more requests')
     t.equal(cluster.records.get('late'), undefined)
     t.equal(cluster.records.get(admissions.key(machine.id)), undefined, 'its key is revoked')
   })
@@ -141,7 +141,7 @@ async function startWithWorker() {
     timeoutMs,
   )
   const [voter, worker] = cluster.machines as [SimulatedMachine, SimulatedMachine]
-  const leave = (body = {}): Promise<LeaveAnswer> =>
+  const leave = (body = {}): Promise<LeaveResponse> =>
     request(cluster, 'POST', `/v1/machines/${worker.id}/leave`, body)
   const hasKey = (): boolean => cluster.records.get(admissions.key(worker.id)) !== undefined
   return { cluster, voter, worker, leave, hasKey }

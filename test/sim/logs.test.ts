@@ -476,8 +476,10 @@ t.test(
           ? calls.streamingCall(method, body, new AbortController().signal).next()
           : calls.call(method, body, 1000)
       }
-      const answer = send().catch((error: unknown) => (isJangadaError(error) ? error.code : error))
-      return cluster.time.runUntilSettled(answer, timeoutMs)
+      const response = send().catch((error: unknown) =>
+        isJangadaError(error) ? error.code : error,
+      )
+      return cluster.time.runUntilSettled(response, timeoutMs)
     }
     const forged = {
       machine: honest!.id,
@@ -572,12 +574,12 @@ t.test('a limited token reads ended rows only of jobs that it may know', async (
     const body = { role: 'read', ...limits }
     const { token } = await request<{ token: string }>(cluster, 'POST', '/v1/tokens', body)
     const client = { listener: 'tls', bearer: token } as const
-    const answers = [row, 'load@*'].map(async (word) => {
+    const responses = [row, 'load@*'].map(async (word) => {
       const url = `/v1/logs?unit=${word}`
       const { api } = cluster.leader!.machine.process!.server!
       return (await callApi(api, { method: 'GET', url, client })).status
     })
-    return cluster.time.runUntilSettled(Promise.all(answers), timeoutMs)
+    return cluster.time.runUntilSettled(Promise.all(responses), timeoutMs)
   }
   t.same(await statusesWith({ units: ['load@*'] }), [200, 200])
   t.same(await statusesWith({ units: ['web*'] }), [403, 404], 'other names')

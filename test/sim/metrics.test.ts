@@ -174,7 +174,7 @@ t.test('the history survives a restart of all nodes, even on one late member', a
   }
 })
 
-t.test('a member with a wrong clock gives the same answers as the leader', async (t) => {
+t.test('a member with a wrong clock gives the same responses as the leader', async (t) => {
   const cluster = await startCluster()
   const leader = cluster.leader!.machine
   const members = votersOf(cluster).filter((machine) => machine !== leader)

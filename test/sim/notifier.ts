@@ -18,14 +18,14 @@ export interface Attempt {
 export class SimulatedReceivers {
   /** All requests that have arrived, oldest first. */
   readonly attempts: Attempt[] = []
-  /** Decides the answer when a request arrives. The answer is lost if the sender ends meanwhile. */
-  answer: (request: Omit<Attempt, 'result'>) => SendResult = () => ({ kind: 'accepted' })
+  /** Decides the response when a request arrives. The response is lost if the sender ends meanwhile. */
+  respond: (request: Omit<Attempt, 'result'>) => SendResult = () => ({ kind: 'accepted' })
 
   /** `clock` belongs to the sending process. */
   connect(from: string, clock: Clock): Notifier {
     const send = async (request: Omit<Attempt, 'result' | 'from'>): Promise<SendResult> => {
       await sleep(clock, travelMs)
-      const result = this.answer({ from, ...request })
+      const result = this.respond({ from, ...request })
       this.attempts.push({ from, ...request, result })
       await sleep(clock, travelMs)
       return result

@@ -34,7 +34,7 @@ export function simulatedHttps(options: SimulatedHttpsOptions): PinnedHttps {
       new Promise((resolve, reject) => {
         const unreachable = (why: string): void =>
           reject(new JangadaError('JGD_UNREACHABLE', `${target.host}: ${why}`))
-        const timer = options.clock.after(request.timeoutMs, () => unreachable('no answer'))
+        const timer = options.clock.after(request.timeoutMs, () => unreachable('no response'))
         deliverMessage(options, target.host, () => {
           const server = options.serverAt(target.host)
           if (server === undefined) return unreachable('connection refused')
@@ -42,7 +42,7 @@ export function simulatedHttps(options: SimulatedHttpsOptions): PinnedHttps {
             timer.cancel()
             return reject(new JangadaError('JGD_PIN_MISMATCH', 'the server has another CA'))
           }
-          void answer(options, server, request, target.host).then((response) => {
+          void respond(options, server, request, target.host).then((response) => {
             if (!server.isAlive()) return
             deliverMessage({ ...options, host: target.host }, options.host, () => {
               if (!options.isAlive()) return
@@ -68,7 +68,7 @@ function deliverMessage(
   })
 }
 
-async function answer(
+async function respond(
   { host }: SimulatedHttpsOptions,
   { api }: HttpsServer,
   request: PinnedRequest,

@@ -3,7 +3,7 @@ import t from 'tap'
 import { statusOf } from '../../src/base/machine-status.ts'
 import { countsForMassLoss } from '../../src/core/liveness/mass-loss.ts'
 import type { MachineRecord } from '../../src/core/records/schemas.ts'
-import type { MachinesAnswer } from '../../src/node/api/answers.ts'
+import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
 import { callApi } from '../support/call-api.ts'
 import { configOf, eventMessages, timeoutMs, votersOf } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
@@ -89,7 +89,7 @@ t.test('idle machines go off, and only as many wake as the waiting units need', 
     [0, 0, 0, 0],
     'global units stop first',
   )
-  const { machines } = await request<MachinesAnswer>(cluster, 'GET', '/v1/machines')
+  const { machines } = await request<MachinesResponse>(cluster, 'GET', '/v1/machines')
   t.match(machines.at(-1), { status: 'off', power: { state: 'off', cause: 'idle' } })
 
   t.comment('a unit that no machine may run wakes none')
@@ -211,14 +211,14 @@ t.test('a unit that arrives just before an idle power-off keeps the machine on',
   const { cluster, farm } = await startFarm(3, 1)
   const [machine] = farm as [SimulatedMachine]
   // The leader has found the machine empty, and waits for it to enable Wake-on-LAN.
-  const answer = Promise.withResolvers<undefined>()
+  const response = Promise.withResolvers<undefined>()
   let isAsked = false
-  machine.power.enableWakeOnLan = () => ((isAsked = true), answer.promise)
+  machine.power.enableWakeOnLan = () => ((isAsked = true), response.promise)
   await change(cluster, { 'power-off-idle-seconds': '1' })
   await waitUntil(cluster, 'the request to enable Wake-on-LAN', () => isAsked)
   await startUnit(cluster, 'large@1.service')
   await waitUntilEachHasOneCopy(cluster, 'large@1.service')
-  answer.resolve(undefined)
+  response.resolve(undefined)
   await cluster.runFor(4000)
   t.same(await eventMessages(cluster, 'machine.stays-on'), [
     'm4 stays on: large@1.service is placed there',

@@ -10,7 +10,7 @@ const shutdownMs = 500
 export class SimulatedPower implements Power {
   /** The time from the magic packet until the node starts. */
   bootMs = 3000
-  /** The answer of `enableWakeOnLan`. */
+  /** The response of `enableWakeOnLan`. */
   problem: string | undefined
   /** If true, the card is enabled, but the firmware does not react. */
   ignoresPackets = false

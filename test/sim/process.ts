@@ -244,7 +244,7 @@ export class SimulatedProcess {
   }
 
   /**
-   * Shuts the process down gracefully, and resolves when it has ended. `isShuttingDown` simulates the answer of
+   * Shuts the process down gracefully, and resolves when it has ended. `isShuttingDown` simulates the response of
    * systemd to whether the whole machine is shutting down, which may take time.
    */
   stop({ isShuttingDown = false }: { isShuttingDown?: boolean | Promise<boolean> } = {}) {

@@ -1,6 +1,6 @@
 /** `jangada rebalance` moves units that would fit better on another machine. */
 import t from 'tap'
-import type { RebalanceAnswer } from '../../src/node/api/operation-answers.ts'
+import type { RebalanceResponse } from '../../src/node/api/operation-response-schemas.ts'
 import { startCluster, timeoutMs } from './cluster-helpers.ts'
 import {
   nonLeaders,
@@ -28,7 +28,7 @@ t.test('units move back to a restarted machine, and keep running while they move
   await cluster.runFor(20_000)
   t.same(unitsOn(victim!), [], 'no unit moves back by itself')
 
-  const { moves } = await request<RebalanceAnswer>(cluster, 'GET', '/v1/rebalance')
+  const { moves } = await request<RebalanceResponse>(cluster, 'GET', '/v1/rebalance')
   t.same(
     moves.map(({ to }) => to.id),
     [victim!.id, victim!.id],
@@ -51,7 +51,7 @@ t.test('units move back to a restarted machine, and keep running while they move
   t.same([...unitsWithGaps], [], 'no unit had any downtime')
   await waitUntilEachHasOneCopy(cluster, ...names)
   t.equal(unitsOn(victim!).length, 2)
-  t.same((await request<RebalanceAnswer>(cluster, 'GET', '/v1/rebalance')).moves, [])
+  t.same((await request<RebalanceResponse>(cluster, 'GET', '/v1/rebalance')).moves, [])
   await cluster.runFor(10_000)
   await waitUntilEachHasOneCopy(cluster, ...names)
 })

@@ -1,7 +1,7 @@
 /** Every node that reaches a quorum refuses a revoked token after at most a second. */
 import t from 'tap'
 import { parseToken } from '../../src/core/trust/token-text.ts'
-import type { RouteAnswer } from '../../src/node/api/call-route.ts'
+import type { RouteResponse } from '../../src/node/api/call-route.ts'
 import { createToken, deleteToken } from '../../src/node/enrol/tokens.ts'
 import { callApi } from '../support/call-api.ts'
 import { timeoutMs } from './cluster-helpers.ts'
@@ -26,10 +26,10 @@ function ask(
   { process }: SimulatedMachine,
   url: string,
   bearer: string,
-): Promise<RouteAnswer> {
+): Promise<RouteResponse> {
   const client = { listener: 'tls', bearer } as const
-  const answer = callApi(process!.server!.api, { method: 'GET', url, client })
-  return cluster.time.runUntilSettled(answer, timeoutMs)
+  const response = callApi(process!.server!.api, { method: 'GET', url, client })
+  return cluster.time.runUntilSettled(response, timeoutMs)
 }
 
 async function revoke(cluster: SimulatedCluster, bearer: string): Promise<void> {

@@ -2,7 +2,7 @@
 import t from 'tap'
 import { scheduledJobName } from '../../src/base/schedules.ts'
 import { jobs, scheduleStatuses } from '../../src/core/records/keyspace.ts'
-import type { NewSchedule, ScheduleRow } from '../../src/node/api/jobs/schedule-answers.ts'
+import type { NewSchedule, ScheduleRow } from '../../src/node/api/jobs/schedule-response-schemas.ts'
 import { calendarOf } from '../../src/node/schedules/calendar.ts'
 import { eventMessages, startCluster, timeoutMs } from './cluster-helpers.ts'
 import type { SimulatedCluster } from './cluster.ts'

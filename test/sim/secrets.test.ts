@@ -37,11 +37,11 @@ async function ask(
     // A forged sender: the request claims to come from the voter itself. The voter must use the identity that
     // the connection has verified.
     .then((calls) => calls.call('secret.open', { unit, name, machineId: voter.id }, timeoutMs))
-  const answer = asking.then(
+  const response = asking.then(
     (value) => fromUtf8(value as Uint8Array),
     (error: unknown) => (isJangadaError(error) ? error.code : String(error)),
   )
-  return cluster.time.runUntilSettled(answer, timeoutMs)
+  return cluster.time.runUntilSettled(response, timeoutMs)
 }
 
 t.test('only the machine that runs the unit can read its secret', async (t) => {

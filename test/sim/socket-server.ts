@@ -1,5 +1,5 @@
 /** A simulated cluster socket. It serves only the most recent unit to listen. Tests send requests with `get`. */
-import type { DockerAnswer } from '../../src/base/docker-api.ts'
+import type { DockerResponse } from '../../src/base/docker-api.ts'
 import type { SocketHandler, SocketServer } from '../../src/ports/cluster-socket.ts'
 
 export class SimulatedSocketServer implements SocketServer {
@@ -20,7 +20,7 @@ export class SimulatedSocketServer implements SocketServer {
   async linkInContainer(): Promise<void> {}
 
   /** Undefined if no node listens. */
-  get(path: string): DockerAnswer | 'streaming' | undefined {
+  get(path: string): DockerResponse | 'streaming' | undefined {
     if (this.#listening?.signal.aborted !== false) return undefined
     const { handler, signal } = this.#listening
     const send = (event: unknown): void => void this.events.push(event)

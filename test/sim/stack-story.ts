@@ -1,6 +1,6 @@
 /** A project with one spread service in a simulated cluster, and a scripted series of updates under faults. */
 import { readLabels } from '../../src/core/reconcile/labels.ts'
-import type { ProjectRow, ProjectsAnswer } from '../../src/node/api/projects/answers.ts'
+import type { ProjectRow, ProjectsResponse } from '../../src/node/api/projects/response-schemas.ts'
 import { SimulatedCluster } from './cluster.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import { clusterInvariants } from './invariants/all.ts'
@@ -69,7 +69,7 @@ export class Stack {
   }
 
   async project(): Promise<ProjectRow | undefined> {
-    return (await request<ProjectsAnswer>(this.cluster, 'GET', '/v1/projects')).projects[0]
+    return (await request<ProjectsResponse>(this.cluster, 'GET', '/v1/projects')).projects[0]
   }
 
   losePower(machine: SimulatedMachine): void {

@@ -324,8 +324,8 @@ export class StolenWorker {
       },
     }
     const calls = await this.#connect()
-    const answer = calls.streamingCall('api.request', request, new AbortController().signal)
-    const { value } = await this.#untilTimeout(answer.next())
+    const response = calls.streamingCall('api.request', request, new AbortController().signal)
+    const { value } = await this.#untilTimeout(response.next())
     const { status } = value as { readonly status: number }
     if (status < 400) throw accepted(`${method} ${route}`)
     if (status === 401 || status === 403) this.#countRefusal('request without permissions')
@@ -437,10 +437,10 @@ export class StolenWorker {
   /**
    * Rejects after a timeout, because calls never settle by themselves once this worker's process has ended.
    */
-  #untilTimeout<T>(answer: Promise<T>): Promise<T> {
+  #untilTimeout<T>(response: Promise<T>): Promise<T> {
     const timeout = new Promise<never>((_, reject) => {
       this.#cluster.time.after(5 * callTimeoutMs, () => reject(new Unanswered()))
     })
-    return Promise.race([answer, timeout])
+    return Promise.race([response, timeout])
   }
 }

@@ -1,7 +1,7 @@
 /** The ports and the memory of a container that is being stopped stay reserved until it has ended. */
 import t from 'tap'
 import { leavingUnits } from '../../src/core/records/keyspace.ts'
-import type { UnitsAnswer } from '../../src/node/api/answers.ts'
+import type { UnitsResponse } from '../../src/node/api/response-schemas.ts'
 import { keyOf } from './committed-records.ts'
 import type { SimulatedMachine } from './machine.ts'
 import { startCluster, timeoutMs } from './cluster-helpers.ts'
@@ -134,7 +134,7 @@ for (const action of ['unloaded', 'destroyed'] as const) {
       await cluster.runFor(5_000)
       const readRows = async (): Promise<unknown[]> => {
         const { value } = await requestFrom(cluster, reachableMachine, 'GET', '/v1/units')
-        return (value as UnitsAnswer).units.map(({ machineName, sub }) => [machineName, sub])
+        return (value as UnitsResponse).units.map(({ machineName, sub }) => [machineName, sub])
       }
       t.same(machinesRunning(cluster, 'old.service'), [machine.name], 'it still runs')
       t.same(await readRows(), [[machine.name, 'lost']])

@@ -1,13 +1,13 @@
 /** Helpers for tests of units: they send requests to the API of a node, and read the state of all engines. */
 import { readLabels } from '../../src/core/reconcile/labels.ts'
-import type { UnitRow, UnitsAnswer, WhyAnswer } from '../../src/node/api/answers.ts'
-import type { RouteAnswer } from '../../src/node/api/call-route.ts'
+import type { UnitRow, UnitsResponse, WhyResponse } from '../../src/node/api/response-schemas.ts'
+import type { RouteResponse } from '../../src/node/api/call-route.ts'
 import { callApi } from '../support/call-api.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import type { SimulatedMachine } from './machine.ts'
 import type { SimulatedCluster } from './cluster.ts'
 
-export interface Answer {
+export interface TestResponse {
   readonly status: number
   /** The value of the JSON body. */
   readonly value: unknown
@@ -20,15 +20,17 @@ export async function requestFrom(
   method: string,
   path: string,
   body?: unknown,
-): Promise<Answer> {
+): Promise<TestResponse> {
   const server = machine.process?.server
   if (server === undefined) throw new Error(`${machine.name} has no API`)
-  let answer: RouteAnswer | undefined
+  let response: RouteResponse | undefined
   const client = cluster.rootOn(machine)
-  void callApi(server.api, { method, url: path, body, client }).then((result) => (answer = result))
-  const isAnswered = await cluster.runUntil(() => answer !== undefined, timeoutMs)
-  if (!isAnswered || answer === undefined) throw new Error(`${machine.name} does not answer`)
-  return answer
+  void callApi(server.api, { method, url: path, body, client }).then(
+    (result) => (response = result),
+  )
+  const isAnswered = await cluster.runUntil(() => response !== undefined, timeoutMs)
+  if (!isAnswered || response === undefined) throw new Error(`${machine.name} does not answer`)
+  return response
 }
 
 /** Returns the first machine whose API answers. */
@@ -111,11 +113,11 @@ export const setMetadata = (
   metadata: Readonly<Record<string, string | null>>,
 ): Promise<unknown> => request(cluster, 'PATCH', `/v1/machines/${machine.id}`, { metadata })
 
-export const explainPlacement = (cluster: SimulatedCluster, name: string): Promise<WhyAnswer> =>
+export const explainPlacement = (cluster: SimulatedCluster, name: string): Promise<WhyResponse> =>
   request(cluster, 'GET', `/v1/units/${name}/why`)
 
 export async function unitRows(cluster: SimulatedCluster, name: string): Promise<UnitRow[]> {
-  const { units } = await request<UnitsAnswer>(cluster, 'GET', '/v1/units')
+  const { units } = await request<UnitsResponse>(cluster, 'GET', '/v1/units')
   return units.filter((row) => row.name === name)
 }
 

@@ -1,6 +1,6 @@
 /** Users with certificates, in a cluster where only some machines have the CA's key. */
 import t from 'tap'
-import type { UserCreated } from '../../src/node/api/answers.ts'
+import type { UserCreated } from '../../src/node/api/response-schemas.ts'
 import type { ApiClient } from '../../src/node/api/route.ts'
 import { callApi } from '../support/call-api.ts'
 import { timeoutMs } from './cluster-helpers.ts'
@@ -30,8 +30,8 @@ t.test('a user is added through any machine, and has access except on workers', 
     const isWorker = machine.spec.roleCeiling === 'worker'
     for (const client of clients) {
       const { api } = machine.process!.server!
-      const answer = callApi(api, { method: 'GET', url: '/v1/units', client })
-      const { status, value } = await cluster.time.runUntilSettled(answer, timeoutMs)
+      const response = callApi(api, { method: 'GET', url: '/v1/units', client })
+      const { status, value } = await cluster.time.runUntilSettled(response, timeoutMs)
       t.equal(status, isWorker ? 401 : 200, `${client.user?.name} on ${machine.name}`)
       if (isWorker) t.match(value, { error: { hint: /may vote, such as https:/ } })
     }

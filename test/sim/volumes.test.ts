@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { volumes } from '../../src/core/records/keyspace.ts'
-import type { VolumesAnswer } from '../../src/node/api/answers.ts'
+import type { VolumesResponse } from '../../src/node/api/response-schemas.ts'
 import { keyOf } from './committed-records.ts'
 import { startCluster, timeoutMs } from './cluster-helpers.ts'
 import {
@@ -22,7 +22,7 @@ import type { SimulatedCluster } from './cluster.ts'
 
 const unitWithFlags = (flags: string, rules = '') => unitFile(rules, { flags })
 const volumeRows = async (cluster: SimulatedCluster) =>
-  (await request<VolumesAnswer>(cluster, 'GET', '/v1/volumes')).volumes.map(
+  (await request<VolumesResponse>(cluster, 'GET', '/v1/volumes')).volumes.map(
     ({ name, machineName, status, units }) => `${name} ${machineName} ${status} ${units.join(' ')}`,
   )
 

@@ -9,7 +9,7 @@ import * as keyspace from '../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../src/core/records/schemas.ts'
 import { encodeCommand } from '../../src/core/store/command-codec.ts'
 import type { Operation } from '../../src/core/store/types.ts'
-import type { RouteAnswer } from '../../src/node/api/call-route.ts'
+import type { RouteResponse } from '../../src/node/api/call-route.ts'
 import { callApi } from '../support/call-api.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import { SimulatedCluster } from './cluster.ts'
@@ -102,7 +102,7 @@ t.test('a worker forwards the table of a job, and its results', async (t) => {
   const { value: table } = await ask('POST', '/v1/job-tables', upload())
   t.equal((await ask('PUT', '/v1/jobs/greet', { file: jobFile('true'), table })).status, 201)
   await waitForJob(cluster, 'greet')
-  const { chunks } = (await ask('GET', '/v1/jobs/greet/results')) as RouteAnswer
+  const { chunks } = (await ask('GET', '/v1/jobs/greet/results')) as RouteResponse
   let lines = ''
   const read = async (): Promise<void> => {
     for await (const chunk of chunks!) lines += fromUtf8(chunk as Uint8Array)

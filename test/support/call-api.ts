@@ -3,7 +3,7 @@
  * or timers. Other tests use it to read streamed responses chunk by chunk.
  */
 import type { Api } from '../../src/node/api/api.ts'
-import { callRoute, RecordedReply, type RouteAnswer } from '../../src/node/api/call-route.ts'
+import { callRoute, RecordedReply, type RouteResponse } from '../../src/node/api/call-route.ts'
 import type { ApiClient, ApiRequest, Route } from '../../src/node/api/route.ts'
 
 export interface ApiCall {
@@ -16,7 +16,7 @@ export interface ApiCall {
   readonly client?: Partial<ApiClient>
 }
 
-export async function callApi(api: Api, call: ApiCall): Promise<RouteAnswer> {
+export async function callApi(api: Api, call: ApiCall): Promise<RouteResponse> {
   const { pathname, searchParams } = new URL(call.url, 'http://node')
   const client: ApiClient = {
     listener: 'socket',
@@ -33,7 +33,7 @@ export async function callApi(api: Api, call: ApiCall): Promise<RouteAnswer> {
     const caller = { kind: 'anonymous' } as const
     const request = { method, url, headers, client, caller, params: {}, query: {}, body }
     const reply = new RecordedReply()
-    return reply.toAnswer(group.toErrorBody(group.notFound(request, []), request, reply))
+    return reply.toResponse(group.toErrorBody(group.notFound(request, []), request, reply))
   }
   const params = paramsOf(route.url, pathname)
   const query = Object.fromEntries(
@@ -42,20 +42,20 @@ export async function callApi(api: Api, call: ApiCall): Promise<RouteAnswer> {
       return [name, values.length > 1 ? values : values[0]]
     }),
   )
-  const answer = await callRoute(api, { group, route, url, headers, body, params, query, client })
-  return readForwardedJson(answer)
+  const response = await callRoute(api, { group, route, url, headers, body, params, query, client })
+  return readForwardedJson(response)
 }
 
 /** A worker forwards a voter's response as a stream, even when it is JSON. */
-async function readForwardedJson(answer: RouteAnswer): Promise<RouteAnswer> {
-  const { chunks, type = '' } = answer
-  if (chunks === undefined || !type.startsWith('application/json')) return answer
+async function readForwardedJson(response: RouteResponse): Promise<RouteResponse> {
+  const { chunks, type = '' } = response
+  if (chunks === undefined || !type.startsWith('application/json')) return response
   let text = ''
   const decoder = new TextDecoder()
   for await (const chunk of chunks) {
     text += typeof chunk === 'string' ? chunk : decoder.decode(chunk, { stream: true })
   }
-  const { chunks: _, ...rest } = answer
+  const { chunks: _, ...rest } = response
   return { ...rest, value: text === '' ? undefined : JSON.parse(text) }
 }
 

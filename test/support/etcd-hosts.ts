@@ -139,9 +139,9 @@ export class NodeHost extends Host {
     const headers = body === undefined ? {} : { 'content-type': 'application/json' }
     const sent = request({ socketPath: this.#socketPath, method, path: url, headers, agent: false })
     const [response] = await once(sent.end(JSON.stringify(body)), 'response')
-    const answer = await text(response)
-    if (response.statusCode >= 300) throw new Error(`${method} ${url}: ${answer}`)
-    return JSON.parse(answer) as T
+    const responseText = await text(response)
+    if (response.statusCode >= 300) throw new Error(`${method} ${url}: ${responseText}`)
+    return JSON.parse(responseText) as T
   }
 
   /** Runs a command of `jangada` against this node, and resolves with its output. */

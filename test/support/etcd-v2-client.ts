@@ -9,7 +9,7 @@ import type { KeysRequest } from '../../src/node/api/etcd/v2/request.ts'
 import type { StoreContext } from '../../src/node/api/context.ts'
 import type { Caller } from '../../src/node/api/route.ts'
 
-export interface V2Answer extends Partial<V2Event> {
+export interface V2Response extends Partial<V2Event> {
   readonly status: number
   /** The header `X-Etcd-Index`. */
   readonly index: number
@@ -35,7 +35,7 @@ export class V2Client {
   }
 
   /** `line` is a method and a key, with or without a query: `PUT /a?value=1`. A wait resolves with its first event. */
-  async send(line: string): Promise<V2Answer> {
+  async send(line: string): Promise<V2Response> {
     const { status, headers, body } = await this.#call(line)
     const json = typeof body === 'string' ? body : await text(body)
     return { ...(JSON.parse(json) as object), status, index: Number(headers['X-Etcd-Index']) }
@@ -68,7 +68,7 @@ export class V2Client {
     const [method = '', key, query = ''] = line.split(/[ ?]/)
     const request = { method, path: `/v2/keys${key}`, query, contentType: '', body: utf8('') }
     const sender = { client, caller: this.#caller, signal: this.#closed.signal }
-    return this.#keys.answer({ ...request, ...sender }, method as KeysRequest['method'])
+    return this.#keys.respond({ ...request, ...sender }, method as KeysRequest['method'])
   }
 }
 

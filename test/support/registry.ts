@@ -87,7 +87,7 @@ function sendBlob(response: ServerResponse, { bytes, stalls }: Blob): void {
 }
 
 const server = createServer((request, response) => {
-  const answer = async (): Promise<void> => {
+  const respond = async (): Promise<void> => {
     const [, name = '', kind, reference = ''] =
       /^\/v2\/(.+)\/(manifests|blobs)\/([^/]+)$/.exec(request.url ?? '') ?? []
     if (kind === undefined) {
@@ -113,7 +113,7 @@ const server = createServer((request, response) => {
       sendBlob(response, blob)
     }
   }
-  answer().catch((error: unknown) => {
+  respond().catch((error: unknown) => {
     process.stderr.write(`${String(error)}\n`)
     response.destroy()
   })

@@ -5,7 +5,7 @@
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
-import type { MachinesAnswer } from '../../src/node/api/answers.ts'
+import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
 import { cannotRunSystemd, runSystemd } from '../support/systemd.ts'
 
 const repository = path.resolve(import.meta.dirname, '../..')
@@ -167,7 +167,7 @@ t.test('the node works as a hardened service', { skip: cannotRunSystemd }, async
     Object.keys(group).map((what) => `${what}: ${outcome}`),
   )
   t.same(linesOf('probe'), expected, 'only the needed operations work')
-  const { machines } = JSON.parse(results.get('machines') ?? '') as MachinesAnswer
+  const { machines } = JSON.parse(results.get('machines') ?? '') as MachinesResponse
   t.match(machines, [{ status: 'ready', conditions: [], units: 2 }])
   t.match(results.get('sockets'), /:67 /, 'the node answers DHCP')
   t.match(results.get('sockets'), /:69 /, 'the node answers TFTP')

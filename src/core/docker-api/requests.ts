@@ -1,5 +1,5 @@
 /** Answers Docker Engine API requests from the cluster's records. It never changes anything. */
-import { type DockerAnswer, dockerApiVersion, type DockerRequest } from '../../base/docker-api.ts'
+import { type DockerResponse, dockerApiVersion, type DockerRequest } from '../../base/docker-api.ts'
 import {
   containerDetails,
   containerSummary,
@@ -18,8 +18,8 @@ const filterValuesMax = 16
 /** Filter values by filter name. The values of one filter are ORed, except for `label`, whose values are ANDed. */
 type Filters = ReadonlyMap<string, readonly string[]>
 
-const refusal = (status: number, message: string): DockerAnswer => ({ status, body: { message } })
-const found = (body: unknown, what: string): DockerAnswer =>
+const refusal = (status: number, message: string): DockerResponse => ({ status, body: { message } })
+const found = (body: unknown, what: string): DockerResponse =>
   body === undefined ? refusal(404, `No such ${what}`) : { status: 200, body }
 
 const withoutVersion = (path: string): string => path.replace(/^\/v\d+\.\d+(?=\/)/, '')
@@ -31,7 +31,10 @@ export const isEventsRequest = ({ method, path }: DockerRequest): boolean =>
  * `view` is undefined while the records are not known. Requests then get 503, because an empty list would make a
  * proxy drop all its routes.
  */
-export function answerRequest(request: DockerRequest, view: ClusterView | undefined): DockerAnswer {
+export function answerRequest(
+  request: DockerRequest,
+  view: ClusterView | undefined,
+): DockerResponse {
   const path = withoutVersion(request.path)
   if (request.method !== 'GET' && request.method !== 'HEAD')
     return refusal(403, 'this socket shows the containers of a Jangada cluster, and is read-only')

@@ -82,12 +82,15 @@ export function decideLost(view: LivenessView): LivenessDecision {
     const { lastHeartbeatMs: reportedMs = -Infinity } = machine
     const isOld = reportedMs + 2 * lostMs < electedMs
     const silentSinceMs = isOld ? electedMs : reportedMs
-    const limitWithoutAnswerMs = Math.min(Math.max(lostMs, silenceFactor * machine.pauseMs), hungMs)
-    const limitWithAnswerMs = Math.min(
+    const limitWithoutResponseMs = Math.min(
+      Math.max(lostMs, silenceFactor * machine.pauseMs),
+      hungMs,
+    )
+    const limitWithResponseMs = Math.min(
       Math.max(hungMs, silenceFactor * machine.agentSilenceMs),
       silenceLimitMax * hungMs,
     )
-    const silenceLimitMs = machine.isProbeUnanswered ? limitWithoutAnswerMs : limitWithAnswerMs
+    const silenceLimitMs = machine.isProbeUnanswered ? limitWithoutResponseMs : limitWithResponseMs
     const lostAtMs = Math.max(silentSinceMs + silenceLimitMs, machine.silentUntilMs)
     if (lostAtMs <= nowMs) due.push(machine.id)
     else checkAt(lostAtMs)

@@ -15,7 +15,7 @@ export interface HeartbeatTimes {
   readonly nowMs: number
 }
 
-/** Undefined while the answer is not known: the leader must have listened for `agentSilentMs` first. */
+/** Undefined while the response is not known: the leader must have listened for `agentSilentMs` first. */
 export function isAgentSilent({
   lastHeartbeatMs,
   electedMs,

@@ -22,7 +22,7 @@ export type BindingState =
   | 'current'
   /** The use of the address must be recorded. */
   | 'outdated'
-  /** The use of the address must be recorded before the client gets an answer. */
+  /** The use of the address must be recorded before the client gets a response. */
   | 'expired'
   /** Another machine may get the address. */
   | 'free'

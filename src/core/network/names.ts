@@ -26,7 +26,7 @@ export class NameTable {
   /**
    * The addresses of `name` for a container on `networks`. Undefined when no running container has the name there.
    *
-   * The answer lists the ready containers. While none is ready, it lists all running containers: the members of a
+   * The response lists the ready containers. While none is ready, it lists all running containers: the members of a
    * database cluster become healthy only after they have found each other, and some health checks call their own
    * service by name.
    */

@@ -123,7 +123,7 @@ export interface AddressRequest {
 
 /**
  * Chooses an address, and the engine network that contains it. Undefined when all addresses are used. The addresses of
- * the shared bridge are assigned round-robin, so that a client with an old DNS answer rarely reaches another container.
+ * the shared bridge are assigned round-robin, so that a client with an old DNS response rarely reaches another container.
  */
 export function chooseAddress(
   request: AddressRequest,

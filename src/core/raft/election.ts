@@ -249,7 +249,7 @@ function countVote(
     'info',
     () => `${id} received ${name}${granted ? '' : ' rejection'} from ${from} at term ${term}`,
   )
-  // A repeated answer does not replace the first one.
+  // A repeated response does not replace the first one.
   if (!votes.has(from)) votes.set(from, granted)
   state.trace('info', () => {
     const counted = voterIds(state.config).filter((voter) => votes.has(voter))

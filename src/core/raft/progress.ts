@@ -3,7 +3,7 @@
  * member.
  *
  *   probe      one message at a time, until the leader knows where the logs agree
- *   replicate  messages without waiting for answers, up to the inflight bounds
+ *   replicate  messages without waiting for responses, up to the inflight bounds
  *   snapshot   no messages until the snapshot has arrived or failed
  *
  * All transitions between the states are methods of this class.
@@ -110,8 +110,8 @@ export class Progress {
     assert(this.#state === 'snapshot', 'a snapshot was being sent')
     if (!ok) this.#pendingSnapshot = 0 as Index
     this.becomeProbe()
-    // After success the member's own answer tells how far its log reaches. Until that answer or the
-    // answer to a heartbeat arrives, the leader could only guess what to send. After a failure the
+    // After success the member's own response tells how far its log reaches. Until that response or the
+    // response to a heartbeat arrives, the leader could only guess what to send. After a failure the
     // leader waits too, because the connection may be broken.
     this.#paused = true
   }
@@ -128,7 +128,7 @@ export class Progress {
           this.inflights.add((this.#next - 1) as Index, bytes)
         }
         // An empty append beyond the inflight bound is a probe. After one probe the leader waits
-        // for an answer.
+        // for a response.
         this.#paused = this.inflights.full
         break
       case 'probe':
@@ -183,7 +183,7 @@ export class Progress {
     return true
   }
 
-  recordAnswer(nowMs: number): void {
+  recordResponse(nowMs: number): void {
     this.recentlyActive = true
     this.answeredAtMs = nowMs
   }

@@ -52,7 +52,7 @@ export function flushReads(state: RaftState): void {
   if (log.termAt(log.committed) !== state.term) return
   const isOnlyVoter = voterIds(state.config).every((id) => id === state.id)
   if (isOnlyVoter || state.options.readOnly === 'leaseBased') {
-    for (const read of reads.takeWaiting()) answer(state, read, log.committed)
+    for (const read of reads.takeWaiting()) respond(state, read, log.committed)
     return
   }
   const round = reads.beginRound(log.committed)
@@ -74,7 +74,7 @@ export function acknowledgeRound(state: RaftState, message: HeartbeatResponse): 
     id === state.id ? reads.round : state.progress.get(id)?.ackedRound,
   )
   assert(Number.isSafeInteger(round), 'a leader has voters')
-  for (const read of reads.confirm(round)) answer(state, read, read.index)
+  for (const read of reads.confirm(round)) respond(state, read, read.index)
 }
 
 /**
@@ -95,7 +95,7 @@ export function expireReads(state: RaftState): void {
   for (const readId of state.reads.expireForwarded(state.nowMs - timeoutMs)) fail(state, readId)
 }
 
-function answer(state: RaftState, read: Read, index: Index): void {
+function respond(state: RaftState, read: Read, index: Index): void {
   const { readId, nonce } = read
   if (read.from === state.id) state.otherEffects.push({ kind: 'readReady', readId, index })
   else reply(state, read.from, readId, nonce, index)

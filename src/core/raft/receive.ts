@@ -82,7 +82,7 @@ function receiveFromOlderTerm(state: RaftState, message: Message): void {
     // This message makes the leader step down, so that a leader can be elected in a later term.
     state.sendOnceDurable({ kind: 'newerTerm', from: id, to: message.from, term })
   } else if (message.kind === 'preVoteRequest') {
-    // Without an answer, a pre-candidate of an older term would ask for ever.
+    // Without a response, a pre-candidate of an older term would ask for ever.
     answerVoteRequest(state, message, false)
   } else {
     state.trace(

@@ -171,7 +171,7 @@ export function progressOfSender(
 /** Handles the acknowledgement of an append. Returns false when it changed nothing. */
 export function handleAppendAccepted(state: RaftState, progress: Progress, match: Index): boolean {
   assert(match <= state.log.lastIndex, 'no follower has more entries of this term than the leader')
-  progress.recordAnswer(state.nowMs)
+  progress.recordResponse(state.nowMs)
   const hasAdvanced = progress.maybeUpdate(match)
   // A member in the state `probe` that confirms the known `match` returns to `replicate`.
   if (!hasAdvanced && !(progress.match === match && progress.state === 'probe')) return false
@@ -235,7 +235,7 @@ export function handleAppendRejected(
   message: AppendRejected,
 ): void {
   const { rejected, hintIndex, hintTerm } = message
-  progress.recordAnswer(state.nowMs)
+  progress.recordResponse(state.nowMs)
   state.trace(
     'debug',
     () =>
@@ -262,7 +262,7 @@ export function handleAppendRejected(
  */
 export function handleHeartbeatResponse(state: RaftState, progress: Progress): void {
   assert(state.role === 'leader', 'only a leader handles responses')
-  progress.recordAnswer(state.nowMs)
+  progress.recordResponse(state.nowMs)
   progress.resume()
   const behind = progress.match < state.log.lastIndex
   if (behind || progress.state === 'probe') sendAppend(state, progress)
@@ -270,7 +270,7 @@ export function handleHeartbeatResponse(state: RaftState, progress: Progress): v
 
 export function handleSnapshotSent(state: RaftState, id: MemberId, ok: boolean): void {
   const progress = state.role === 'leader' ? state.progress.get(id) : undefined
-  // The member's own answer may have arrived before the driver's report.
+  // The member's own response may have arrived before the driver's report.
   if (progress?.state !== 'snapshot') return
   progress.endSnapshot(ok)
   state.trace(

@@ -12,12 +12,12 @@ import * as keyspace from './keyspace.ts'
 import { powerAfterRegistration } from './power-schemas.ts'
 import type { RecordKind, Stored } from './record.ts'
 import { type EventRecord, type MachineRecord, withOverrides } from './schemas.ts'
-import type { Command, Compare, KeyValue, Operation, RangeAnswer } from '../store/types.ts'
+import type { Command, Compare, KeyValue, Operation, RangeOutcome } from '../store/types.ts'
 
 /** The current records of the store. */
 export interface CurrentRecords {
   get(key: string): KeyValue | undefined
-  range(range: KeyRange): RangeAnswer
+  range(range: KeyRange): RangeOutcome
 }
 
 /** A read of one key, or of the range [`key`, `rangeEnd`). */

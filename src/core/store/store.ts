@@ -18,7 +18,7 @@ import type {
   ApplyResult,
   Command,
   EventBatch,
-  HistoryAnswer,
+  HistoryResponse,
   KeyValue,
   Lease,
   LeaseId,
@@ -27,7 +27,7 @@ import type {
   LogPosition,
   Operation,
   OperationResult,
-  RangeAnswer,
+  RangeOutcome,
   RangeRequest,
   RefusalReason,
   Transaction,
@@ -148,7 +148,7 @@ export class Store {
     this.#versions.skipTo(revision)
   }
 
-  range(request: RangeRequest): RangeAnswer {
+  range(request: RangeRequest): RangeOutcome {
     const fault = this.#faultOfRevision(request.revision)
     if (fault === 'compacted') return { kind: 'compacted', compactRevision: this.compactRevision }
     if (fault === 'futureRevision') return { kind: 'futureRevision', revision: this.revision }
@@ -172,7 +172,7 @@ export class Store {
    * time. Returns `compacted` when `from` is below the compact revision. While nothing was compacted, 0 means the first
    * revision.
    */
-  history(from: Revision, key: string, rangeEnd: string | undefined): HistoryAnswer {
+  history(from: Revision, key: string, rangeEnd: string | undefined): HistoryResponse {
     return this.#versions.read(from, key, rangeEnd)
   }
 

@@ -216,14 +216,14 @@ export type RefusalReason =
   | 'tooManyKeys'
   | 'malformed'
 
-export type RangeAnswer =
+export type RangeOutcome =
   | { readonly kind: 'range'; readonly result: RangeResult }
   /** `compactRevision` is the oldest revision that can still be read. */
   | { readonly kind: 'compacted'; readonly compactRevision: Revision }
   | { readonly kind: 'futureRevision'; readonly revision: Revision }
 
 /** A part of the history, for a watch that is catching up. */
-export type HistoryAnswer =
+export type HistoryResponse =
   | {
       readonly kind: 'history'
       readonly batches: readonly EventBatch[]

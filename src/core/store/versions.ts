@@ -13,7 +13,7 @@ import { assert } from '../../base/assert.ts'
 import { type Revision, revision as toRevision } from '../../base/ids.ts'
 import { OrderedMap } from './ordered-map.ts'
 import { type StoredItem, toStoredValue, toKeyValue } from './stored-value.ts'
-import type { EventBatch, HistoryAnswer, LeaseId, StoreEvent } from './types.ts'
+import type { EventBatch, HistoryResponse, LeaseId, StoreEvent } from './types.ts'
 
 export interface Version {
   readonly revision: Revision
@@ -245,7 +245,7 @@ export class Versions {
   }
 
   /** The changes in the range from revision `from` on: whole revisions in order, a bounded part at a time. */
-  read(from: Revision, key: string, end: string | undefined): HistoryAnswer {
+  read(from: Revision, key: string, end: string | undefined): HistoryResponse {
     if (from < this.#compactRevision)
       return { kind: 'compacted', compactRevision: this.#compactRevision }
     const batches: EventBatch[] = []

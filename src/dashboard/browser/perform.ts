@@ -21,7 +21,10 @@ export function actionPerformer(container: HTMLElement): Browser['perform'] {
   const show = (next: Outcome | undefined): void => {
     outcome = next
     render(
-      join(actionToConfirm && confirmationDialog(actionToConfirm, onAnswer), toast(outcome, show)),
+      join(
+        actionToConfirm && confirmationDialog(actionToConfirm, onResponse),
+        toast(outcome, show),
+      ),
       container,
     )
   }
@@ -35,7 +38,7 @@ export function actionPerformer(container: HTMLElement): Browser['perform'] {
     if (result.health === 'good')
       setTimeout(() => outcome === result && show(undefined), successShownMs)
   }
-  const onAnswer = (action: Action, isConfirmed: boolean): void => {
+  const onResponse = (action: Action, isConfirmed: boolean): void => {
     actionToConfirm = undefined
     if (isConfirmed) void run(action)
     else show(outcome)
@@ -56,12 +59,12 @@ export function actionPerformer(container: HTMLElement): Browser['perform'] {
 /** The focus begins on "Cancel", and the escape key cancels too. */
 const confirmationDialog = (
   action: Action,
-  onAnswer: (action: Action, isConfirmed: boolean) => void,
+  onResponse: (action: Action, isConfirmed: boolean) => void,
 ) =>
   dialog(
     {
       'aria-labelledby': 'question',
-      onClose: ({ currentTarget }) => onAnswer(action, currentTarget.returnValue === 'yes'),
+      onClose: ({ currentTarget }) => onResponse(action, currentTarget.returnValue === 'yes'),
     },
     h2({ id: 'question' }, action.question?.title),
     p(action.question?.text),

@@ -212,7 +212,7 @@ export class Agent {
   /**
    * Ends every loop and touches no container. First, the agent announces an expected downtime of `silentForMs`, so that
    * the members do not declare the machine lost in that time. 0 means that the machine is shutting down, so the
-   * members do not wait for it. The time limit for their answers is `announceTimeoutMs`, or `stopNoticeTimeoutMsMin` if
+   * members do not wait for it. The time limit for their responses is `announceTimeoutMs`, or `stopNoticeTimeoutMsMin` if
    * that is longer.
    */
   async stop({
@@ -555,7 +555,7 @@ export class Agent {
   #reconcile(cause: ReconcileCause): void {
     this.runs.update(this.#engineWatch.containers, this.#hostUnits.installedUnits)
     const actionRunner = this.#actionRunner
-    // Wait for the first answer of the engine, or its failure to answer. Otherwise the agent would report its
+    // Wait for the first response of the engine, or its failure to answer. Otherwise the agent would report its
     // units as unknown after each restart.
     const canBegin = !this.#stop.signal.aborted && this.#engineWatch.isFirstRequestDone
     if (actionRunner === undefined || !canBegin) return

@@ -262,19 +262,19 @@ export class Fence {
     const drop = [...this.#dropped]
     const deadlineMs = this.#deadlineMs === -Infinity ? undefined : this.#deadlineMs
     const guard = [...this.#guarded.values()]
-    const answer = await fencer.send({ deadlineMs, guard, drop })
+    const response = await fencer.send({ deadlineMs, guard, drop })
     const isFirst = !this.#isFirstRequestDone
     this.#isFirstRequestDone = true
-    const hasNewContainers = this.#recordFenced(answer.fenced)
+    const hasNewContainers = this.#recordFenced(response.fenced)
     for (const id of drop) {
       this.#dropped.delete(id)
       this.#reported.delete(id)
     }
     if (isFirst || hasNewContainers) onChange()
-    return answer
+    return response
   }
 
-  /** Returns true when the answer contains newly fenced containers. */
+  /** Returns true when the response contains newly fenced containers. */
   #recordFenced(fenced: readonly FencedContainer[]): boolean {
     const unreported = fenced.filter(({ id }) => !this.#reported.has(id))
     for (const container of unreported) {

@@ -10,7 +10,7 @@ import type { ReportedCondition } from '../../core/records/schemas.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
-import type { Heartbeat, HeartbeatAnswer } from '../replica/heartbeat-messages.ts'
+import type { Heartbeat, AgentHeartbeatResponse } from '../replica/heartbeat-messages.ts'
 import type { Reports } from './reports.ts'
 
 /** A voter, identified by its machine. */
@@ -23,7 +23,7 @@ export interface HeartbeatTransport {
   /** The known voters, in any order. */
   targets(): readonly HeartbeatTarget[]
   /** Rejects within about a second when the voter or its leader does not answer. */
-  send(target: HeartbeatTarget, heartbeat: Heartbeat): Promise<HeartbeatAnswer>
+  send(target: HeartbeatTarget, heartbeat: Heartbeat): Promise<AgentHeartbeatResponse>
 }
 
 export interface HeartbeatLoopOptions {
@@ -93,7 +93,7 @@ export class HeartbeatLoop {
   readonly #options: HeartbeatLoopOptions
   readonly #avoidUntilMs = new Map<MachineId, number>()
   readonly #unanswered = new Map<MachineId, number>()
-  /** The highest term in any answer. Answers with a lower term come from deposed leaders. */
+  /** The highest term in any response. Responses with a lower term come from deposed leaders. */
   #term = 0
   #bootId: string | undefined
   #lastAckedSentAtMs: number | undefined
@@ -208,7 +208,7 @@ export class HeartbeatLoop {
     this.#unanswered.set(machine, unanswered + 1)
     const sentMs = clock.monotonicMs()
     try {
-      this.#handleAnswer(await transport.send(target, heartbeat), versions, sentMs)
+      this.#handleResponse(await transport.send(target, heartbeat), versions, sentMs)
       this.#avoidUntilMs.delete(machine)
       metrics.observe('jangada_heartbeat_duration_seconds', clock.monotonicMs() - sentMs)
       return true
@@ -231,24 +231,24 @@ export class HeartbeatLoop {
     }
   }
 
-  #handleAnswer(
-    answer: HeartbeatAnswer,
+  #handleResponse(
+    response: AgentHeartbeatResponse,
     versions: ReadonlyMap<string, number>,
     sentMs: number,
   ): void {
     const { reports, clock, onRegister, onAcknowledged } = this.#options
-    if (answer.term < this.#term) return
-    if (answer.term > this.#term) {
-      this.#term = answer.term
+    if (response.term < this.#term) return
+    if (response.term > this.#term) {
+      this.#term = response.term
       // The new leader has received only the reports in this heartbeat, so send all others again.
       reports.resendAll(clock.monotonicMs())
     }
-    if (answer.isDuplicateIdentity === true) {
+    if (response.isDuplicateIdentity === true) {
       this.#options.onDuplicateIdentity()
       return
     }
     reports.markAcknowledged(versions)
-    if (answer.verdict === 'register') {
+    if (response.verdict === 'register') {
       onRegister()
       return
     }

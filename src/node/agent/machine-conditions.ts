@@ -193,7 +193,7 @@ export class MachineConditions {
     if (this.#diskChecks.has(disk)) return
     const timer = this.#options.clock.after(diskTimeoutMs, () => {
       check.isLate = true
-      if (disk === 'engine') this.#setWhyNotWritable(`no answer in ${diskTimeoutMs / 1000} s`)
+      if (disk === 'engine') this.#setWhyNotWritable(`no response in ${diskTimeoutMs / 1000} s`)
       this.#updateIfKnown()
     })
     const check = { isLate: false, timer }

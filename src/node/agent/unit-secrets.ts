@@ -16,8 +16,8 @@ import type { SecretFile, SecretFiles } from '../../ports/secret-files.ts'
 import { isSecretRefusal } from '../secrets/calls.ts'
 import type { SecretRequest } from '../secrets/secrets.ts'
 
-/** After this time without an answer, a start uses the values of the last start. */
-const answerTimeoutMs = 3000
+/** After this time without a response, a start uses the values of the last start. */
+const responseTimeoutMs = 3000
 const firstRetryMs = 1000
 /** Kept this long because, if a global unit's secret does not exist, every machine keeps asking for it. */
 const retryMsMax = 15_000
@@ -145,13 +145,13 @@ export class UnitSecrets {
     }
   }
 
-  async #withTimeout<T>(answer: Promise<T>): Promise<T> {
+  async #withTimeout<T>(response: Promise<T>): Promise<T> {
     const { clock } = this.#options
     return new Promise((resolve, reject) => {
-      const timer = clock.after(answerTimeoutMs, () => {
+      const timer = clock.after(responseTimeoutMs, () => {
         reject(new JangadaError('JGD_UNREACHABLE', 'no voter has answered in time'))
       })
-      answer.then(resolve, reject).finally(() => timer.cancel())
+      response.then(resolve, reject).finally(() => timer.cancel())
     })
   }
 

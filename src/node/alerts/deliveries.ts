@@ -1,8 +1,8 @@
 /**
  * The leader sends the stored notifications to the receivers. Each receiver gets them in order, and no receiver waits
  * for another. The leader records its position for each receiver after every attempt, so the next leader continues
- * there. Delivery is at least once: a notification is repeated if the receiver's answer is lost, or if the term ends
- * between the answer and the record of it.
+ * there. Delivery is at least once: a notification is repeated if the receiver's response is lost, or if the term ends
+ * between the response and the record of it.
  */
 import { CoalescedTask } from '../../base/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'

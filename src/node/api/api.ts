@@ -53,7 +53,7 @@ import type { ApiClient, Caller, RouteGroup, RoutePermissions } from './route.ts
 import { upToDateMs } from '../replica/freshness-check.ts'
 import { RecentCopy } from '../replica/recent-copy.ts'
 import { OpenRequests } from './open-requests.ts'
-import { errorAnswerSchema } from './error-answers.ts'
+import { errorResponseSchema } from './error-responses.ts'
 import { openApiRoute } from './openapi/openapi.ts'
 import { publicRoutes } from './status/public.ts'
 import { docsRoutes } from './static/docs.ts'
@@ -132,7 +132,7 @@ export function createApi(nodeContext: ApiContext): Api {
     prefix: '',
     answersHead: true,
     routes: [...routes, ...dashboardRoutes(context, routes), openApiRoute(context, () => groups)],
-    errorSchema: errorAnswerSchema,
+    errorSchema: errorResponseSchema,
     notFound,
     toErrorBody: (error, request, reply) => {
       const coded = codedError(context, request, error)

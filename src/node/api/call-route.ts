@@ -13,7 +13,7 @@ export interface RouteCall extends Pick<ApiRequest, 'url' | 'headers' | 'body'> 
   readonly client: ApiClient
 }
 
-export interface RouteAnswer {
+export interface RouteResponse {
   readonly status: number
   readonly headers: Readonly<Record<string, string>>
   /** Undefined for JSON. */
@@ -28,7 +28,7 @@ export interface RouteAnswer {
 export async function callRoute(
   api: { authorize(client: ApiClient, route: Route): Promise<Caller> },
   call: RouteCall,
-): Promise<RouteAnswer> {
+): Promise<RouteResponse> {
   const { group, route, params, client, url, headers } = call
   const reply = new RecordedReply()
   try {
@@ -37,10 +37,10 @@ export async function callRoute(
     const body = requireValid('body', route.schema.body, call.body)
     const { method } = route
     const request = { method, url, headers, client, caller, params, query, body }
-    return reply.toAnswer(await route.handler(request, reply))
+    return reply.toResponse(await route.handler(request, reply))
   } catch (error) {
     const failed = { method: route.method, url, client }
-    return reply.toAnswer(group.toErrorBody(error, failed, reply))
+    return reply.toResponse(group.toErrorBody(error, failed, reply))
   }
 }
 
@@ -82,7 +82,7 @@ export class RecordedReply implements ApiReply {
     return undefined
   }
 
-  toAnswer(value: unknown): RouteAnswer {
+  toResponse(value: unknown): RouteResponse {
     return {
       status: this.#status,
       headers: this.#headers,

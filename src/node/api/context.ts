@@ -28,7 +28,7 @@ import type { BootsOfNode } from '../boot/boots-call.ts'
 import type { BootRoutes } from '../boot/http.ts'
 import type { SendWakeOnLanFrom } from '../power/send-wake.ts'
 import type { RotationOutcome, RotationRequest } from '../enrol/rotate-ca.ts'
-import type { EnrolAnswer, EnrolRequest, RenewRequest } from '../enrol/messages.ts'
+import type { EnrolResponse, EnrolRequest, RenewRequest } from '../enrol/messages.ts'
 import type { UserCertificateRequest } from '../enrol/users.ts'
 import type { LogAccess } from '../logs/messages.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
@@ -72,7 +72,7 @@ export interface ApiContext {
   readonly metricsHistory: MetricsHistory
   readonly autoscalers: LeaderAutoscalers
   /** `POST /v1/enrol`. A machine without the CA's key forwards the request to a machine that has it. */
-  readonly enrol: (request: EnrolRequest, remoteAddress: string) => Promise<EnrolAnswer>
+  readonly enrol: (request: EnrolRequest, remoteAddress: string) => Promise<EnrolResponse>
   /** `POST /v1/renew`, forwarded in the same way. */
   readonly renew: (
     peer: PeerIdentity,

@@ -1,4 +1,4 @@
-/** Short forms of the typebox schemas that the answers of the API consist of. Each takes the text for the document. */
+/** Short forms of the typebox schemas that the responses of the API consist of. Each takes the text for the document. */
 import * as Type from 'typebox'
 
 const about = (description: string | undefined): Type.TSchemaOptions =>
@@ -41,7 +41,7 @@ export const component = <Properties extends Type.TProperties>(
 ): Type.TObject<Properties> => Type.Object(properties, { title, description })
 
 /**
- * The fields of a record's schema that `descriptions` names, with these descriptions. An answer uses them where it
+ * The fields of a record's schema that `descriptions` names, with these descriptions. A response uses them where it
  * passes on a record, or a part of one.
  */
 export function fieldsOf<Properties extends Type.TProperties, Name extends keyof Properties>(

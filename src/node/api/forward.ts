@@ -12,7 +12,7 @@ import type { Entropy } from '../../ports/entropy.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
 import type { Api } from './api.ts'
-import { callRoute, type RouteAnswer } from './call-route.ts'
+import { callRoute, type RouteResponse } from './call-route.ts'
 import {
   type ApiReply,
   type ApiRequest,
@@ -60,16 +60,16 @@ type ForwardedRequest = Type.Static<typeof requestSchema>
 const checkRequest = checker(requestSchema)
 const checkUpload = checker(Type.Object({ upload: text }))
 
-const answerSchema = Type.Object({
+const responseSchema = Type.Object({
   status: Type.Integer({ minimum: 100, maximum: 599 }),
   type: text,
   headers: texts,
 })
-const checkAnswer = checker(answerSchema)
+const checkResponse = checker(responseSchema)
 
 /** The response of a route with the access `open`, which needs no token. */
-interface OpenAnswer {
-  readonly head: Type.Static<typeof answerSchema>
+interface OpenResponse {
+  readonly head: Type.Static<typeof responseSchema>
   readonly body: Uint8Array
 }
 
@@ -91,7 +91,7 @@ export class ApiForwarder implements Forwarding {
   readonly #uploads = new Map<string, AsyncIterable<Uint8Array>>()
 
   /** In-flight responses to requests that need no token, by route, content type and query. */
-  readonly #openAnswers = new Map<string, Promise<OpenAnswer>>()
+  readonly #openResponses = new Map<string, Promise<OpenResponse>>()
   #openStreams = 0
 
   constructor(options: ApiForwarderOptions) {
@@ -104,7 +104,7 @@ export class ApiForwarder implements Forwarding {
       streamingCalls: new Map<string, StreamingHandler>([
         [
           forwardMethod,
-          (body, context, signal) => this.#answer(checkRequest(body), context, signal),
+          (body, context, signal) => this.#respond(checkRequest(body), context, signal),
         ],
         ['api.request-body', (body) => this.#takeUpload(checkUpload(body).upload)],
       ]),
@@ -147,9 +147,9 @@ export class ApiForwarder implements Forwarding {
     const chunks = this.#send(forwarded, client.disconnectSignal)
     const first = await chunks.next()
     if (first.done === true) {
-      throw new JangadaError('JGD_UNREACHABLE', 'the voter ended the request without an answer')
+      throw new JangadaError('JGD_UNREACHABLE', 'the voter ended the request without a response')
     }
-    const { status, type, headers } = checkAnswer(first.value)
+    const { status, type, headers } = checkResponse(first.value)
     if (route.access !== 'open' && status !== 401) client.onVerified?.()
     reply.code(status).headers(headers).type(type)
     return reply.stream(chunks as AsyncIterable<Uint8Array | string>)
@@ -168,17 +168,17 @@ export class ApiForwarder implements Forwarding {
     const type = /(^|,) *text\/html/.test(String(accept)) ? 'text/html' : '*/*'
     const query = schema.querystring === undefined ? {} : { ...(anyQuery as object) }
     const key = `${url} ${type} ${JSON.stringify(query)}`
-    let answer = this.#openAnswers.get(key)
-    if (answer === undefined) {
+    let response = this.#openResponses.get(key)
+    if (response === undefined) {
       // Routes without a query, such as `/status`, need no limit, and must not be refused because of the others.
-      const isFull = this.#openAnswers.size >= openRequestsMax
+      const isFull = this.#openResponses.size >= openRequestsMax
       if (isFull && schema.querystring !== undefined) throw tooManyOpenRequestsError()
-      answer = this.#requestOpen(prefix, url, query, type).finally(() =>
-        this.#openAnswers.delete(key),
+      response = this.#requestOpen(prefix, url, query, type).finally(() =>
+        this.#openResponses.delete(key),
       )
-      this.#openAnswers.set(key, answer)
+      this.#openResponses.set(key, response)
     }
-    const { head, body } = await answer
+    const { head, body } = await response
     reply.code(head.status).headers(head.headers).type(head.type)
     return body
   }
@@ -196,7 +196,7 @@ export class ApiForwarder implements Forwarding {
     url: string,
     query: ForwardedRequest['query'],
     accept: string,
-  ): Promise<OpenAnswer> {
+  ): Promise<OpenResponse> {
     const request: ForwardedRequest = {
       prefix,
       method: 'GET',
@@ -210,7 +210,7 @@ export class ApiForwarder implements Forwarding {
     }
     // Several clients share the response, so it is not cancelled when one of them disconnects.
     const chunks = this.#send(request, new AbortController().signal)
-    const head = checkAnswer((await chunks.next()).value)
+    const head = checkResponse((await chunks.next()).value)
     const parts: Uint8Array[] = []
     for await (const part of bytesOf(chunks)) parts.push(part)
     return { head, body: concat(parts) }
@@ -233,7 +233,7 @@ export class ApiForwarder implements Forwarding {
   }
 
   /** The voter's side: answers a request that a worker has forwarded. */
-  async *#answer(
+  async *#respond(
     request: ForwardedRequest,
     context: CallContext,
     signal: AbortSignal,
@@ -277,7 +277,7 @@ export class ApiForwarder implements Forwarding {
       })
     }
     const { upload, bearer, listener, address } = request
-    const answer = await callRoute(api, {
+    const response = await callRoute(api, {
       ...request,
       group,
       route,
@@ -295,9 +295,9 @@ export class ApiForwarder implements Forwarding {
         ...(bearer !== undefined && { bearer }),
       },
     })
-    const { status, headers, type = 'application/json; charset=utf-8' } = answer
+    const { status, headers, type = 'application/json; charset=utf-8' } = response
     yield { status, headers, type }
-    yield* answer.chunks ?? piecesOf(answer)
+    yield* response.chunks ?? piecesOf(response)
   }
 }
 
@@ -338,7 +338,7 @@ async function* bytesOf(items: AsyncIterable<unknown>): AsyncGenerator<Uint8Arra
   }
 }
 
-function* piecesOf({ value }: RouteAnswer): Generator<Uint8Array> {
+function* piecesOf({ value }: RouteResponse): Generator<Uint8Array> {
   if (value === undefined) return
   const body =
     value instanceof Uint8Array

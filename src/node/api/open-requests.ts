@@ -81,10 +81,10 @@ export class OpenRequests {
       client: clientWith(request.client, signal),
       body: upload === undefined ? request.body : untilAborted(upload, signal),
     }
-    const answer = (): unknown => route.handler(guarded, this.#replyOf(open, reply))
-    if (upload === undefined) return answer()
+    const respond = (): unknown => route.handler(guarded, this.#replyOf(open, reply))
+    if (upload === undefined) return respond()
     const end = this.begin(open)
-    return Promise.resolve().then(answer).finally(end)
+    return Promise.resolve().then(respond).finally(end)
   }
 
   #replyOf(open: OpenRequest, reply: ApiReply): ApiReply {

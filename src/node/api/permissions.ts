@@ -32,7 +32,7 @@ import { parseUnit } from '../../core/units/unit.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
-import type { PublicEvent } from './answers.ts'
+import type { PublicEvent } from './response-schemas.ts'
 import type { Caller } from './route.ts'
 
 export interface Permissions {

@@ -1,7 +1,7 @@
 /**
  * Describes the responses of a route for the API document. A JSON response is a typebox schema. The functions of
  * this file describe all other responses. Nothing checks or changes a response at run time: the compiler checks the
- * handler, and a test checks the answers of a running node.
+ * handler, and a test checks the responses of a running node.
  *
  * A schema with a `title` becomes a named component of the document. Titles must be unique.
  */

@@ -128,7 +128,7 @@ export interface ApiReply {
 export interface RouteSchema<
   Query extends TSchema = TSchema,
   Body extends TSchema = TSchema,
-  Answers extends Responses = Responses,
+  RouteResponses extends Responses = Responses,
 > {
   /** The name of the operation in the API document and in generated clients, such as `listUnits`. It never changes. */
   readonly operationId: string
@@ -148,7 +148,7 @@ export interface RouteSchema<
    * See `responses.ts`. The field is not fastify's `response`, for which fastify would compile serializers at the
    * start, and silently drop the fields that a schema lacks.
    */
-  readonly responses: Answers
+  readonly responses: RouteResponses
 }
 
 /** A route for pages or files. They are no API, so the API document leaves the route out. */
@@ -165,7 +165,7 @@ export interface Route<
   Url extends string = string,
   Query extends TSchema = TSchema,
   Body extends TSchema = TSchema,
-  Answers extends Responses = Responses,
+  RouteResponses extends Responses = Responses,
 > {
   /** GET also answers HEAD, unless an earlier route does. */
   readonly method: 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
@@ -200,11 +200,11 @@ export interface Route<
    * bytes, before it has arrived completely. `text`: any body is passed on as text.
    */
   readonly bodyFormat?: 'json' | 'bytes' | 'text'
-  readonly schema: RouteSchema<Query, Body, Answers> | HiddenSchema<Query, Body>
+  readonly schema: RouteSchema<Query, Body, RouteResponses> | HiddenSchema<Query, Body>
   handler(
     request: ApiRequest<Url, Query, Body>,
     reply: ApiReply,
-  ): Awaitable<NoInfer<BodyOf<Answers[keyof Answers & number]>>>
+  ): Awaitable<NoInfer<BodyOf<RouteResponses[keyof RouteResponses & number]>>>
 }
 
 /** The fields of a route that `auth.ts` needs. */
@@ -235,14 +235,14 @@ export interface Forwarding {
   ): Promise<unknown>
 }
 
-/** Infers the types of the parameters, the query, the body and the answer from the URL and the schemas. */
+/** Infers the types of the parameters, the query, the body and the response from the URL and the schemas. */
 export const route = <
   const Url extends string,
   Query extends TSchema = TSchema,
   Body extends TSchema = TSchema,
-  Answers extends Responses = Responses,
+  RouteResponses extends Responses = Responses,
 >(
-  definition: Route<Url, Query, Body, Answers>,
+  definition: Route<Url, Query, Body, RouteResponses>,
 ): Route => definition
 
 /** The body of a route that reads `bytes`; undefined when the client sent JSON, or nothing. */

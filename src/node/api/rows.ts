@@ -37,7 +37,7 @@ import type {
   PublicUnitRow,
   Staleness,
   UnitRow,
-} from './answers.ts'
+} from './response-schemas.ts'
 
 export const stalenessOf = (view: MemberView): Staleness =>
   view.hasQuorum ? false : { forMs: Math.round(view.staleForMs) }

@@ -52,7 +52,7 @@ export const unusedMsMax = 3_600_000
 const unusedPackMsMax = 30_000
 /** A restricted worker asks this often which packs it must keep. The leader records a new pack much sooner. */
 const heldPackCheckMs = 300_000
-const answerTimeoutMs = 5000
+const responseTimeoutMs = 5000
 /** A pack has a few megabytes at most. */
 const packTimeoutMs = 15_000
 /** The largest blob takes nine minutes at the speed of `readSlowly`. */
@@ -125,7 +125,7 @@ export class Blobs {
   async exists(digest: string): Promise<boolean> {
     if (await this.#hasAndDelayRemoval(digest)) return true
     for (const machine of this.#otherMembers) {
-      if (await this.#ask(machine, 'blob.has', digest, answerTimeoutMs)) return true
+      if (await this.#ask(machine, 'blob.has', digest, responseTimeoutMs)) return true
     }
     return false
   }
@@ -284,9 +284,9 @@ export class Blobs {
     const expired = stored.filter((digest) => this.#unusedMs(digest) >= heldPackCheckMs)
     if (expired.length === 0) return
     for (const member of this.#otherMembers) {
-      const answer = await this.#call(member, 'blob.listHeld', {}, answerTimeoutMs)
-      if (answer === undefined) continue
-      const held = new Set(checkDigests(answer))
+      const response = await this.#call(member, 'blob.listHeld', {}, responseTimeoutMs)
+      if (response === undefined) continue
+      const held = new Set(checkDigests(response))
       // All held packs then expire together, so that one question covers them.
       for (const digest of held) this.#unusedSinceMs.delete(digest)
       return this.#remove(expired, held)
@@ -382,9 +382,9 @@ export class Blobs {
     let calls: TransferStream | undefined
     try {
       calls = await this.#streams.take(machine)
-      const answer = await calls.call(method, body, timeoutMs)
+      const response = await calls.call(method, body, timeoutMs)
       this.#streams.release(machine, calls)
-      return answer
+      return response
     } catch (error) {
       calls?.close()
       this.#options.log.debug('cannot ask a machine about blobs', {

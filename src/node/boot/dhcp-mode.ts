@@ -141,12 +141,12 @@ export class DhcpModeWatch {
     this.#closed.abort()
   }
 
-  #onProbeEnd(answer: Ipv4 | undefined): void {
+  #onProbeEnd(response: Ipv4 | undefined): void {
     if (this.#closed.signal.aborted) return
     this.#hasProbeFailed = false
     const { link, knownServers, servers, onModeChange, onForeignServer } = this.#options
     const before = this.#otherServer
-    const after = updateAfterProbe(before, answer)
+    const after = updateAfterProbe(before, response)
     this.#otherServer = after
     this.#hasServedAlone ||= after.mode === 'full'
     knownServers.update(link, {

@@ -2,7 +2,7 @@
  * The connections over which machines download boot files.
  *
  * GRUB uses the same TCP ports after each start of a machine. If the machine was reset during a download, its old
- * connection is still open here, and GRUB gets no answer on that port. So the firmware's next DHCP request ends the old
+ * connection is still open here, and GRUB gets no response on that port. So the firmware's next DHCP request ends the old
  * connections.
  */
 import type { BootStep } from '../../core/netboot/boots/step.ts'

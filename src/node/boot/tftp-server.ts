@@ -41,7 +41,7 @@ export interface TftpServer {
 }
 
 /**
- * The number of transfers at the same time. Further clients get no answer, and firmware gives up after a few
+ * The number of transfers at the same time. Further clients get no response, and firmware gives up after a few
  * requests. So the limit covers as many machines as DHCP binds at the same time.
  */
 export const transfersMax = 1024
@@ -134,7 +134,7 @@ class Server implements TftpServer {
       return this.#refuse(from, errorCode.fileNotFound, 'no such file')
     }
     const client = `${from.address}:${from.port}`
-    // The first answer was lost or is late. The running transfer repeats it by itself.
+    // The first response was lost or is late. The running transfer repeats it by itself.
     const running = this.#transfers.get(client)
     if (running?.isBegunBy(request) === true) return this.#countDropped('repeated-request')
     // The client was reset, or wants another file. It would take blocks of the old transfer for those of the new one.

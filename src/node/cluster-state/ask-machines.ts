@@ -7,19 +7,19 @@ import type { Log } from '../../ports/log.ts'
 /** The largest number of machines that are asked at the same time. */
 const concurrentRequestsMax = 32
 
-export interface MachineAnswer<T> {
+export interface MachineResponse<T> {
   readonly machine: MachineRecord
   /** Undefined when the machine did not answer. */
-  readonly answer: T | undefined
+  readonly response: T | undefined
 }
 
-/** Resolves with one answer for each machine, sorted by name. */
+/** Resolves with one response for each machine, sorted by name. */
 export async function askMachines<T>(
   { log }: { readonly log: Log },
   machines: readonly MachineRecord[],
   ask: (machine: MachineId) => Promise<T>,
-): Promise<MachineAnswer<T>[]> {
-  const answers: MachineAnswer<T>[] = []
+): Promise<MachineResponse<T>[]> {
+  const responses: MachineResponse<T>[] = []
   const waiting = [...machines]
   const askOne = async ({ id }: MachineRecord): Promise<T | undefined> => {
     try {
@@ -32,9 +32,9 @@ export async function askMachines<T>(
   }
   const askWaiting = async (): Promise<void> => {
     for (let machine = waiting.shift(); machine !== undefined; machine = waiting.shift()) {
-      answers.push({ machine, answer: await askOne(machine) })
+      responses.push({ machine, response: await askOne(machine) })
     }
   }
   await Promise.all(Array.from({ length: concurrentRequestsMax }, askWaiting))
-  return answers.toSorted((a, b) => (a.machine.name < b.machine.name ? -1 : 1))
+  return responses.toSorted((a, b) => (a.machine.name < b.machine.name ? -1 : 1))
 }

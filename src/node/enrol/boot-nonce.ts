@@ -100,5 +100,5 @@ export function readNonceRequest(body: unknown): NonceRequest | undefined {
     : { mac, uuid, address, hasForeignAddress }
 }
 
-export const isBootNonce = (answer: unknown): answer is string =>
-  typeof answer === 'string' && readNonce(answer) !== undefined
+export const isBootNonce = (response: unknown): response is string =>
+  typeof response === 'string' && readNonce(response) !== undefined

@@ -40,7 +40,7 @@ import { openCloudConfig } from './cloud-configs.ts'
 import type { EnrolContext } from './context.ts'
 import type { ClusterCa } from './ca.ts'
 import { issueCertificate } from './issue.ts'
-import type { EnrolAnswer, EnrolRequest, MachineFacts } from './messages.ts'
+import type { EnrolResponse, EnrolRequest, MachineFacts } from './messages.ts'
 import { readPeersOf } from './peers.ts'
 import { type JoiningMachine, checkProof, type CheckedProof } from './proof.ts'
 
@@ -75,7 +75,7 @@ export async function enrol(
   context: EnrolContext,
   { proof, csrPem, facts }: EnrolRequest,
   remoteAddress: string,
-): Promise<EnrolAnswer> {
+): Promise<EnrolResponse> {
   const ca = await context.clusterKeys.requireCa()
   const csr = await context.crypto.readCsr(csrPem)
   if (csr === undefined) throw badRequest('the certificate request is not valid')
@@ -97,10 +97,10 @@ export async function enrol(
     const { profileChoice } = machineDecision
     return { ...decision, value: { ...decision.value, profileChoice } }
   })
-  const answer = await toAnswer(context, ca, outcome, joining)
-  if (answer.state === 'pending' || proof.kind === 'token') return answer
+  const response = await toResponse(context, ca, outcome, joining)
+  if (response.state === 'pending' || proof.kind === 'token') return response
   const cloudConfig = await openCloudConfig(context, outcome.profileChoice)
-  return { ...answer, ...(cloudConfig !== undefined && { cloudConfig }) }
+  return { ...response, ...(cloudConfig !== undefined && { cloudConfig }) }
 }
 
 const badRequest = (message: string): JangadaError => new JangadaError('JGD_BAD_REQUEST', message)
@@ -287,12 +287,12 @@ async function clusterWallMs({ clock, store, machineId }: EnrolContext): Promise
   return Math.max(0, clock.wallMs() - (clockCondition?.clockAheadMs ?? 0))
 }
 
-async function toAnswer(
+async function toResponse(
   context: EnrolContext,
   ca: ClusterCa,
   { machineId, roleCeiling, diskPermission }: Outcome,
   { publicKeySpki, facts }: JoiningMachine,
-): Promise<EnrolAnswer> {
+): Promise<EnrolResponse> {
   const { clusterId, crypto, store } = context
   const wallMs = await clusterWallMs(context)
   if (roleCeiling === undefined) return { state: 'pending', machineId, retryAfterMs, wallMs }

@@ -1,7 +1,7 @@
 /**
  * The joining machine's side of an admission. The machine knows the pin, which is the hash of the key of the
  * cluster's CA, and a proof that it may join: a join token, or the nonce from its boot script. It sends the
- * proof only to a server whose CA matches the pin (`ports/PinnedHttps`), and checks the answer before it
+ * proof only to a server whose CA matches the pin (`ports/PinnedHttps`), and checks the response before it
  * stores anything. A machine that must wait repeats its request.
  */
 import { fromUtf8, utf8 } from '../../base/bytes.ts'
@@ -19,10 +19,10 @@ import type { IdentityFiles } from './identity-files.ts'
 import {
   enrolBodyBytesMax,
   enrolPath,
-  isEnrolAnswer,
+  isEnrolResponse,
   isRemoteError,
   type Admitted,
-  type EnrolAnswer,
+  type EnrolResponse,
   type EnrolRequest,
   type MachineFacts,
   type Peer,
@@ -65,7 +65,7 @@ export interface JoinOutcome {
 }
 
 const requestTimeoutMs = 10_000
-/** The pause between two rounds in which no address gave a useful answer. It doubles, with jitter. */
+/** The pause between two rounds in which no address gave a useful response. It doubles, with jitter. */
 const backoffMsMin = 500
 const backoffMsMax = 15_000
 /** A waiting machine asks at least this often, so that it notices an approval soon. */
@@ -85,7 +85,7 @@ const temporaryErrors: ReadonlySet<ErrorCode> = new Set([
 
 /**
  * `jangada join`. Resolves when the machine is admitted, however long that takes. Rejects with JGD_USAGE
- * when the text is not a join token, JGD_PIN_MISMATCH, JGD_WRONG_CLUSTER when the answer does not match the
+ * when the text is not a join token, JGD_PIN_MISMATCH, JGD_WRONG_CLUSTER when the response does not match the
  * pin, the cluster's own refusal, or JGD_SHUTTING_DOWN when `signal` aborts.
  */
 export function joinWithToken(
@@ -180,24 +180,24 @@ async function join(
     const address = input.addresses[index]
     if (address === undefined)
       throw new JangadaError('JGD_USAGE', 'no address of the cluster was given')
-    const answer = await sendRequest(deps, { ...address, pin }, body)
-    if (answer instanceof JangadaError) {
-      if (!temporaryErrors.has(answer.code)) throw answer
+    const response = await sendRequest(deps, { ...address, pin }, body)
+    if (response instanceof JangadaError) {
+      if (!temporaryErrors.has(response.code)) throw response
       failures += 1
-      if (reported[index] !== answer.message) input.onRetry?.(answer)
-      reported[index] = answer.message
+      if (reported[index] !== response.message) input.onRetry?.(response)
+      reported[index] = response.message
       index = (index + 1) % input.addresses.length
       // The next address may answer, so pause only after all addresses have failed.
       const { length: count } = input.addresses
       if (failures % count === 0)
         await sleepWithJitter(deps, backoffOf(failures / count), input.signal)
-    } else if (answer.state === 'pending') {
+    } else if (response.state === 'pending') {
       // Keep polling the same node: it may be the machine's boot node, which reports each boot stage.
       failures = 0
-      input.onPending?.(answer.machineId)
-      await sleepWithJitter(deps, Math.min(answer.retryAfterMs, pollMsMax), input.signal)
+      input.onPending?.(response.machineId)
+      await sleepWithJitter(deps, Math.min(response.retryAfterMs, pollMsMax), input.signal)
     } else {
-      return checkAdmission(deps.crypto, answer, pin, input.key, expectedCluster)
+      return checkAdmission(deps.crypto, response, pin, input.key, expectedCluster)
     }
   }
 }
@@ -216,12 +216,12 @@ function sleepWithJitter(
   return sleep(clock, ms + entropy.integer(0, Math.ceil(ms / 4)), signal)
 }
 
-/** Returns the cluster's answer, or the `JangadaError` with which the request failed. Throws other errors. */
+/** Returns the cluster's response, or the `JangadaError` with which the request failed. Throws other errors. */
 async function sendRequest(
   { https }: JoinDeps,
   target: PinnedTarget,
   body: Uint8Array,
-): Promise<EnrolAnswer | JangadaError> {
+): Promise<EnrolResponse | JangadaError> {
   let response: PinnedResponse
   try {
     response = await https.request(target, {
@@ -237,9 +237,9 @@ async function sendRequest(
     throw error
   }
   const value = parseJson(response.body)
-  if (isEnrolAnswer(value)) return value
+  if (isEnrolResponse(value)) return value
   if (!isRemoteError(value)) {
-    return new JangadaError('JGD_INTERNAL', `unexpected answer (HTTP ${response.status})`)
+    return new JangadaError('JGD_INTERNAL', `unexpected response (HTTP ${response.status})`)
   }
   const { code, message, hint } = value.error
   const knownCode: ErrorCode = code in errorCodes ? (code as ErrorCode) : 'JGD_INTERNAL'
@@ -261,19 +261,19 @@ function parseJson(body: Uint8Array): unknown {
  */
 async function checkAdmission(
   crypto: Crypto,
-  answer: Admitted,
+  response: Admitted,
   pin: string,
   key: KeyPair,
   expectedCluster: string | undefined,
 ): Promise<JoinOutcome> {
-  const facts = await crypto.readCertificate(answer.certificatePem, answer.caCertificatePem)
-  const cluster = clusterId(expectedCluster ?? answer.clusterId)
-  const machine = machineId(answer.machineId)
+  const facts = await crypto.readCertificate(response.certificatePem, response.caCertificatePem)
+  const cluster = clusterId(expectedCluster ?? response.clusterId)
+  const machine = machineId(response.machineId)
   const verdict = facts === undefined ? undefined : checkCertificate(facts, cluster, machine)
-  const issuers = crypto.issuerKeyHashes(answer.certificatePem)
+  const issuers = crypto.issuerKeyHashes(response.certificatePem)
   const isPinned =
     facts !== undefined &&
-    issuers[0] === crypto.keyHashOf(answer.caCertificatePem) &&
+    issuers[0] === crypto.keyHashOf(response.caCertificatePem) &&
     issuers.includes(pin)
   if (!isPinned || facts.keyHash !== key.keyHash || verdict?.kind !== 'ours') {
     throw new JangadaError(
@@ -284,7 +284,8 @@ async function checkAdmission(
       },
     )
   }
-  const { roleCeiling, certificatePem, caCertificatePem, peers, disk, cloudConfig, wallMs } = answer
+  const { roleCeiling, certificatePem, caCertificatePem, peers, disk, cloudConfig, wallMs } =
+    response
   const { privateKeyPem } = key
   return {
     files: {

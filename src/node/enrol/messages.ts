@@ -87,9 +87,9 @@ const pendingSchema = Type.Object({
   wallMs: Type.Number({ minimum: 0 }),
 })
 
-export const enrolAnswerSchema = Type.Union([admittedSchema, pendingSchema])
+export const enrolResponseSchema = Type.Union([admittedSchema, pendingSchema])
 /** `admitted` is sent with status 200, `pending` with 202. */
-export type EnrolAnswer = Type.Static<typeof enrolAnswerSchema>
+export type EnrolResponse = Type.Static<typeof enrolResponseSchema>
 
 export const renewRequestSchema = Type.Object({
   csrPem: pem,
@@ -118,6 +118,6 @@ export function compileLazily<T>(compile: () => { Check(value: unknown): boolean
 }
 
 export const isEnrolRequest = compileLazily<EnrolRequest>(() => Compile(enrolRequestSchema))
-export const isEnrolAnswer = compileLazily<EnrolAnswer>(() => Compile(enrolAnswerSchema))
+export const isEnrolResponse = compileLazily<EnrolResponse>(() => Compile(enrolResponseSchema))
 export const isRenewRequest = compileLazily<RenewRequest>(() => Compile(renewRequestSchema))
 export const isRemoteError = compileLazily<RemoteError>(() => Compile(errorBodySchema))

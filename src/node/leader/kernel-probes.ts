@@ -19,7 +19,7 @@ import type { ControllerContext, LeaderTerm } from './context.ts'
  */
 const probingVotersMax = 2
 /** How long to wait for a voter: the duration of its probe, plus the round trip. */
-const voterAnswerMs = kernelProbeTimeoutMs + 50
+const voterResponseMs = kernelProbeTimeoutMs + 50
 
 /** A machine that is silent for longer than this counts as switched off or disconnected, not as paused. */
 const pauseMsMax = 600_000
@@ -152,7 +152,8 @@ export class KernelProbes {
     const request = async (): Promise<readonly string[]> => {
       try {
         const calls = await connections().callStreamTo(voter)
-        return checkProbe(await calls.call('heartbeat.probe', { machines }, voterAnswerMs)).machines
+        return checkProbe(await calls.call('heartbeat.probe', { machines }, voterResponseMs))
+          .machines
       } catch (error) {
         context.log.debug('a voter did not answer the request to probe machines', {
           cause: describeError(error),
@@ -162,7 +163,7 @@ export class KernelProbes {
     }
     return Promise.race([
       request(),
-      sleep(context.clock, voterAnswerMs, leaderTerm.signal).then(() => []),
+      sleep(context.clock, voterResponseMs, leaderTerm.signal).then(() => []),
     ])
   }
 }

@@ -24,7 +24,7 @@ import {
   checkTable,
   toBootIdentity,
   heartbeatStatus,
-  type RelayAnswer,
+  type RelayResponse,
   type RelayedHeartbeat,
   type UnitReport,
   type Verdict,
@@ -118,7 +118,7 @@ export class LivenessController {
   /**
    * Returns the verdicts in the order of `heartbeats`, after a quorum has confirmed this leader once more.
    */
-  async handleHeartbeats(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayAnswer> {
+  async handleHeartbeats(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayResponse> {
     const {
       context,
       leaderTerm,
@@ -258,8 +258,8 @@ export class LivenessController {
     const requests = others.map(async ({ machineId: machine }) => {
       try {
         const calls = await connections().callStreamTo(machine)
-        const answer = await calls.call('heartbeat.table', {}, tableTimeoutMs)
-        table.merge(readAges(answer), context.clock.monotonicMs())
+        const response = await calls.call('heartbeat.table', {}, tableTimeoutMs)
+        table.merge(readAges(response), context.clock.monotonicMs())
       } catch (error) {
         context.log.debug('cannot read the heartbeat table of a member', {
           cause: describeError(error),
@@ -415,5 +415,5 @@ function lostEvent(
   }
 }
 
-const readAges = (answer: unknown): HeartbeatAge[] =>
-  checkTable(answer).ages.map((each) => ({ ...each, machine: machineId(each.machine) }))
+const readAges = (response: unknown): HeartbeatAge[] =>
+  checkTable(response).ages.map((each) => ({ ...each, machine: machineId(each.machine) }))

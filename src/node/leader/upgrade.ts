@@ -21,7 +21,7 @@ import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { readImageVersions } from '../cluster-state/image-versions.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
 import type { RecordView } from '../cluster-state/record-view.ts'
-import type { UpgradeAnswer, UpgradeRequest } from '../upgrade/messages.ts'
+import type { UpgradeResponse, UpgradeRequest } from '../upgrade/messages.ts'
 import { viewOf } from './context.ts'
 import type { QuorumReport } from './quorum-report.ts'
 import { ImageSteps, type ImageStepsOptions, type Writes } from './upgrade-image.ts'
@@ -44,14 +44,14 @@ interface Views {
 export interface UpgradeControllerOptions extends ImageStepsOptions {
   readonly quorum: () => QuorumReport
   /** Tells a machine to get the release. Rejects when it does not answer. */
-  readonly upgradeMachine: (machine: MachineId, request: UpgradeRequest) => Promise<UpgradeAnswer>
+  readonly upgradeMachine: (machine: MachineId, request: UpgradeRequest) => Promise<UpgradeResponse>
 }
 
 export class UpgradeController {
   readonly #options: UpgradeControllerOptions
   readonly #imageSteps: ImageSteps
   /** The machine whose turn it is, and when it last answered this leader. */
-  #lastAnswer: { readonly machine: string; readonly attempt: number; atMs: number } | undefined
+  #lastResponse: { readonly machine: string; readonly attempt: number; atMs: number } | undefined
   /** When the last machine was upgraded in this term, or the beginning of the term. */
   #upgradedMs: number
   /** Why the upgrade waits, and since when. */
@@ -277,28 +277,28 @@ export class UpgradeController {
       return
     }
     const { to, attempt, source } = upgrade.value
-    if (this.#lastAnswer?.machine !== id || this.#lastAnswer.attempt !== attempt)
-      this.#lastAnswer = { machine: id, attempt, atMs: clock.monotonicMs() }
+    if (this.#lastResponse?.machine !== id || this.#lastResponse.attempt !== attempt)
+      this.#lastResponse = { machine: id, attempt, atMs: clock.monotonicMs() }
     // Workers are not used as sources: a restricted worker cannot read the record that says which binary it may send.
     const upgraded = all.filter(
       (each) => each.isUpgraded && each.status === 'ready' && each.role !== 'worker',
     )
     const sources = [...new Set([source, ...upgraded.map((each) => each.id)])]
     const request = { sha256: to.sha256, size: to.size, attempt }
-    let answer: UpgradeAnswer
+    let response: UpgradeResponse
     try {
-      answer = await this.#options.upgradeMachine(machineId(id), {
+      response = await this.#options.upgradeMachine(machineId(id), {
         ...request,
         sources: sources.filter((each) => each !== id).slice(0, sourcesMax),
       })
     } catch (error) {
-      if (clock.monotonicMs() - this.#lastAnswer.atMs < silentMsMax) return
+      if (clock.monotonicMs() - this.#lastResponse.atMs < silentMsMax) return
       await this.#fail(upgrade, id, `${name} does not answer: ${describeError(error)}`)
       return
     }
-    this.#lastAnswer.atMs = clock.monotonicMs()
-    if (answer.state === 'failed') await this.#fail(upgrade, id, `${name}: ${answer.reason}`)
-    if (answer.state === 'done') await this.#recordUpgraded(upgrade, id)
+    this.#lastResponse.atMs = clock.monotonicMs()
+    if (response.state === 'failed') await this.#fail(upgrade, id, `${name}: ${response.reason}`)
+    if (response.state === 'done') await this.#recordUpgraded(upgrade, id)
   }
 
   async #recordUpgraded(upgrade: Stored<UpgradeRecord>, id: string): Promise<void> {

@@ -62,9 +62,9 @@ export class VotersSteps {
     const id = memberId(index)
     const calls = await connections().callStreamTo(machine)
     assertStillLeading(leaderTerm)
-    const answer = await calls.call('member.prepare', { memberId: id }, prepareTimeoutMs)
+    const response = await calls.call('member.prepare', { memberId: id }, prepareTimeoutMs)
     this.#options.forgetReportedMember(machine)
-    const incarnation = (answer as { incarnation?: unknown }).incarnation
+    const incarnation = (response as { incarnation?: unknown }).incarnation
     if (typeof incarnation !== 'string') throw new Error('the machine returned no incarnation')
     const member: MemberRecord = {
       v: 1,

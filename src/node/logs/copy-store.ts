@@ -25,7 +25,7 @@ const stoppingMsMax = 120_000
 /** The memory of a copy besides its bytes. */
 const overheadBytes = 600
 const storeLimits = { totalBytes: 192 * 1024 * 1024, bytesPerMachine: 16 * 1024 * 1024 }
-/** The maximum number of copies in one answer. */
+/** The maximum number of copies in one response. */
 const listedMax = 4000
 
 export function encodeCopy(lines: readonly OutputLine[]): Uint8Array {

@@ -137,7 +137,7 @@ export class LogSource {
         hasMore ||= batch.isAfterGap === true
         onProgress()
       }
-      if (hanging.signal.aborted) throw new JangadaError('JGD_UNREACHABLE', 'no answer in time')
+      if (hanging.signal.aborted) throw new JangadaError('JGD_UNREACHABLE', 'no response in time')
     } catch (error) {
       this.#failure = this.#reasonOf(error)
       this.#runs.clear()

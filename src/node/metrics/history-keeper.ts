@@ -26,7 +26,7 @@ import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import { HistoryFiles } from './history-files.ts'
 import {
-  checkFramesAnswer,
+  checkFramesResponse,
   checkFramesRequest,
   checkGraph,
   checkLoads,
@@ -42,14 +42,14 @@ import { Recorder, reportIntervalMsMin, rowKeyOf } from './recorder.ts'
 const callTimeoutMs = 3000
 /** The other members give the leader this long to make its frames. */
 const copyDelayMs = 1000
-/** An answer has up to 1.6 MB, which takes this long at 0.5 Mbit/s. */
+/** A response has up to 1.6 MB, which takes this long at 0.5 Mbit/s. */
 const framesTimeoutMs = 30_000
 /**
- * An answer gets no more frames when it has this size, and the next request follows after a pause. So a new member that
+ * A response gets no more frames when it has this size, and the next request follows after a pause. So a new member that
  * copies a whole day does not fill the network.
  */
-const answerBytesMax = 262_144
-const answerPauseMs = 50
+const responseBytesMax = 262_144
+const responsePauseMs = 50
 /** `machineLoads` does not return older values. This covers the gap after an election. */
 const loadsAgeMsMax = 60_000
 /** `latestUsage` does not return older values. The limit tolerates one missed frame. */
@@ -119,7 +119,7 @@ export class HistoryKeeper implements MetricsHistory {
   #leaderClockOffsetMs: number | undefined
   /** The machines whose reports this member has accepted since `sinceMs` on the monotonic clock. */
   #reporters = { sinceMs: -Infinity, machines: new Set<string>() }
-  #loads: { readonly frame: Frame; readonly answer: Promise<MachineLoads> } | undefined
+  #loads: { readonly frame: Frame; readonly response: Promise<MachineLoads> } | undefined
 
   constructor(options: HistoryKeeperOptions) {
     this.#options = options
@@ -219,15 +219,15 @@ export class HistoryKeeper implements MetricsHistory {
     }
   }
 
-  /** Computes the answer once for each frame. */
+  /** Computes the response once for each frame. */
   async #loadsHere(): Promise<MachineLoads> {
     const { clock } = this.#options
     const frame = this.#history.latest('machines', this.#nowMs(), loadsAgeMsMax)
     if (frame === undefined) return { atMs: null, machines: [] }
     if (this.#loads?.frame !== frame) {
-      this.#loads = { frame, answer: new TimeSlices(clock).runToEnd(this.#loadsIn(frame)) }
+      this.#loads = { frame, response: new TimeSlices(clock).runToEnd(this.#loadsIn(frame)) }
     }
-    return this.#loads.answer
+    return this.#loads.response
   }
 
   *#loadsIn({ atMs, rows }: Frame): Generator<undefined, MachineLoads> {
@@ -325,7 +325,7 @@ export class HistoryKeeper implements MetricsHistory {
 
   /**
    * Uses a connection of its own, so that no heartbeat waits behind a frame. `onTime` gets the present of `machine` with
-   * each answer.
+   * each response.
    */
   async #copyFrames(machine: string, onTime?: (nowMs: number) => void): Promise<void> {
     const { clock, core, signal } = this.#options
@@ -333,17 +333,17 @@ export class HistoryKeeper implements MetricsHistory {
     try {
       while (!signal.aborted) {
         const request = { contents: this.#history.contents }
-        const answer = checkFramesAnswer(
+        const response = checkFramesResponse(
           await calls.call('metrics.frames', request, framesTimeoutMs),
         )
-        onTime?.(answer.nowMs)
+        onTime?.(response.nowMs)
         // The rows are copied, so that a frame does not keep the buffer of the connection in memory.
-        const frames = answer.frames.map((frame) => ({
+        const frames = response.frames.map((frame) => ({
           ...frame,
           rows: new Uint8Array(frame.rows),
         }))
-        if ((await this.#add(frames)) === 0 || !answer.hasMore) return
-        await sleep(clock, answerPauseMs, signal)
+        if ((await this.#add(frames)) === 0 || !response.hasMore) return
+        await sleep(clock, responsePauseMs, signal)
       }
     } finally {
       calls.close()
@@ -360,7 +360,7 @@ export class HistoryKeeper implements MetricsHistory {
     const frames: Frame[] = []
     let bytes = 0
     for (const frame of missing) {
-      if (bytes >= answerBytesMax) break
+      if (bytes >= responseBytesMax) break
       frames.push(frame)
       bytes += frame.rows.length
     }

@@ -50,7 +50,7 @@ export const checkFramesRequest = checker(
 )
 
 const bytes = Type.Refine(Type.Unsafe<Uint8Array>({}), (rows) => rows instanceof Uint8Array)
-export const checkFramesAnswer = checker(
+export const checkFramesResponse = checker(
   Type.Object({
     frames: Type.Array(Type.Object({ ...archiveFields, atMs: timeMs, rows: bytes })),
     hasMore: Type.Boolean(),
@@ -84,7 +84,7 @@ export const checkGraph = checker(
   }),
 )
 
-/** The answer to `metrics.loads`, which takes nothing. */
+/** The response to `metrics.loads`, which takes nothing. */
 const loadsSchema = Type.Object({
   /** When the values were recorded. Null when the cluster has no recent values. */
   atMs: Type.Union([Type.Number(), Type.Null()]),

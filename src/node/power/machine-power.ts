@@ -33,7 +33,7 @@ const checkWakeReport = checker(
     problem,
   }),
 )
-const checkShutdownAnswer = checker(Type.Object({ problem }))
+const checkShutdownResponse = checker(Type.Object({ problem }))
 
 export interface MachinePowerOptions {
   readonly machineId: MachineId
@@ -82,7 +82,7 @@ export class MachinePower {
    * failed, or with an empty string. Rejects when the machine does not answer.
    */
   readonly requestShutdown = async (machine: MachineId): Promise<string> =>
-    checkShutdownAnswer(await this.#call(machine, shutDownMethod)).problem
+    checkShutdownResponse(await this.#call(machine, shutDownMethod)).problem
 
   async #call(machine: MachineId, method: string): Promise<unknown> {
     const calls = await this.#options.core().connections.callStreamTo(machine)

@@ -51,8 +51,10 @@ export async function sendWake(
   // The records do not contain all addresses of a node. So if the nearest node is not on the link, another node may be.
   for (let start = 0, end = 1; start < nodes.length; start = end, end += batchSize) {
     const batch = nodes.slice(start, end)
-    const answers = await askMachines(context, batch, (id) => context.sendWakeOnLanFrom(id, target))
-    for (const { machine, answer: links = [] } of answers) {
+    const responses = await askMachines(context, batch, (id) =>
+      context.sendWakeOnLanFrom(id, target),
+    )
+    for (const { machine, response: links = [] } of responses) {
       if (links.length > 0) return { sender: machine, links }
     }
   }

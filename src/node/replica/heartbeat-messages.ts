@@ -153,16 +153,16 @@ export function checkRelay(body: unknown): Type.Static<typeof relaySchema> {
  */
 export type Verdict = 'ok' | 'register'
 
-export interface HeartbeatAnswer {
+export interface AgentHeartbeatResponse {
   readonly term: number
   readonly verdict: Verdict
   /** Another machine with the same identity was already running. */
   readonly isDuplicateIdentity?: true
 }
 
-export interface RelayAnswer {
+export interface RelayResponse {
   readonly term: number
   readonly verdicts: readonly Verdict[]
-  /** The indexes of the heartbeats for which `HeartbeatAnswer.isDuplicateIdentity` is true. */
+  /** The indexes of the heartbeats for which `AgentHeartbeatResponse.isDuplicateIdentity` is true. */
   readonly duplicates?: readonly number[]
 }

@@ -27,8 +27,8 @@ import {
 } from './heartbeat-messages.ts'
 import type {
   Heartbeat,
-  HeartbeatAnswer,
-  RelayAnswer,
+  AgentHeartbeatResponse,
+  RelayResponse,
   RelayedHeartbeat,
 } from './heartbeat-messages.ts'
 
@@ -52,14 +52,14 @@ const maxWaiting = 4096
 /** The leader's part: see `leader/liveness.ts`. */
 export type LeaderHeartbeatHandler = (
   heartbeats: readonly RelayedHeartbeat[],
-) => Promise<RelayAnswer>
+) => Promise<RelayResponse>
 
 interface PendingHeartbeat {
   readonly machine: MachineId
   readonly receivedAtMs: number
   readonly from: string | undefined
   readonly heartbeat: Heartbeat
-  readonly resolve: (answer: HeartbeatAnswer) => void
+  readonly resolve: (response: AgentHeartbeatResponse) => void
   readonly reject: (error: Error) => void
 }
 
@@ -118,7 +118,11 @@ export class HeartbeatRelay {
   }
 
   /** Receives a heartbeat directly from an agent. `machine` is the identity in the agent's certificate. */
-  receive(machine: string, heartbeat: Heartbeat, peer?: PeerIdentity): Promise<HeartbeatAnswer> {
+  receive(
+    machine: string,
+    heartbeat: Heartbeat,
+    peer?: PeerIdentity,
+  ): Promise<AgentHeartbeatResponse> {
     const from = peer?.remoteAddress
     if (this.#options.store() === undefined) return Promise.reject(notMemberError())
     if (!isMachineId(machine) || this.#waiting.length >= maxWaiting) {
@@ -183,8 +187,8 @@ export class HeartbeatRelay {
   /** Returns those of `machines` whose kernels respond to a probe from this machine. */
   async #probe(machines: readonly string[]): Promise<{ readonly machines: readonly string[] }> {
     const connections = this.#options.connections()
-    const answers = await Promise.all(machines.map((machine) => connections.probeKernel(machine)))
-    return { machines: machines.filter((_, at) => answers[at] === true) }
+    const responses = await Promise.all(machines.map((machine) => connections.probeKernel(machine)))
+    return { machines: machines.filter((_, at) => responses[at] === true) }
   }
 
   /** Sends the next frame at `dueMs`, unless it is due earlier. */
@@ -231,7 +235,7 @@ export class HeartbeatRelay {
     }
   }
 
-  async #sendToLeader(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayAnswer> {
+  async #sendToLeader(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayResponse> {
     const store = this.#options.store()
     if (store === undefined) throw notMemberError()
     const { leader, role } = store.member.leadership
@@ -239,17 +243,17 @@ export class HeartbeatRelay {
     const machine = leader === noMember ? undefined : store.cachedMachineOfLeader(leader)
     if (machine === undefined) throw new JangadaError('JGD_NOT_LEADER', 'no leader is known')
     const calls = await this.#options.connections().callStreamTo(machine)
-    return (await calls.call('heartbeat.relay', { heartbeats }, relayTimeoutMs)) as RelayAnswer
+    return (await calls.call('heartbeat.relay', { heartbeats }, relayTimeoutMs)) as RelayResponse
   }
 
-  #receiveRelayed(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayAnswer> {
+  #receiveRelayed(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayResponse> {
     for (const { machine, from } of heartbeats) {
       if (from !== undefined) this.#options.onAddressSeen(machine, from)
     }
     return this.#handleAsLeader(heartbeats)
   }
 
-  #handleAsLeader(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayAnswer> {
+  #handleAsLeader(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayResponse> {
     const handle = this.#options.handleAsLeader()
     if (handle === undefined) {
       return Promise.reject(new JangadaError('JGD_NOT_LEADER', 'this member is not the leader'))

@@ -11,7 +11,7 @@ import { type Disk, replaceFile } from '../../ports/disk.ts'
 import { checker } from './wire-schemas.ts'
 
 /** How long to wait for responses. Members may be unreachable because the whole rack is starting. */
-const answerTimeoutMs = 1000
+const responseTimeoutMs = 1000
 /**
  * The longest wait if only the process was restarted, and not the machine. The cluster may need
  * this member's vote to elect a leader, and without a leader, fencers kill healthy containers after
@@ -43,14 +43,14 @@ const lastHeartbeatSchema = Type.Object({
   hasEnded: Type.Boolean(),
   address: Type.String({ maxLength: 64 }),
 })
-const answerSchema = Type.Object({
+const responseSchema = Type.Object({
   /** The last heartbeat with this identity that the member received. */
   lastHeartbeat: Type.Optional(lastHeartbeatSchema),
   /** True on the leader, which receives every heartbeat. */
   isLeader: Type.Boolean(),
 })
-export type IdentityAnswer = Type.Static<typeof answerSchema>
-export const checkIdentityAnswer = checker(answerSchema)
+export type IdentityResponse = Type.Static<typeof responseSchema>
+export const checkIdentityResponse = checker(responseSchema)
 
 /**
  * `isRefused`: the asking machine found its identity in use and does not start. The request reports this to
@@ -65,7 +65,7 @@ export interface IdentityCheckOptions {
   readonly isRestart: boolean
   /** Other machines with members. */
   readonly members: readonly string[]
-  readonly ask: (machine: string) => Promise<IdentityAnswer>
+  readonly ask: (machine: string) => Promise<IdentityResponse>
   readonly clock: Clock
 }
 
@@ -98,14 +98,14 @@ export async function requireUnusedIdentity(options: IdentityCheckOptions): Prom
  * time limit.
  */
 function askAll({ bootId, isRestart, members, ask, clock }: IdentityCheckOptions) {
-  const heartbeats: NonNullable<IdentityAnswer['lastHeartbeat']>[] = []
+  const heartbeats: NonNullable<IdentityResponse['lastHeartbeat']>[] = []
   return new Promise<typeof heartbeats>((resolve) => {
     let waiting = members.length
     const finish = (): void => {
       timer.cancel()
       resolve(heartbeats)
     }
-    const timer = clock.after(isRestart ? restartTimeoutMs : answerTimeoutMs, finish)
+    const timer = clock.after(isRestart ? restartTimeoutMs : responseTimeoutMs, finish)
     const settle = (isEnough: boolean): void => {
       waiting -= 1
       if (isEnough || waiting === 0) finish()

@@ -60,12 +60,12 @@ export interface LeaderLeases {
 }
 
 /** Parses the response to `lease.timeToLive`. */
-export const parseTimeToLiveResponse = (answer: unknown): LeaseTimeToLive | undefined =>
-  (answer as { lease?: LeaseTimeToLive | null }).lease ?? undefined
+export const parseTimeToLiveResponse = (response: unknown): LeaseTimeToLive | undefined =>
+  (response as { lease?: LeaseTimeToLive | null }).lease ?? undefined
 
 /** Parses the response to `lease.keepAlive`. */
-export const parseKeepAliveResponse = (answer: unknown): boolean =>
-  (answer as { alive?: unknown } | null)?.alive === true
+export const parseKeepAliveResponse = (response: unknown): boolean =>
+  (response as { alive?: unknown } | null)?.alive === true
 
 export class MemberStore extends StoreWrites {
   readonly gate: QuotaGate
@@ -159,8 +159,8 @@ export class MemberStore extends StoreWrites {
 
   /** All members with a record in the store, including those that are no longer in the configuration. */
   knownMembers(): KnownMember[] {
-    const answer = this.#member.store.range(members.range)
-    return answer.kind === 'range' ? this.#directory.read(answer.result.items) : []
+    const response = this.#member.store.range(members.range)
+    return response.kind === 'range' ? this.#directory.read(response.result.items) : []
   }
 
   machineOf(id: MemberId): string | undefined {
@@ -223,8 +223,8 @@ export class MemberStore extends StoreWrites {
     if (machine === undefined) throw new JangadaError('JGD_NOT_LEADER', 'no leader is known')
     const calls = await this.#connections().callStreamTo(machine)
     const body = { command: encodeCommand(command) }
-    const answer = await withOutcomeUnknown(calls.call('store.propose', body, forwardTimeoutMs))
-    return answer as ApplyResult
+    const response = await withOutcomeUnknown(calls.call('store.propose', body, forwardTimeoutMs))
+    return response as ApplyResult
   }
 }
 

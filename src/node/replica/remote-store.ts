@@ -158,10 +158,10 @@ export class RemoteStore extends StoreWrites {
         try {
           const calls = await this.#options.connections().callStreamTo(machine)
           isConnected = true
-          const answer = await calls.call(method, body, callTimeoutMs)
+          const response = await calls.call(method, body, callTimeoutMs)
           this.#preferred = machine
           this.#isCutOff = false
-          return answer
+          return response
         } catch (error) {
           lastError = error
           const isOutcomeUnknown = isJangadaError(error, 'JGD_OUTCOME_UNKNOWN')

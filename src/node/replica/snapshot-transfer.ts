@@ -56,7 +56,7 @@ const checkPiece = checker(
 )
 const checkEnd = checker(Type.Object({ ...messageFields, whole: Type.Optional(receivedPart) }))
 /** The response to `snapshot.begin`. Releases that cannot resume leave out `taken`. */
-const checkBeginAnswer = checker(Type.Object({ taken: Type.Optional(receivedPart) }))
+const checkBeginResponse = checker(Type.Object({ taken: Type.Optional(receivedPart) }))
 
 export interface SnapshotSending {
   readonly message: SnapshotMessage
@@ -103,8 +103,8 @@ async function sendOnce(
   const { kind: _kind, ...body } = message
   const calls = await dial()
   const begin = { ...body, resume: mayResume }
-  const answer = checkBeginAnswer(await calls.call('snapshot.begin', begin, callTimeoutMs))
-  const received = answer.taken ?? nothingReceived
+  const response = checkBeginResponse(await calls.call('snapshot.begin', begin, callTimeoutMs))
+  const received = response.taken ?? nothingReceived
   let sent: ReceivedPart = nothingReceived
   for await (const piece of read()) {
     const skippedBytes = Math.min(piece.length, Math.max(0, received.bytes - sent.bytes))

@@ -12,7 +12,7 @@ import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
 import { prefixEnd } from '../../core/records/record.ts'
-import type { EventBatch, HistoryAnswer, StoreEvent } from '../../core/store/types.ts'
+import type { EventBatch, HistoryResponse, StoreEvent } from '../../core/store/types.ts'
 import type { WatchRequest } from './store-access.ts'
 
 /** The maximum bytes of keys and values in one watcher's queue. A single batch may be larger. */
@@ -49,7 +49,7 @@ export interface StoreHistory {
   readonly revision: Revision
   /** The oldest revision that can still be read. Compaction raises it. */
   readonly compactRevision: Revision
-  history(from: Revision, key: string, rangeEnd: string | undefined): HistoryAnswer
+  history(from: Revision, key: string, rangeEnd: string | undefined): HistoryResponse
 }
 
 export class WatchHub {
@@ -215,16 +215,16 @@ export class WatchHub {
     if (!watcher.isBehind) return []
     const history = this.#history()
     const { key, rangeEnd } = watcher.request
-    const answer = history.history(watcher.next, key, rangeEnd)
-    if (answer.kind === 'compacted') throw compactedError(watcher.next, answer.compactRevision)
-    watcher.next = answer.next
+    const response = history.history(watcher.next, key, rangeEnd)
+    if (response.kind === 'compacted') throw compactedError(watcher.next, response.compactRevision)
+    watcher.next = response.next
     // This runs in the same turn as the read of the history, so nothing is published in between.
-    watcher.isBehind = answer.next <= history.revision
-    const deliveredRevision = answer.batches.at(-1)?.revision ?? 0
+    watcher.isBehind = response.next <= history.revision
+    const deliveredRevision = response.batches.at(-1)?.revision ?? 0
     const isNewer =
       deliveredRevision < history.revision && history.revision >= watcher.request.fromRevision
-    if (watcher.isBehind || !isNewer) return answer.batches
-    return [...answer.batches, { revision: history.revision, events: [] }]
+    if (watcher.isBehind || !isNewer) return response.batches
+    return [...response.batches, { revision: history.revision, events: [] }]
   }
 
   #enqueue(watcher: Watcher, batch: EventBatch, bytes: number): void {

@@ -53,10 +53,10 @@ interface Voters {
 /** Asks the voters for a secret. Rejects like `askVoters`. */
 export async function askForSecret(voters: Voters, request: SecretRequest): Promise<Uint8Array> {
   const { enrol } = voters
-  const answer = await askVoters(voters, 'secret.open', request, () =>
+  const response = await askVoters(voters, 'secret.open', request, () =>
     openSecret(enrol, enrol.machineId, request),
   )
-  if (answer instanceof Uint8Array) return answer
+  if (response instanceof Uint8Array) return response
   throw new JangadaError('JGD_INTERNAL', 'a voter sent no secret')
 }
 

@@ -18,7 +18,7 @@ import {
   checkProgramRead,
   checkUpgradeRequest,
   readProgramMethod,
-  type UpgradeAnswer,
+  type UpgradeResponse,
   upgradeMethod,
   type UpgradeRequest,
 } from './messages.ts'
@@ -75,7 +75,7 @@ export class MachineUpgrade {
   }
 
   /** `body` comes from the leader. */
-  async handle(body: unknown): Promise<UpgradeAnswer> {
+  async handle(body: unknown): Promise<UpgradeResponse> {
     const request = checkUpgradeRequest(body)
     const { sha256, attempt } = request
     const { program, disk } = this.#options

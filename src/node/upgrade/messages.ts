@@ -15,7 +15,7 @@ const upgradeRequestSchema = Type.Object({
 export type UpgradeRequest = Type.Static<typeof upgradeRequestSchema>
 export const checkUpgradeRequest = checker(upgradeRequestSchema)
 
-const upgradeAnswerSchema = Type.Object({
+const upgradeResponseSchema = Type.Object({
   state: Type.Union([
     /** The machine copies or checks the binary, or its node is about to restart. */
     Type.Literal('working'),
@@ -26,8 +26,8 @@ const upgradeAnswerSchema = Type.Object({
   /** Why it has failed; otherwise empty. */
   reason: Type.String({ maxLength: 4096 }),
 })
-export type UpgradeAnswer = Type.Static<typeof upgradeAnswerSchema>
-export const checkUpgradeAnswer = checker(upgradeAnswerSchema)
+export type UpgradeResponse = Type.Static<typeof upgradeResponseSchema>
+export const checkUpgradeResponse = checker(upgradeResponseSchema)
 
 const imageRequestSchema = Type.Object({
   /** The digest of the new root image. */

@@ -19,12 +19,12 @@ export const streamingWindow = 64
 const bufferedItemBytesMax = 1_048_576
 /** A peer with more unread bytes than this gets only short responses. */
 const unreadBytesMax = 67_108_864
-const shortAnswerBytes = 65_536
+const shortResponseBytes = 65_536
 const pingEveryMs = 300
 /** A peer gets no ping if each side has sent something more recently than this. */
 const quietMs = 150
-/** `closeAfterAnswers` closes the stream after this time. A committed write is answered within a round trip. */
-const lastAnswersMs = 2000
+/** `closeAfterResponses` closes the stream after this time. A committed write is answered within a round trip. */
+const lastResponsesMs = 2000
 
 export interface CallStreamOptions {
   readonly methods: CallMethods
@@ -92,8 +92,8 @@ export class CallStream {
   #pingTimer: Timer | undefined
   #closed = false
   #closesWhenIdle = false
-  /** Set by `closeAfterAnswers`. From then on, nothing that the peer sends is read. */
-  #lastAnswersTimer: Timer | undefined
+  /** Set by `closeAfterResponses`. From then on, nothing that the peer sends is read. */
+  #lastResponsesTimer: Timer | undefined
 
   constructor(handshake: HandshakeResult, options: CallStreamOptions) {
     const { methods, clock, idleTimeoutMs, onClose } = options
@@ -128,7 +128,7 @@ export class CallStream {
   }
 
   /**
-   * Rejects with the `JangadaError` of the other side, with JGD_OUTCOME_UNKNOWN when no answer came in
+   * Rejects with the `JangadaError` of the other side, with JGD_OUTCOME_UNKNOWN when no response came in
    * `timeoutMs` or the stream broke, or with JGD_UNREACHABLE when the stream was closed before the call.
    */
   call(method: string, body: unknown, timeoutMs: number): Promise<unknown> {
@@ -140,7 +140,10 @@ export class CallStream {
       const timer = this.#clock.after(timeoutMs, () => {
         this.#outgoing.delete(id)
         reject(
-          new JangadaError('JGD_OUTCOME_UNKNOWN', `no answer to ${method} within ${timeoutMs} ms`),
+          new JangadaError(
+            'JGD_OUTCOME_UNKNOWN',
+            `no response to ${method} within ${timeoutMs} ms`,
+          ),
         )
       })
       this.#outgoing.set(id, { kind: 'call', resolve, reject, timer })
@@ -206,11 +209,11 @@ export class CallStream {
   }
 
   /**
-   * Ignores the peer from now on, but answers the calls that it has made, and closes the stream after `lastAnswersMs`.
+   * Ignores the peer from now on, but answers the calls that it has made, and closes the stream after `lastResponsesMs`.
    * Streaming calls get no more items, except those of `finishedMethods`. Returns the underlying stream. Idempotent.
    */
-  closeAfterAnswers(finishedMethods: readonly string[]): Stream {
-    this.#lastAnswersTimer ??= this.#clock.after(lastAnswersMs, () => this.close())
+  closeAfterResponses(finishedMethods: readonly string[]): Stream {
+    this.#lastResponsesTimer ??= this.#clock.after(lastResponsesMs, () => this.close())
     for (const call of this.#incoming.values()) {
       if (call !== 'call' && !finishedMethods.includes(call.method)) call.credit = 0
     }
@@ -218,7 +221,7 @@ export class CallStream {
   }
 
   #receive(bytes: Uint8Array): void {
-    if (this.#lastAnswersTimer !== undefined) return
+    if (this.#lastResponsesTimer !== undefined) return
     this.#receivedAtMs = this.#clock.monotonicMs()
     this.#stalledMs = 0
     const frames = this.#reader.push(bytes)
@@ -253,9 +256,9 @@ export class CallStream {
     switch (kind) {
       case frameKind.request:
         return this.#request(fields)
-      case frameKind.answer:
+      case frameKind.response:
       case frameKind.failure:
-        this.#settle(fields[0], kind === frameKind.answer, fields[1])
+        this.#settle(fields[0], kind === frameKind.response, fields[1])
         return true
       case frameKind.item:
       case frameKind.end:
@@ -330,7 +333,7 @@ export class CallStream {
     try {
       const handler = this.#methods.calls.get(method)
       if (handler === undefined) throw unknownMethodError(method)
-      this.#answer(id, method, await handler(body, { peer: this.peer, callsToPeer: this }))
+      this.#respond(id, method, await handler(body, { peer: this.peer, callsToPeer: this }))
     } catch (error) {
       this.#fail(id, error)
     } finally {
@@ -339,16 +342,16 @@ export class CallStream {
   }
 
   /** The request has already been executed, so a response that cannot be sent must not look like a refusal. */
-  #answer(id: number, method: string, body: unknown): void {
+  #respond(id: number, method: string, body: unknown): void {
     if (this.#closed) return
     try {
-      const frame = encodeFrame(frameKind.answer, packr.pack([id, body]))
-      if (frame.length > shortAnswerBytes && this.#stream.bufferedBytes > unreadBytesMax) {
-        throw new JangadaError('JGD_OVERLOADED', 'the peer has not read the earlier answers')
+      const frame = encodeFrame(frameKind.response, packr.pack([id, body]))
+      if (frame.length > shortResponseBytes && this.#stream.bufferedBytes > unreadBytesMax) {
+        throw new JangadaError('JGD_OVERLOADED', 'the peer has not read the earlier responses')
       }
       this.#write(frame)
     } catch (cause) {
-      const why = `${method} was executed, but its answer cannot be sent`
+      const why = `${method} was executed, but its response cannot be sent`
       throw new JangadaError('JGD_OUTCOME_UNKNOWN', why, { cause })
     }
   }
@@ -436,7 +439,7 @@ export class CallStream {
     if (this.#closed) return
     this.#closed = true
     this.#pingTimer?.cancel()
-    this.#lastAnswersTimer?.cancel()
+    this.#lastResponsesTimer?.cancel()
     for (const call of this.#outgoing.values()) {
       const error = new JangadaError('JGD_OUTCOME_UNKNOWN', 'the connection broke', { cause })
       if (call.kind === 'call') {

@@ -20,10 +20,10 @@ const checkEveryMs = 1000
 const searchEveryMs = 1000
 const searchEveryMsMax = 16_000
 /**
- * The maximum number of connections that search messages may cause at a time. A machine that gets no answer
+ * The maximum number of connections that search messages may cause at a time. A machine that gets no response
  * sends another message.
  */
-const answersMax = 16
+const responsesMax = 16
 /** The same address is not answered again for this long. */
 const answerAgainMs = 1000
 const searchPattern = /^jangada-call 1 ([0-9a-f]{32}) ([0-9a-f]{32})$/
@@ -47,7 +47,7 @@ export interface DiscoveryOptions {
 
 export class Discovery {
   readonly #options: DiscoveryOptions
-  /** Addresses that were answered lately. Invariant: at most `answersMax`. */
+  /** Addresses that were answered lately. Invariant: at most `responsesMax`. */
   readonly #answered = new Set<string>()
 
   constructor(options: DiscoveryOptions) {
@@ -93,7 +93,7 @@ export class Discovery {
     const { clusterId, machineId, isMember, connect, clock, log } = this.#options
     const [, cluster, machine] = searchPattern.exec(fromUtf8(message.subarray(0, 128))) ?? []
     if (cluster !== clusterId || machine === machineId || !isMember()) return
-    if (this.#answered.has(from) || this.#answered.size >= answersMax) return
+    if (this.#answered.has(from) || this.#answered.size >= responsesMax) return
     this.#answered.add(from)
     try {
       log.info('connected to a machine that was searching for members', {

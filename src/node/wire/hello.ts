@@ -14,7 +14,7 @@ export const helloSchema = Type.Object({
   clusterId: Type.String({ maxLength: 64 }),
   machineId: Type.String({ maxLength: 64 }),
   /**
-   * `bulk` carries large Raft appends, `control` all other Raft messages, and `calls` requests and answers.
+   * `bulk` carries large Raft appends, `control` all other Raft messages, and `calls` requests and responses.
    */
   purpose: Type.Union([Type.Literal('control'), Type.Literal('bulk'), Type.Literal('calls')]),
   /** The member that sends the hello, or 0 for a worker. */

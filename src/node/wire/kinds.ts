@@ -8,9 +8,9 @@ export const frameKind = {
   snapshotBegin: 11,
   snapshotChunk: 12,
   snapshotEnd: 13,
-  /** Begins a call. It gets `answer` or `failure`; a streaming call gets `item`s, then `end` or `failure`. */
+  /** Begins a call. It gets `response` or `failure`; a streaming call gets `item`s, then `end` or `failure`. */
   request: 20,
-  answer: 21,
+  response: 21,
   failure: 22,
   item: 23,
   end: 24,

@@ -39,7 +39,7 @@ const idleTimeoutsMs = {
   transfer: 15_000,
 }
 /**
- * How long `probeKernel` waits for an answer. Machines of one cluster are a few milliseconds apart, and a
+ * How long `probeKernel` waits for a response. Machines of one cluster are a few milliseconds apart, and a
  * kernel answers immediately.
  */
 export const kernelProbeTimeoutMs = 200
@@ -200,10 +200,10 @@ export class PeerConnections {
    */
   async probeKernel(machine: string): Promise<boolean | undefined> {
     const { addresses, streams } = this.#options
-    const answers = addresses
+    const responses = addresses
       .addressesOf(machine)
       .map((address) => streams.answersTcp(address, kernelProbeTimeoutMs))
-    if ((await Promise.all(answers)).includes(true)) return true
+    if ((await Promise.all(responses)).includes(true)) return true
     return addresses.hasReached(machine) ? false : undefined
   }
 
@@ -276,13 +276,13 @@ export class PeerConnections {
     return known.length === 0 ? `machine ${machine}` : known.join(' or ')
   }
 
-  /** Calls `CallStream.closeAfterAnswers` on the call streams that these peers have opened, and returns the streams. */
-  closeAfterAnswers(
+  /** Calls `CallStream.closeAfterResponses` on the call streams that these peers have opened, and returns the streams. */
+  closeAfterResponses(
     isRefused: (peer: PeerIdentity) => boolean,
     finishedMethods: readonly string[],
   ): Set<Stream> {
     const refused = [...this.#accepted].filter(({ peer }) => isRefused(peer))
-    return new Set(refused.map((calls) => calls.closeAfterAnswers(finishedMethods)))
+    return new Set(refused.map((calls) => calls.closeAfterResponses(finishedMethods)))
   }
 
   /** True after `close`: no connection is accepted or opened any more. */

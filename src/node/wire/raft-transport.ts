@@ -19,7 +19,7 @@ const bulkFromBytes = 64 * 1024
 /** A stream with more buffered bytes than this takes no messages until it drains. */
 const maxBufferedBytes = 8 * 1024 * 1024
 /**
- * A control stream without an answer for this long is closed. After a network cut, a new stream opens
+ * A control stream without a response for this long is closed. After a network cut, a new stream opens
  * immediately, but the kernel's retransmission on the old stream may pause for many seconds.
  */
 const unansweredMs = 1200

@@ -24,8 +24,8 @@ const proxySocket = 'jangada-docker-proxy.socket'
 const proxyService = 'jangada-docker-proxy.service'
 /** The proxy's `CacheDirectory=`. It loads native code from there, which `/run` may forbid. */
 export const proxyCacheDirectory = '/var/cache/jangada'
-/** An answer of systemd is reused for this long, unless a signal says that it has changed. */
-const answerLifetimeMs = 4000
+/** A response of systemd is reused for this long, unless a signal says that it has changed. */
+const responseLifetimeMs = 4000
 const stopPollMs = { min: 20, max: 500 }
 const sigkill = 9
 
@@ -43,8 +43,8 @@ export class SystemdHostUnits implements HostUnits {
   readonly #manager: SystemdManager
   /** A copy of the records. Undefined until they are read. */
   #owners: Map<string, HostUnitOwner> | undefined
-  readonly #statuses = new RecentAnswers<HostUnitStatus>()
-  readonly #loadable = new RecentAnswers<boolean>()
+  readonly #statuses = new RecentResponses<HostUnitStatus>()
+  readonly #loadable = new RecentResponses<boolean>()
   readonly #listeners = new Set<() => void>()
   #reloading: Promise<unknown> = Promise.resolve()
   #nextReload: Promise<void> | undefined
@@ -259,25 +259,25 @@ async function writeUnitFile(name: string, text: string): Promise<void> {
   await chmod(file, 0o644)
 }
 
-/** Keeps the answers to a question about units, so that a change of one unit does not cost calls for all. */
-class RecentAnswers<T> {
-  readonly #answers = new Map<string, { readonly atMs: number; readonly answer: Promise<T> }>()
+/** Caches the responses to a query about units, so that a change of one unit does not cost calls for all. */
+class RecentResponses<T> {
+  readonly #responses = new Map<string, { readonly atMs: number; readonly response: Promise<T> }>()
 
   get(name: string, ask: () => Promise<T>): Promise<T> {
     const nowMs = performance.now()
-    // The oldest answers come first.
-    for (const [each, { atMs }] of this.#answers) {
-      if (nowMs - atMs < answerLifetimeMs) break
-      this.#answers.delete(each)
+    // The oldest responses come first.
+    for (const [each, { atMs }] of this.#responses) {
+      if (nowMs - atMs < responseLifetimeMs) break
+      this.#responses.delete(each)
     }
-    const known = this.#answers.get(name) ?? { atMs: nowMs, answer: ask() }
-    this.#answers.set(name, known)
-    return known.answer
+    const known = this.#responses.get(name) ?? { atMs: nowMs, response: ask() }
+    this.#responses.set(name, known)
+    return known.response
   }
 
-  /** Forgets all answers if the argument is undefined. */
+  /** Forgets all responses if the argument is undefined. */
   forget(name: string | undefined): void {
-    if (name === undefined) this.#answers.clear()
-    else this.#answers.delete(name)
+    if (name === undefined) this.#responses.clear()
+    else this.#responses.delete(name)
   }
 }

@@ -3,7 +3,7 @@
  * requests. Error responses become a `JangadaError`.
  */
 import { type ErrorBody, JangadaError } from '../../base/errors.ts'
-import type { Listing } from '../../node/api/answers.ts'
+import type { Listing } from '../../node/api/response-schemas.ts'
 import type { ClientRequest, ClientResponse, HttpClient } from '../../ports/http-client.ts'
 import type { GlobalArguments } from './command.ts'
 import { connect, type ConnectionArguments } from './connection.ts'
@@ -14,7 +14,7 @@ import { type OperationRequest, Operations, type RequestQuery } from './generate
 export type QueryOf<Name extends keyof Operations> = NonNullable<Parameters<Operations[Name]>[0]>
 
 /** Larger than any response, even a list of 100,000 units with long names. */
-const answerBytesMax = 256 * 1024 * 1024
+const responseBytesMax = 256 * 1024 * 1024
 
 export class NodeClient extends Operations {
   readonly #open: () => Promise<HttpClient>
@@ -32,8 +32,8 @@ export class NodeClient extends Operations {
     this.#environment = environment
   }
 
-  protected override async requestJson<Answer>(request: OperationRequest): Promise<Answer> {
-    return this.#read<Answer>(await this.#send(request))
+  protected override async requestJson<Body>(request: OperationRequest): Promise<Body> {
+    return this.#read<Body>(await this.#send(request))
   }
 
   /** The response can be read while a body of bytes is still being sent. */
@@ -99,8 +99,8 @@ async function readAll({ chunks }: ClientResponse): Promise<string> {
   let bytes = 0
   for await (const chunk of chunks) {
     bytes += chunk.length
-    if (bytes > answerBytesMax) {
-      throw new JangadaError('JGD_TOO_LARGE', 'the answer of the node is larger than 256 MiB')
+    if (bytes > responseBytesMax) {
+      throw new JangadaError('JGD_TOO_LARGE', 'the response of the node is larger than 256 MiB')
     }
     parts.push(decoder.decode(chunk, { stream: true }))
   }

@@ -208,8 +208,8 @@ function addressIn(store: Store, member: MemberRecord): string {
 }
 
 function membersIn(store: Store): MemberRecord[] {
-  const answer = store.range(members.range)
-  const items = answer.kind === 'range' ? answer.result.items : []
+  const response = store.range(members.range)
+  const items = response.kind === 'range' ? response.result.items : []
   return items.flatMap((item) => members.read(item)?.value ?? [])
 }
 

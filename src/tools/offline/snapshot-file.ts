@@ -98,9 +98,9 @@ export function reportOf(clusterId: ClusterId, store: Store): StateReport {
 export function* keysUnder(store: Store, prefix: string): Generator<string> {
   const rangeEnd = prefixEnd(prefix)
   for (let key = prefix; ;) {
-    const answer = store.range({ key, rangeEnd, limit: 1000, keysOnly: true })
-    if (answer.kind !== 'range') return
-    const { items } = answer.result
+    const response = store.range({ key, rangeEnd, limit: 1000, keysOnly: true })
+    if (response.kind !== 'range') return
+    const { items } = response.result
     for (const item of items) yield item.key
     const last = items.at(-1)
     if (last === undefined) return

@@ -30,8 +30,8 @@ export async function engineInfo(initPid: number): Promise<EngineInfo> {
 
 /** Loads an image, like `docker load`. Throws `JGD_RACK` when the engine does not accept the file. */
 export async function loadImage(initPid: number, tarFile: string): Promise<void> {
-  const answer = await request(initPid, 'POST', '/images/load?quiet=1', tarFile)
-  if (answer.includes('"errorDetail"')) throw rackError(`docker load of ${tarFile}: ${answer}`)
+  const response = await request(initPid, 'POST', '/images/load?quiet=1', tarFile)
+  if (response.includes('"errorDetail"')) throw rackError(`docker load of ${tarFile}: ${response}`)
 }
 
 /** The container of a unit, as its engine reports it. */

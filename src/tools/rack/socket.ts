@@ -10,7 +10,7 @@ import { rackError, timeLimit } from './until.ts'
  */
 export const requestTimeoutMs = 30_000
 /** The maximum response size. The responses that the rack expects are far smaller. */
-const answerBytesMax = 8 * 1024 * 1024
+const responseBytesMax = 8 * 1024 * 1024
 
 export interface SocketRequest {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE'
@@ -36,7 +36,7 @@ export async function requestSocket(socketPath: string, options: SocketRequest):
   const what = `${options.method} ${options.path}`
   for await (const chunk of response as AsyncIterable<Buffer>) {
     bytes += chunk.length
-    if (bytes > answerBytesMax) throw rackError(`${what}: the answer is too long`)
+    if (bytes > responseBytesMax) throw rackError(`${what}: the response is too long`)
     parts.push(chunk)
   }
   const text = Buffer.concat(parts).toString()

@@ -18,7 +18,7 @@ const windowSetting = 4
 interface Waiter {
   readonly resolve: (ok: boolean) => void
   readonly reject: (error: Error) => void
-  answerBytes: number
+  responseBytes: number
 }
 
 /** `token` is sent with each call, as etcd's clients send theirs. */
@@ -60,7 +60,7 @@ export class GrpcConnection implements Connection {
     this.#nextStream += 2
     const { headers, message } = this.#callOf(operation)
     return new Promise((resolve, reject) => {
-      this.#waiting.set(stream, { resolve, reject, answerBytes: 0 })
+      this.#waiting.set(stream, { resolve, reject, responseBytes: 0 })
       this.#socket.cork()
       this.#socket.write(frameOf(frame.headers, flags.endHeaders, stream, headers))
       this.#pendingBodies.push({ stream, body: grpcMessage(message) })
@@ -108,11 +108,11 @@ export class GrpcConnection implements Connection {
 
   #handleFrame(kind: number, flag: number, stream: number, payload: Buffer): void {
     const waiter = this.#waiting.get(stream)
-    if (kind === frame.data && waiter !== undefined) waiter.answerBytes += payload.length
+    if (kind === frame.data && waiter !== undefined) waiter.responseBytes += payload.length
     if ((kind === frame.data || kind === frame.headers) && (flag & flags.endStream) !== 0) {
       this.#waiting.delete(stream)
       // The response to a failed call has only trailers.
-      waiter?.resolve(waiter.answerBytes > 0)
+      waiter?.resolve(waiter.responseBytes > 0)
     }
     if (kind === frame.reset) {
       this.#waiting.delete(stream)

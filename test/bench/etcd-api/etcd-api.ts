@@ -5,7 +5,7 @@
 import path from 'node:path'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { formatBearer, parseToken } from '../../../src/core/trust/token-text.ts'
-import type { TokenCreated } from '../../../src/node/api/answers.ts'
+import type { TokenCreated } from '../../../src/node/api/response-schemas.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { onInterrupt } from '../../../src/tools/rack/interrupt.ts'
 import { runOrThrow } from '../../../src/tools/rack/processes.ts'

@@ -28,10 +28,10 @@ function requestHealth(): Promise<number | string> {
   })
 }
 
-const answers: Promise<number | string>[] = []
+const responses: Promise<number | string>[] = []
 const startMs = performance.now()
 for (let count = 0; count < (Number(seconds) * 1000) / everyMs; count += 1) {
   await pause(Math.max(0, startMs + count * everyMs - performance.now()))
-  answers.push(requestHealth())
+  responses.push(requestHealth())
 }
-process.stdout.write(`${JSON.stringify(await Promise.all(answers))}\n`, () => process.exit())
+process.stdout.write(`${JSON.stringify(await Promise.all(responses))}\n`, () => process.exit())

@@ -78,16 +78,16 @@ async function neverRead(path: string): Promise<number> {
  * Runs one client, which sends requests at an even rate, one at a time. Returns the number of responses.
  */
 async function pollStatus(_: unknown, client: number): Promise<number> {
-  let answers = 0
+  let responses = 0
   let nextMs = performance.now() + (client / statusPerSecond) * 1000
   let socket: Socket | undefined
   while (performance.now() < endMs) {
     await pause(Math.max(0, nextMs - performance.now()))
     nextMs = Math.max(performance.now(), nextMs + (statusClients / statusPerSecond) * 1000)
     socket = socket?.writable === true ? socket : open(ports.plain)
-    if (await requestStatus(socket)) answers += 1
+    if (await requestStatus(socket)) responses += 1
   }
-  return answers
+  return responses
 }
 
 /**
@@ -116,6 +116,6 @@ function requestStatus(socket: Socket): Promise<boolean> {
   })
 }
 
-const answers = await loads[request.kind]()
+const responses = await loads[request.kind]()
 await pause(Math.max(0, endMs - performance.now()))
-process.stdout.write(`${JSON.stringify({ answers })}\n`, () => process.exit())
+process.stdout.write(`${JSON.stringify({ responses })}\n`, () => process.exit())

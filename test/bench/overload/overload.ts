@@ -60,7 +60,7 @@ interface LoadFigures {
   readonly lost: readonly string[]
   readonly grownMb: number
   /** The number of responses that the load clients received; 0 for loads that never read. */
-  readonly answers: number
+  readonly responses: number
 }
 
 export async function benchOverload(
@@ -112,8 +112,8 @@ async function prepare(rack: Rack): Promise<string> {
   const prefix = rack.host(loadHost).address.replace(/\.\d+$/, '')
   const address = `${prefix}${healthAddressSuffix}/24`
   await rack.sh(loadHost, ['ip', 'address', 'add', address, 'dev', 'eth0'])
-  const answer = await requestNode(rack, leader, 'POST', '/v1/tokens', { role: 'read' })
-  const token = parseToken((JSON.parse(answer) as { token: string }).token)
+  const response = await requestNode(rack, leader, 'POST', '/v1/tokens', { role: 'read' })
+  const token = parseToken((JSON.parse(response) as { token: string }).token)
   if (token === undefined) throw new Error('the node created a token that cannot be read')
   return formatBearer(token)
 }
@@ -139,7 +139,7 @@ async function measure(rack: Rack, request: LoadRequest): Promise<LoadFigures> {
     elections: (await statusOf(rack, observer)).term - term,
     lost: observed.lost,
     grownMb: observed.highestMb - beforeMb,
-    answers: (JSON.parse(load) as { answers: number }).answers,
+    responses: (JSON.parse(load) as { responses: number }).responses,
   }
 }
 
@@ -202,7 +202,7 @@ const shareInTime = ({ health }: LoadFigures): number =>
   health.filter((ms) => typeof ms === 'number' && ms <= inTimeMs).length / health.length
 
 function lineOf(result: LoadFigures): string {
-  const { kind, health, elections, lost, grownMb, answers } = result
+  const { kind, health, elections, lost, grownMb, responses } = result
   const share = (shareInTime(result) * 100).toFixed(1)
   const times = health.filter((ms) => typeof ms === 'number')
   const failures = Map.groupBy(
@@ -214,7 +214,7 @@ function lineOf(result: LoadFigures): string {
   return (
     `${kind}: ${share} % of /health within ${inTimeMs} ms, p99 ${p99} ms${failed.join('')}, ` +
     `${elections} elections, lost: ${lost.join(' ') || 'none'}, ${grownMb.toFixed(0)} MB more` +
-    (answers === 0 ? '' : `, ${answers} answers`)
+    (responses === 0 ? '' : `, ${responses} responses`)
   )
 }
 

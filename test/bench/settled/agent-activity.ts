@@ -9,7 +9,7 @@ import { rackError, until } from '../../../src/tools/rack/until.ts'
 const idleMs = 2000
 const pollMs = 500
 const settleTimeoutMs = 120_000
-const answerTimeoutMs = 30_000
+const responseTimeoutMs = 30_000
 
 interface Counters {
   /** Reconciliations, without the periodic ones. */
@@ -30,7 +30,7 @@ export type ActivityCounters = ReadonlyMap<string, Counters>
  * Retries `request` until it succeeds, so that one slow response does not end a long run. `request` must be idempotent.
  */
 export const retryRequest = <T>(rack: Rack, request: () => Promise<T>): Promise<T> =>
-  until(rack.clock, { what: 'a node answers', timeoutMs: answerTimeoutMs, pollMs: 200 }, request)
+  until(rack.clock, { what: 'a node answers', timeoutMs: responseTimeoutMs, pollMs: 200 }, request)
 
 export async function readCounters(rack: Rack): Promise<ActivityCounters> {
   const rows = hostNames(rack).map(async (host): Promise<[string, Counters]> => {

@@ -1,7 +1,7 @@
 /** Starts many units on a rack, waits for them, and changes them one by one. */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import type { UnitRow, UnitsAnswer } from '../../../src/node/api/answers.ts'
+import type { UnitRow, UnitsResponse } from '../../../src/node/api/response-schemas.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { retryRequest } from './agent-activity.ts'
 import { hostNames, jangada } from '../../../src/tools/rack/demo/expected-state.ts'
@@ -97,8 +97,8 @@ async function missingOf(rack: Rack, names: readonly string[]): Promise<UnitRow[
   const nameSet = new Set(names)
   for (const host of hostNames(rack)) {
     try {
-      const answer = await requestNode(rack, host, 'GET', '/v1/units')
-      const { units } = JSON.parse(answer) as UnitsAnswer
+      const response = await requestNode(rack, host, 'GET', '/v1/units')
+      const { units } = JSON.parse(response) as UnitsResponse
       return units.filter(({ name, active }) => nameSet.has(name) && active !== 'active')
     } catch {
       // This node did not answer in time. Try the next one.

@@ -57,7 +57,7 @@ t.test('firmware and iPXE get a boot file, and no address', (t) => {
   const script = `http://10.77.0.10:7380/boot/script.ipxe?mac=${mac}`
   t.match(discover(ipxe), { ...offer, options: [53, 54, 60, 97] })
   t.ok(String(discover(ipxe)['file']).startsWith(script))
-  t.match(discover(udhcpc), { reason: 'proxy-mode' }, 'an operating system gets no answer')
+  t.match(discover(udhcpc), { reason: 'proxy-mode' }, 'an operating system gets no response')
   t.end()
 })
 
@@ -73,8 +73,8 @@ t.test('the reply to a request on port 4011 goes to the source port', (t) => {
   t.match(summary(ask(4011, { client: udhcpc })), { reason: 'proxy-mode' })
   t.match(summary(ask(4011, { ciaddr: ip('192.0.2.1') })), { reason: 'off-link' })
   const chosenItem = [option.vendorInformation, fromHex('470480010000ff')] as const
-  const answer = ask(4011, { more: [chosenItem] })
-  const { options } = parse(answer.kind === 'reply' ? answer.reply.bytes : new Uint8Array())
+  const response = ask(4011, { more: [chosenItem] })
+  const { options } = parse(response.kind === 'reply' ? response.reply.bytes : new Uint8Array())
   t.equal(toHex(options.get(option.vendorInformation) ?? new Uint8Array()), '470480010000ff')
   t.end()
 })

@@ -84,7 +84,7 @@ t.test('options are agreed before the first block', (t) => {
   const transfer = newTransfer(new Uint8Array(10), 'tsize\x000\0blksize\x001024\0')
   const [offered] = sentPackets(transfer.start())
   t.equal(fromUtf8(assertPresent(offered, 'an OACK')), '\0\x06tsize\x0010\0blksize\x001024\0')
-  t.same(receive(transfer, ack(1)), [], 'ACK 0 is the only valid answer to an OACK')
+  t.same(receive(transfer, ack(1)), [], 'ACK 0 is the only valid response to an OACK')
   t.same(blocks(receive(transfer, ack(0))), [1])
   t.equal(outcome(receive(transfer, ack(1))), 'complete')
   t.end()

@@ -27,7 +27,7 @@ t.test('a response from before a removal is ignored after the member is re-added
   isolated.campaign(2)
   isolated.accept(2, 2)
   isolated.accept(3, 2)
-  const lateAnswer = {
+  const lateResponse = {
     ...isolated.last('append', 3),
     kind: 'appendAccepted',
     match: at(2),
@@ -41,7 +41,7 @@ t.test('a response from before a removal is ignored after the member is re-added
   isolated.member.syncAll()
   isolated.accept(2, 4)
   t.same(isolated.status.config.voters, [1, 2, 3])
-  isolated.receive(lateAnswer as never)
+  isolated.receive(lateResponse as never)
   const returned = isolated.status.progress.find((each) => each.id === 3)
   t.match(returned, { match: 0, state: 'probe' })
 })

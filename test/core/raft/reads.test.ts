@@ -10,8 +10,8 @@ const answeredReads = (isolated: IsolatedMember) =>
 
 function answerHeartbeat(isolated: IsolatedMember, from: number, readRound: number): void {
   const { session } = assertPresent(isolated.last('heartbeat', from), 'a heartbeat')
-  const answer = { kind: 'heartbeatResponse', session, readRound } as const
-  isolated.receive({ ...answer, from: id(from), term: isolated.status.term })
+  const response = { kind: 'heartbeatResponse', session, readRound } as const
+  isolated.receive({ ...response, from: id(from), term: isolated.status.term })
 }
 
 t.test('a read waits until the leader has committed an entry in its own term', async (t) => {
@@ -48,7 +48,7 @@ t.test('a single voter that lost its commit index serves no read at the stale in
   t.match(answeredReads(isolated), [{ readId: 1, index: 3 }])
 })
 
-t.test('an answer to an earlier round does not confirm a later read', async (t) => {
+t.test('a response to an earlier round does not confirm a later read', async (t) => {
   const isolated = new IsolatedMember()
   isolated.campaign(2)
   isolated.accept(2, 2)
@@ -154,7 +154,7 @@ t.test('a follower reads through its leader, and gives up if no response arrives
   t.match(failed, { id: follower.id, effect: { readId: lost } })
 })
 
-t.test('a restarted follower ignores answers to its earlier reads', async (t) => {
+t.test('a restarted follower ignores responses to its earlier reads', async (t) => {
   const isolated = new IsolatedMember()
   const leader = { from: id(2), term: term(2) }
   isolated.receive({

@@ -8,7 +8,7 @@ function startWeb(rules: Partial<UnitRules> = {}, machine = new TestMachine()) {
   machine.place('web.service', { rules: { restartsUnhealthy: true, ...rules } })
   machine.settle()
   const setHealth = (status: Health): void => {
-    const health = { status, output: 'no answer' }
+    const health = { status, output: 'no response' }
     machine.containers = machine.containers.map((each) => ({ ...each, health }))
   }
   /** Returns the kinds of the actions that follow these results of the health check. Waits for a restart. */
@@ -31,7 +31,7 @@ t.test('a container that was healthy is replaced, and that counts as a restart',
   t.has(state(), {
     active: 'deactivating',
     health: 'unhealthy',
-    message: 'its health check fails: "no answer"',
+    message: 'its health check fails: "no response"',
   })
   t.same(check('unhealthy'), ['remove', 'start'])
   t.has(state(), { active: 'active', restarts: 1 })

@@ -317,9 +317,9 @@ function anyOperation(localStore: LocalStore): fc.Arbitrary<Operation> {
 }
 
 function allItems({ store }: LocalStore): ReadonlyMap<string, KeyValue> {
-  const answer = store.range({ key: '', rangeEnd: '\uffff' })
-  if (answer.kind !== 'range') throw new Error('the store cannot be read')
-  return new Map(answer.result.items.map((item) => [item.key, item]))
+  const response = store.range({ key: '', rangeEnd: '\uffff' })
+  if (response.kind !== 'range') throw new Error('the store cannot be read')
+  return new Map(response.result.items.map((item) => [item.key, item]))
 }
 
 /**

@@ -111,11 +111,11 @@ t.test('versions skipped by a read at an old revision count toward the bound too
   t.match(third, { items: [{ key: 'b' }], more: false })
 })
 
-t.test('a sweep of compacted revisions changes no answer', async (t) => {
+t.test('a sweep of compacted revisions changes no response', async (t) => {
   // Transactions sweep a little in the first log. In the second, an open snapshot prevents all sweeping. The
   // third is swept completely.
   const logs = [new Log(), new Log(), new Log()] as const
-  const answers = logs.map((log, n) => {
+  const responses = logs.map((log, n) => {
     fill(log, 25_000)
     const pinned = log.store.snapshotChunks()
     if (n !== 1) pinned.return()
@@ -130,8 +130,8 @@ t.test('a sweep of compacted revisions changes no answer', async (t) => {
       readIn(log, get('k', 'l', compactRevision)),
     ]
   })
-  t.same(answers[1], answers[0], 'a snapshot holds the sweep back')
-  t.same(answers[2], answers[0], 'the sweep is complete')
+  t.same(responses[1], responses[0], 'a snapshot holds the sweep back')
+  t.same(responses[2], responses[0], 'the sweep is complete')
 })
 
 t.test('compacted keys that are not yet swept are examined a few times at most', async (t) => {

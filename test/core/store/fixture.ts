@@ -64,12 +64,12 @@ export const itemsOf = (result: RangeResult): string[] =>
   result.items.map(({ key, value }) => `${key}=${fromUtf8(value)}`)
 
 export function read(store: Store, key: string, rangeEnd?: string, at?: number): string[] | string {
-  const answer = store.range({
+  const response = store.range({
     key,
     ...(rangeEnd === undefined ? {} : { rangeEnd }),
     ...(at === undefined ? {} : { revision: revision(at) }),
   })
-  return answer.kind === 'range' ? itemsOf(answer.result) : answer.kind
+  return response.kind === 'range' ? itemsOf(response.result) : response.kind
 }
 
 /** One line for each event, such as `revision: key=new`. */
@@ -90,11 +90,11 @@ export function readableStateOf(store: Store): unknown {
   }
   const batches: EventBatch[] = []
   for (let from = store.compactRevision; ;) {
-    const answer = store.history(from, '\0', '\uffff')
-    if (answer.kind === 'compacted') throw new Error('cannot read from the compact revision on')
-    batches.push(...answer.batches)
-    if (answer.next > store.revision) break
-    from = answer.next
+    const response = store.history(from, '\0', '\uffff')
+    if (response.kind === 'compacted') throw new Error('cannot read from the compact revision on')
+    batches.push(...response.batches)
+    if (response.next > store.revision) break
+    from = response.next
   }
   const leases = store.leasesAfter('', Infinity)
   return {

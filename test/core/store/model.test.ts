@@ -136,9 +136,9 @@ t.test('the store equals the plain model at every revision that can be read', as
       }
       // Replaying the retained events on the state just before the compact revision must produce the current state.
       const replayed = new Map(model.states[Math.max(0, model.compactRevision - 1)])
-      const answer = log.store.history(revision(model.compactRevision), '\0', '\uffff')
-      if (answer.kind !== 'history') throw new Error('cannot read from the compact revision on')
-      for (const { events } of answer.batches) {
+      const response = log.store.history(revision(model.compactRevision), '\0', '\uffff')
+      if (response.kind !== 'history') throw new Error('cannot read from the compact revision on')
+      for (const { events } of response.batches) {
         for (const event of events) {
           const at = event.kind === 'put' ? event.item.key : event.key
           if (event.kind === 'delete') replayed.delete(at)

@@ -11,7 +11,7 @@ import type {
   KeyValue,
   Operation,
   OperationResult,
-  RangeAnswer,
+  RangeOutcome,
   RangeRequest,
   RangeResult,
   RefusalReason,
@@ -69,7 +69,7 @@ export class PlainModel {
     }
   }
 
-  range(request: RangeRequest): RangeAnswer {
+  range(request: RangeRequest): RangeOutcome {
     const fault = this.#faultOf(request)
     if (fault === 'compacted')
       return { kind: 'compacted', compactRevision: toRevision(this.compactRevision) }

@@ -36,8 +36,8 @@ t.test('only transactions that change something get a new revision', async (t) =
   t.equal(log.store.revision, 1)
   log.write(put('a', '1'))
   t.equal(log.store.revision, 2, 'writing the same value again is a change')
-  const answer = log.store.range({ key: 'a' })
-  t.match(answer, { result: { items: [{ createRevision: 1, modRevision: 2, version: 2 }] } })
+  const response = log.store.range({ key: 'a' })
+  t.match(response, { result: { items: [{ createRevision: 1, modRevision: 2, version: 2 }] } })
   log.write(deletion('a'))
   log.write(put('a', '3'))
   t.match(log.store.range({ key: 'a' }), { result: { items: [{ createRevision: 4, version: 1 }] } })
@@ -201,10 +201,10 @@ t.test('a watch catches up in parts, without gaps or repeats', async (t) => {
   let from = revision(0)
   let calls = 0
   while (from <= log.store.revision) {
-    const answer = log.store.history(from, 'a', 'b')
-    if (answer.kind !== 'history') throw new Error('the history was compacted')
-    revisions.push(...answer.batches.map((batch) => batch.revision))
-    from = answer.next
+    const response = log.store.history(from, 'a', 'b')
+    if (response.kind !== 'history') throw new Error('the history was compacted')
+    revisions.push(...response.batches.map((batch) => batch.revision))
+    from = response.next
     calls += 1
   }
   t.ok(calls > 1)
@@ -291,6 +291,6 @@ t.test('a stored value does not keep its log entry in memory', async (t) => {
   const log = new Log()
   const buffer = new Uint8Array(1_000_000).fill(7)
   log.write({ kind: 'put', key: 'a', value: buffer.subarray(10, 20) })
-  const answer = log.store.range({ key: 'a' })
-  t.equal(answer.kind === 'range' && answer.result.items[0]?.value.buffer.byteLength, 10)
+  const response = log.store.range({ key: 'a' })
+  t.equal(response.kind === 'range' && response.result.items[0]?.value.buffer.byteLength, 10)
 })

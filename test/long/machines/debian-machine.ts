@@ -67,8 +67,8 @@ export async function bootDebian(options: DebianMachineOptions): Promise<DebianM
 
   const run = async (script: string, timeoutMs = commandMsMax): Promise<CommandResult> => {
     stdin.write(`${Buffer.from(script).toString('base64')}\n`)
-    const answer = await nextLine(script, timeoutMs)
-    const [code = '', output = ''] = answer.split(' ')
+    const response = await nextLine(script, timeoutMs)
+    const [code = '', output = ''] = response.split(' ')
     return { code: Number(code), output: Buffer.from(output, 'base64').toString('utf8') }
   }
   while ((await nextLine('the machine boots', bootMsMax)) !== 'ready');

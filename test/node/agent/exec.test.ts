@@ -9,11 +9,11 @@ t.test('commands that are still starting count towards the limit', async (t) => 
   fixture.agent.start()
   await fixture.untilState('work.service', 'active/running')
   const { engine } = fixture
-  const pendingAnswer = Promise.withResolvers<never>()
+  const pendingResponse = Promise.withResolvers<never>()
   let execCalls = 0
   engine.exec = (): Promise<never> => {
     execCalls += 1
-    return pendingAnswer.promise
+    return pendingResponse.promise
   }
   const run = async (number: number): Promise<string> => {
     const session = String(number).padStart(32, '0')
@@ -37,7 +37,7 @@ t.test('commands that are still starting count towards the limit', async (t) => 
     resize: () => Promise.resolve(),
     exitCode: () => Promise.resolve(0),
   }
-  pendingAnswer.resolve(finishedProcess as never)
+  pendingResponse.resolve(finishedProcess as never)
   const codes = await fixture.time.runUntilSettled(Promise.all(runs.slice(0, 64)), 60_000)
   t.same(new Set(codes), new Set(['exit']))
   t.equal(

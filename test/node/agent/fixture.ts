@@ -11,7 +11,10 @@ import type { AgentOptions } from '../../../src/node/agent/agent-options.ts'
 import { readEvents } from '../../../src/node/cluster-state/events.ts'
 import { eventsMax } from '../../../src/node/leader/housekeeping.ts'
 import type { HeartbeatTarget } from '../../../src/node/agent/heartbeat.ts'
-import type { Heartbeat, HeartbeatAnswer } from '../../../src/node/replica/heartbeat-messages.ts'
+import type {
+  Heartbeat,
+  AgentHeartbeatResponse,
+} from '../../../src/node/replica/heartbeat-messages.ts'
 import type { Containers } from '../../../src/ports/containers.ts'
 import type { Host } from '../../../src/ports/host.ts'
 import type { Log } from '../../../src/ports/log.ts'
@@ -78,7 +81,7 @@ export class AgentFixture {
     Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no voter answers'))
   readonly heartbeats: SentHeartbeat[] = []
   voters: readonly MachineId[] = [ownId, machineId('2'.repeat(32)), machineId('3'.repeat(32))]
-  answer: (to: MachineId, heartbeat: Heartbeat) => Promise<HeartbeatAnswer> = () =>
+  respond: (to: MachineId, heartbeat: Heartbeat) => Promise<AgentHeartbeatResponse> = () =>
     Promise.resolve({ term: 1, verdict: 'ok' })
   bootId = 'boot-1'
   agent: Agent
@@ -127,7 +130,7 @@ export class AgentFixture {
         targets: () => this.voters.map((machine): HeartbeatTarget => ({ machine })),
         send: ({ machine }, heartbeat) => {
           this.heartbeats.push({ to: machine, atMs: this.time.nowMs, heartbeat })
-          return this.answer(machine, heartbeat)
+          return this.respond(machine, heartbeat)
         },
       },
       openSecret: (request) => this.openSecret(request),
@@ -176,8 +179,8 @@ export class AgentFixture {
     }
   }
 
-  #engineDisk<T>(answer: T): Promise<T> {
-    return this.engineDiskHangs ? new Promise(() => undefined) : Promise.resolve(answer)
+  #engineDisk<T>(response: T): Promise<T> {
+    return this.engineDiskHangs ? new Promise(() => undefined) : Promise.resolve(response)
   }
 
   /** Stops the agent and starts a new one, as an upgrade of the binary does. */

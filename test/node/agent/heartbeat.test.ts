@@ -55,9 +55,9 @@ t.test('the first heartbeat does not wait for the engine or the store', async (t
 t.test('an agent sends its heartbeats to another voter if one does not answer', async (t) => {
   const fixture = new AgentFixture()
   const silent = new Set<string>()
-  fixture.answer = (to) =>
+  fixture.respond = (to) =>
     silent.has(to)
-      ? Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no answer'))
+      ? Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no response'))
       : Promise.resolve({ term: 1, verdict: 'ok' })
   fixture.agent.start()
   await fixture.time.runFor(300)
@@ -71,7 +71,7 @@ t.test('an agent sends its heartbeats to another voter if one does not answer', 
 
 t.test('unit states are reported until they are acknowledged', async (t) => {
   const fixture = new AgentFixture()
-  fixture.answer = () => Promise.reject(new JangadaError('JGD_NOT_LEADER', 'there is no leader'))
+  fixture.respond = () => Promise.reject(new JangadaError('JGD_NOT_LEADER', 'there is no leader'))
   fixture.place('web.service', sleeping)
   fixture.agent.start()
   await fixture.untilState('web.service', 'active/running')
@@ -79,7 +79,7 @@ t.test('unit states are reported until they are acknowledged', async (t) => {
   const [report] = fixture.heartbeats.at(-1)?.heartbeat.reports ?? []
   t.match(report, { kind: 'state', state: { unit: 'web.service', active: 'active' } })
   let term = 1
-  fixture.answer = () => Promise.resolve({ term, verdict: 'ok' })
+  fixture.respond = () => Promise.resolve({ term, verdict: 'ok' })
   await fixture.time.runFor(600)
   t.same(fixture.heartbeats.at(-1)?.heartbeat.reports, [])
 
@@ -105,7 +105,7 @@ t.test('an agent sends no heartbeat after it has announced its stop', async (t) 
   fixture.agent.start()
   await fixture.time.runFor(1_000)
   // The voters answer slowly, and more heartbeats would be due meanwhile.
-  fixture.answer = () => new Promise(() => undefined)
+  fixture.respond = () => new Promise(() => undefined)
   const stopped = fixture.agent.stop({ silentForMs: 15_000 })
   const before = fixture.heartbeats.length
   await fixture.time.runUntilSettled(stopped, 5_000)
@@ -135,7 +135,7 @@ t.test(
   'the announcement of a stop also goes to voters with many unanswered heartbeats',
   async (t) => {
     const fixture = new AgentFixture()
-    fixture.answer = () => new Promise(() => undefined)
+    fixture.respond = () => new Promise(() => undefined)
     fixture.agent.start()
     await fixture.time.runFor(5_000)
     const before = fixture.heartbeats.length
@@ -159,7 +159,7 @@ t.test('the announcement of a stop is repeated after a broken connection', async
   fixture.agent.start()
   await fixture.time.runFor(1_000)
   let failuresLeft = 2
-  fixture.answer = () => {
+  fixture.respond = () => {
     failuresLeft -= 1
     return failuresLeft < 0
       ? Promise.resolve({ term: 5, verdict: 'ok' })
@@ -178,7 +178,7 @@ t.test('a member that does not answer does not delay the announcement to the oth
   await fixture.time.runFor(1_000)
   const [silent, broken] = fixture.voters.filter((voter) => voter !== ownId)
   let attempts = 0
-  fixture.answer = (to) => {
+  fixture.respond = (to) => {
     if (to === silent) return new Promise(() => undefined)
     if (to !== broken) return Promise.resolve({ term: 5, verdict: 'ok' })
     attempts += 1
@@ -194,7 +194,7 @@ t.test('with a longer announcement timeout, the agent waits for slow members', a
   const fixture = new AgentFixture()
   fixture.agent.start()
   await fixture.time.runFor(1_000)
-  fixture.answer = async () => {
+  fixture.respond = async () => {
     await new Promise<void>((resolve) => void fixture.time.after(500, resolve))
     return { term: 5, verdict: 'ok' }
   }
@@ -225,12 +225,12 @@ t.test(
 
 t.test('responses from a deposed leader are ignored', async (t) => {
   const fixture = new AgentFixture()
-  fixture.answer = () => Promise.resolve({ term: 5, verdict: 'ok' })
+  fixture.respond = () => Promise.resolve({ term: 5, verdict: 'ok' })
   fixture.agent.start()
   await fixture.time.runFor(1_000)
   const acknowledged = fixture.agent.lastAckedSentAtMs
   t.ok(acknowledged !== undefined && acknowledged > 0)
-  fixture.answer = () => Promise.resolve({ term: 4, verdict: 'ok' })
+  fixture.respond = () => Promise.resolve({ term: 4, verdict: 'ok' })
   await fixture.time.runFor(5_000)
   t.ok((fixture.agent.lastAckedSentAtMs ?? Infinity) <= (acknowledged ?? 0) + 250)
 })
@@ -259,7 +259,7 @@ t.test('a machine registers when it starts, and when the leader asks', async (t)
   })
   t.equal(await ready(), 1)
   fixture.store.put(keyspace.machines.put({ ...record, status: 'lost' }, ownId))
-  fixture.answer = () => Promise.resolve({ term: 1, verdict: 'register' })
+  fixture.respond = () => Promise.resolve({ term: 1, verdict: 'register' })
   await fixture.time.runFor(1_000)
   t.equal((await machine())?.status, 'ready')
   t.equal(await ready(), 2)

@@ -209,7 +209,7 @@ await t.test('a command runs in the container of a unit', async (t) => {
 })
 
 await t.test('the unit state shows a failing health check and a lack of memory', async (t) => {
-  const check = "--health-cmd 'echo no answer; exit 1' --health-interval 1s --health-retries 1"
+  const check = "--health-cmd 'echo no response; exit 1' --health-interval 1s --health-retries 1"
   place('sick.service', `${check} busybox:jangada sleep 1000`)
   // If a container is OOM-killed right after it starts, the engine might not report the cause. So the next two units
   // wait before they allocate memory.
@@ -238,7 +238,7 @@ await t.test('the unit state shows a failing health check and a lack of memory',
   t.match(find('sick.service'), {
     active: 'active',
     sub: 'running',
-    message: 'its health check fails: "no answer"',
+    message: 'its health check fails: "no response"',
   })
   t.match(find('greedy.service'), {
     active: 'failed',

@@ -120,7 +120,7 @@ t.test('without TimeoutStartSec, a pull may take minutes', async (t) => {
   await fixture.untilState('slow.service', 'active/running')
 })
 
-t.test('a pull fails after 90 seconds without an answer from the registry', async (t) => {
+t.test('a pull fails after 90 seconds without a response from the registry', async (t) => {
   const fixture = new AgentFixture({ registry: ['model/huge:1'] })
   fixture.engine.imageStore.registryTimes = { firstProgressMs: 3_600_000, totalMs: 3_600_001 }
   fixture.place('slow.service', dockerRun('model/huge:1'))

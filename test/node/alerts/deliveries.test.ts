@@ -19,7 +19,7 @@ const accepted = { kind: 'accepted' } as const
 /** With `skipsPauses`, every pause ends at once. Otherwise no pause ends. */
 async function startLeader(
   t: Test,
-  answer: (title: string) => SendResult | Promise<SendResult>,
+  respond: (title: string) => SendResult | Promise<SendResult>,
   { skipsPauses }: { readonly skipsPauses: boolean },
 ) {
   const { context, store } = await makeNode()
@@ -44,7 +44,7 @@ async function startLeader(
     { term: term(1), electedMs: 0, signal: stop.signal },
     async (_receiver, { title }) => {
       attempts.push(title)
-      return answer(title)
+      return respond(title)
     },
   )
   const notify = (title: string): void => {
@@ -100,12 +100,12 @@ t.test('the newest notifications wait, and are sent when the receiver is correct
 })
 
 t.test('a receiver that is removed during an attempt leaves no record', async (t) => {
-  const answer = Promise.withResolvers<SendResult>()
-  const leader = await startLeader(t, () => answer.promise, { skipsPauses: false })
+  const response = Promise.withResolvers<SendResult>()
+  const leader = await startLeader(t, () => response.promise, { skipsPauses: false })
   leader.notify('first')
   await until(() => leader.attempts.length === 1)
   await deleteReceiver(leader.context, 'ops')
-  answer.resolve(accepted)
+  response.resolve(accepted)
   await until(async () => (await leader.waiting()) === 0)
   await new Promise(setImmediate)
   t.same((await leader.context.store.range(deliveries.range, 'local')).items, [])

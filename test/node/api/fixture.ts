@@ -62,7 +62,7 @@ export interface Node {
     path: string,
     body?: unknown,
     options?: AskOptions,
-  ) => Promise<Answer>
+  ) => Promise<TestResponse>
 }
 
 export interface AskOptions extends Partial<ApiClient> {
@@ -72,7 +72,7 @@ export interface AskOptions extends Partial<ApiClient> {
   readonly upload?: AsyncIterable<Uint8Array>
 }
 
-export interface Answer {
+export interface TestResponse {
   readonly status: number
   /** JSON of the shape that the test expects. */
   readonly value: any // oxlint-disable-line typescript/no-explicit-any
@@ -180,8 +180,8 @@ async function issueForUser(
 ): Promise<string> {
   const key = await crypto.importKey(files.privateKeyPem)
   const clusterKeys = new ClusterKeys({ machineId: ids.n1, key, store, crypto })
-  const answer = await issueUserCertificate({ clusterId, crypto, clock, clusterKeys }, request)
-  return answer.certificatePem
+  const response = await issueUserCertificate({ clusterId, crypto, clock, clusterKeys }, request)
+  return response.certificatePem
 }
 
 /** Each listener has its own app, which is created when a test first uses it. */
@@ -275,8 +275,8 @@ export function state(
   on: MachineId,
   changes: Partial<UnitStateRecord> = {},
 ): ReturnType<typeof keyspace.states.put> {
-  const answer = node.store.store.range({ key: keyspace.placements.key(on, unit) })
-  const generation = answer.kind === 'range' ? (answer.result.items[0]?.createRevision ?? 0) : 0
+  const response = node.store.store.range({ key: keyspace.placements.key(on, unit) })
+  const generation = response.kind === 'range' ? (response.result.items[0]?.createRevision ?? 0) : 0
   return keyspace.states.put(
     {
       v: 1,

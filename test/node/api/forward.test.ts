@@ -28,13 +28,13 @@ t.test('concurrent requests for /status on a worker share one response from a vo
   const api = createApi(context)
   const read = async (query: number): Promise<string> => {
     const url = `/status?${query}`
-    const answer = await callApi(api, { method: 'GET', url, client: { listener: 'plain' } })
-    return fromUtf8(answer.value as Uint8Array)
+    const response = await callApi(api, { method: 'GET', url, client: { listener: 'plain' } })
+    return fromUtf8(response.value as Uint8Array)
   }
-  const answers = Promise.all(Array.from({ length: 50 }, (_, at) => read(at)))
+  const responses = Promise.all(Array.from({ length: 50 }, (_, at) => read(at)))
   await isCalled
   release()
-  t.same(new Set(await answers), new Set(['{"term":1}']))
+  t.same(new Set(await responses), new Set(['{"term":1}']))
   t.equal(await read(0), '{"term":2}', 'the next request gets a new response')
   t.equal(calls, 2)
 })

@@ -48,14 +48,14 @@ async function follow({ api }: Node, url: string, client: Partial<ApiClient>): P
     await new Promise(() => undefined)
   }
   const isExec = url.endsWith('/exec')
-  const answer = await callApi(api, {
+  const response = await callApi(api, {
     method: isExec ? 'POST' : 'GET',
     url,
     ...(isExec && { body: input() }),
     client: { listener: 'tls', ...client },
   })
-  const chunks = answer.chunks?.[Symbol.asyncIterator]()
-  if (chunks === undefined) throw new Error(`${url}: ${JSON.stringify(answer.value)}`)
+  const chunks = response.chunks?.[Symbol.asyncIterator]()
+  if (chunks === undefined) throw new Error(`${url}: ${JSON.stringify(response.value)}`)
   await chunks.next()
   const readToEnd = async (): Promise<string> => {
     try {

@@ -6,7 +6,7 @@ import type { TokenRecord } from '../../../src/core/records/schemas.ts'
 import type { Route } from '../../../src/node/api/route.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
 import {
-  type Answer,
+  type TestResponse,
   ids,
   machine,
   makeNode,
@@ -35,14 +35,14 @@ async function clientWith(
   } as const
   const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
   const as = { listener: 'tls', bearer: text } as const
-  return (method: string, path: string, body?: unknown, more = {}): Promise<Answer> =>
+  return (method: string, path: string, body?: unknown, more = {}): Promise<TestResponse> =>
     path === '/v1/events/watch'
       ? // The stream sends all past events, and ends because its client has gone.
         node.ask(method, `${path}?after=0`, body, { ...as, disconnectSignal: AbortSignal.abort() })
       : node.ask(method, path, body, { ...as, ...more })
 }
 
-const codeOf = ({ value }: Answer): string => value?.error?.code
+const codeOf = ({ value }: TestResponse): string => value?.error?.code
 const withHostMount = unitFile('-v /srv:/data busybox true')
 const plain = unitFile()
 const launched = { desired: 'launched' }
@@ -137,14 +137,14 @@ t.test('a new instance of a privileged template counts as a new file', async (t)
   const deploy = await clientWith(node, 'deploy')
   await node.ask('PUT', '/v1/units/web@.service', { file: unitFile('-v /srv/%i:/d busybox true') })
   // The instance `..` of `web@.service`: it would mount `/srv/..`, the root directory of the machine.
-  const answer = await deploy('PUT', '/v1/units/web@...service', launched)
-  t.match(answer.value.error, { message: /^web@\.service:4: --volume=\/srv\/\.\.:\/d/ })
+  const response = await deploy('PUT', '/v1/units/web@...service', launched)
+  t.match(response.value.error, { message: /^web@\.service:4: --volume=\/srv\/\.\.:\/d/ })
 })
 
 t.test('a command in a privileged unit needs a privileged token', async (t) => {
   const node = await withMachines()
   await node.ask('PUT', '/v1/units/web.service', { file: withHostMount, ...launched })
-  const exec = async (permissions: TokenPermissions): Promise<Answer> => {
+  const exec = async (permissions: TokenPermissions): Promise<TestResponse> => {
     const client = await clientWith(node, 'deploy', permissions)
     async function* upload(): AsyncGenerator<Uint8Array> {
       yield utf8('')
@@ -177,7 +177,7 @@ t.test('a plan refuses what a submit with the same token would refuse', async (t
 t.test('a token limited to unit names submits only files that affect no other units', async (t) => {
   const node = await withMachines()
   const client = await clientWith(node, 'deploy', { units: ['web-*'] })
-  const submit = (name: string, file: string): Promise<Answer> =>
+  const submit = (name: string, file: string): Promise<TestResponse> =>
     client('PUT', `/v1/units/${name}`, { file })
   t.match((await submit('db.service', plain)).value.error, {
     code: 'JGD_FORBIDDEN',
@@ -212,7 +212,7 @@ t.test('a token limited to unit names submits only files that affect no other un
 t.test('a token limited to machines submits only units that cannot run elsewhere', async (t) => {
   const node = await withMachines()
   const client = await clientWith(node, 'deploy', { machines: { disk: ['ssd', 'nvme'] } })
-  const submit = (metadata: string, replace = false): Promise<Answer> =>
+  const submit = (metadata: string, replace = false): Promise<TestResponse> =>
     client('PUT', '/v1/units/web.service', {
       file: unitFile('busybox true', `[X-Fleet]\n${metadata}\n`),
       replace,
@@ -314,22 +314,24 @@ for (const limits of allLimits) {
     for (const { route, path } of routesOf(node)) {
       const { method, limitedTokens } = route
       const label = `${method} ${path}`
-      const answer = await client(
+      const response = await client(
         method,
         path === '/v1/logs' ? `${path}?unit=*` : path.replace(/:\w+/, foreignUnit),
         method === 'GET' ? undefined : body,
       )
       if (limitedTokens === undefined) {
-        t.equal(answer.status, 403, `${label} is refused`)
+        t.equal(response.status, 403, `${label} is refused`)
         continue
       }
       if (path.includes(':') || method !== 'GET') {
-        t.ok(path === '/v1/plan' || answer.status >= 400, `${label} is refused`)
+        t.ok(path === '/v1/plan' || response.status >= 400, `${label} is refused`)
         continue
       }
-      t.equal(answer.status, 200, label)
+      t.equal(response.status, 200, label)
       // A token that is limited only to units sees all machines.
-      const shown = limits.machines ? answer.text : answer.text.replaceAll(`${foreign}-machine`, '')
+      const shown = limits.machines
+        ? response.text
+        : response.text.replaceAll(`${foreign}-machine`, '')
       t.notMatch(shown, foreign, label)
     }
     t.equal((await node.store.view()).revision, revision, 'nothing was written')
@@ -374,12 +376,12 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
   const readable: string[] = []
   for (const { route, path } of routesOf(node)) {
     const { method, access } = route
-    const answer = await client(method, path.replace(/:\w+/, unit))
-    t.equal(answer.status === 403, access !== 'monitor', `${method} ${path}`)
+    const response = await client(method, path.replace(/:\w+/, unit))
+    t.equal(response.status === 403, access !== 'monitor', `${method} ${path}`)
     if (access !== 'monitor') continue
     readable.push(path)
-    t.notMatch(answer.text, secret, path)
-    if (path.startsWith('/v1/events')) t.match(answer.text, 'web.service fails repeatedly', path)
+    t.notMatch(response.text, secret, path)
+    if (path.startsWith('/v1/events')) t.match(response.text, 'web.service fails repeatedly', path)
   }
   t.same(readable.toSorted(), [
     '/fleet/v1/discovery',
@@ -411,7 +413,7 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
 t.test('a token gets only permissions that its scope can have', async (t) => {
   const { ask } = await makeNode()
   // In the API, `role` is the scope.
-  const create = (body: object): Promise<Answer> => ask('POST', '/v1/tokens', body)
+  const create = (body: object): Promise<TestResponse> => ask('POST', '/v1/tokens', body)
   for (const body of [
     { role: 'read', privileged: true },
     { role: 'admin', units: ['web-*'] },

@@ -3,10 +3,10 @@ import { toHex, utf8 } from '../../../src/base/bytes.ts'
 import { admissions, events, machines, tokens } from '../../../src/core/records/keyspace.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
 import { parseToken } from '../../../src/core/trust/token-text.ts'
-import { type AskOptions, ids, machine, makeNode, type Answer, type Node } from './fixture.ts'
+import { type AskOptions, ids, machine, makeNode, type TestResponse, type Node } from './fixture.ts'
 
 const tls: AskOptions = { listener: 'tls' }
-const codeOf = ({ value }: Answer): string => value?.error?.code
+const codeOf = ({ value }: TestResponse): string => value?.error?.code
 
 async function tokenFor(node: Node, scope: 'read' | 'deploy' | 'admin' | 'machine') {
   const { init, context } = node
@@ -95,7 +95,7 @@ t.test('a machine may renew its certificate, but gets no other access with it', 
   }
   const refused = await node.ask('DELETE', '/v1/units/a.service', undefined, as)
   t.match(refused.value.error, { code: 'JGD_FORBIDDEN', hint: /jangada user add/ })
-  const renew = (client: AskOptions): Promise<Answer> =>
+  const renew = (client: AskOptions): Promise<TestResponse> =>
     node.ask('POST', '/v1/renew', { csrPem: 'PEM', addresses: [] }, client)
   t.match((await renew(as)).value, { certificatePem: `for ${ids.n1}` })
   t.equal(

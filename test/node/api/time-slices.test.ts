@@ -51,11 +51,11 @@ t.test('why, plan and rebalance release the event loop repeatedly', async (t) =>
     ['rebalance', () => node.ask('GET', '/v1/rebalance?max=1')],
     ['plan', () => node.ask('POST', '/v1/plan', { units: [{ name: 'u-0.service' }] })],
   ] as const) {
-    let answer: Awaited<ReturnType<typeof ask>> | undefined
+    let response: Awaited<ReturnType<typeof ask>> | undefined
     const releases = await countLoopReleases(async () => {
-      answer = await ask()
+      response = await ask()
     })
-    t.equal(answer?.status, 200, `${command}: ${answer?.text.slice(0, 200)}`)
+    t.equal(response?.status, 200, `${command}: ${response?.text.slice(0, 200)}`)
     t.ok(
       releases >= listing + 10,
       `${command} releases the loop ${releases} times, reading the records alone ${listing} times`,

@@ -162,8 +162,8 @@ t.test('a worker keeps a pack as long as a record names it as the holder', async
 t.test('each machine can have only one question about its packs in progress', async (t) => {
   const listHeld = new Cluster().node('a').blobs.methods().calls.get('blob.listHeld')!
   const ask = async (machineId: string) => listHeld({}, { peer: { machineId } } as CallContext)
-  const answers = await Promise.allSettled([ask(worker), ask(worker), ask('d')])
-  t.match(answers, [{ value: [] }, { reason: { code: 'JGD_OVERLOADED' } }, { value: [] }])
+  const responses = await Promise.allSettled([ask(worker), ask(worker), ask('d')])
+  t.match(responses, [{ value: [] }, { reason: { code: 'JGD_OVERLOADED' } }, { value: [] }])
   t.same(await ask(worker), [])
 })
 

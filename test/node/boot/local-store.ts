@@ -27,9 +27,9 @@ export function localStore(): LocalStore {
         return result
       },
       range: async (request) => {
-        const answer = store.range(request)
-        if (answer.kind !== 'range') throw new Error(answer.kind)
-        return answer.result
+        const response = store.range(request)
+        if (response.kind !== 'range') throw new Error(response.kind)
+        return response.result
       },
       watch: (request, signal) => hub.watch(request, signal),
     },

@@ -177,8 +177,8 @@ export async function simulatedLink(
       if (offer === undefined) return undefined
       const address = formatIpv4(offer.yiaddr)
       const more = [requested(address), server(bootLink.link.address)]
-      const [answer] = await send({ ...fields, type: 'request', more }, unconfigured)
-      return answer?.messageType === 'ack' ? address : undefined
+      const [response] = await send({ ...fields, type: 'request', more }, unconfigured)
+      return response?.messageType === 'ack' ? address : undefined
     },
   }
 }

@@ -35,7 +35,7 @@ interface NodeOptions {
   readonly reserved?: readonly Ipv4[]
   /** The MAC addresses of hosts that answer ARP, by their IP address. */
   readonly hosts?: ReadonlyMap<string, string>
-  /** Called while the node waits for answers to its ARP request. */
+  /** Called while the node waits for responses to its ARP request. */
   readonly duringProbe?: () => Promise<unknown>
 }
 
@@ -91,9 +91,9 @@ function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): 
 /** Reads the bindings in the store as `mac address`. Asserts that each has both of its records. */
 function readBindings(t: Test, { store }: LocalStore): string[] {
   const list = (kind: typeof bindingsByMachine | typeof bindingsByAddress): string[] => {
-    const answer = store.range(kind.range)
-    if (answer.kind !== 'range') throw new Error(answer.kind)
-    return answer.result.items.map((item) => {
+    const response = store.range(kind.range)
+    if (response.kind !== 'range') throw new Error(response.kind)
+    return response.result.items.map((item) => {
       const record = kind.read(item)?.value
       return `${record?.mac} ${record?.address}`
     })
@@ -146,8 +146,8 @@ t.test(
       ),
     )
     for (const [at, each] of macs.entries()) {
-      const answers = all.slice(at * 3, at * 3 + 3)
-      t.equal(new Set(answers.map(({ address }) => address)).size, 1, each)
+      const responses = all.slice(at * 3, at * 3 + 3)
+      t.equal(new Set(responses.map(({ address }) => address)).size, 1, each)
     }
     t.equal(readBindings(t, cluster).length, 40)
   },
@@ -531,10 +531,10 @@ t.test('a thousand new machines are bound in a few transactions', async (t) => {
   const macs = Array.from({ length: 1000 }, (_, at) => macNumber(at))
   const bound = await Promise.all(
     macs.map(async (each) => {
-      const answers = await Promise.all(
+      const responses = await Promise.all(
         nodes.map(({ bindings }) => bindings.bind({ mac: each, boots: true, subnet: wideLink })),
       )
-      return new Set(answers.map(({ address }) => address)).size
+      return new Set(responses.map(({ address }) => address)).size
     }),
   )
   t.ok(bound.every((addresses) => addresses === 1))

@@ -95,14 +95,14 @@ t.test('200 machines that are switched on together all get their first block', a
   t.equal(connections.filter(({ sent }) => sent.flat().includes(1)).length, 200)
 })
 
-t.test('further requests get no answer while many clients have not answered', async (t) => {
+t.test('further requests get no response while many clients have not answered', async (t) => {
   const { connections, onRequest, request } = await startServer(t)
   for (let port = 1; port <= unansweredMax; port += 1) {
     onRequest(readRequest('a', []), { address: `10.77.0.${20 + (port % 100)}`, port })
   }
   t.equal((await request('a')).length, unansweredMax)
   connections[0]?.receive(ack(1))
-  t.equal((await request('a')).length, unansweredMax + 1, 'an answer makes room')
+  t.equal((await request('a')).length, unansweredMax + 1, 'a response makes room')
 })
 
 t.test('a client that never answers does not lock out the others', async (t) => {

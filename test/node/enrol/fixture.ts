@@ -111,7 +111,7 @@ function startServer(
   { files }: InitOutcome,
   received: string[],
 ): Promise<number> {
-  const answer = async (path: string | undefined, text: string, from: string) => {
+  const respond = async (path: string | undefined, text: string, from: string) => {
     const body: unknown = JSON.parse(text)
     if (path !== enrolPath || !isEnrolRequest(body)) {
       throw new JangadaError('JGD_BAD_REQUEST', 'not an enrolment')
@@ -132,7 +132,7 @@ function startServer(
       })
       request.on('end', () => {
         received.push(text)
-        answer(request.url, text, request.socket.remoteAddress ?? '').then(
+        respond(request.url, text, request.socket.remoteAddress ?? '').then(
           (value) => {
             response.writeHead(value.state === 'pending' ? 202 : 200)
             response.end(JSON.stringify(value))

@@ -32,10 +32,10 @@ async function recordRequests(
   const https = {
     request: async ({ host }: { readonly host: string }) => {
       requests.push({ host, atMs: clock.monotonicMs() })
-      const answer = answers(host, requests.length)
-      if (answer === 'waits') return { status: 200, headers: {}, body: pendingBody }
+      const response = answers(host, requests.length)
+      if (response === 'waits') return { status: 200, headers: {}, body: pendingBody }
       throw new JangadaError(
-        answer ? 'JGD_PIN_MISMATCH' : 'JGD_UNREACHABLE',
+        response ? 'JGD_PIN_MISMATCH' : 'JGD_UNREACHABLE',
         reasonOf(host, requests.length),
       )
     },

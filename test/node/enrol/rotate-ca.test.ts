@@ -155,7 +155,7 @@ t.test(
     // An attacker with the old key can still create such a nonce after the rotation.
     const forged = await nonceFor(cluster, factsOf(2))
     const stop = new AbortController()
-    let pendingAnswers = 0
+    let pendingResponses = 0
     const waiting = joinWithNonce(
       joinDeps,
       { nonce, pin },
@@ -163,9 +163,9 @@ t.test(
         ...inputOf(cluster, facts, key),
         signal: stop.signal,
         onPending: () => {
-          pendingAnswers += 1
-          if (pendingAnswers === 1) void rotate(cluster)
-          if (pendingAnswers === 3) stop.abort()
+          pendingResponses += 1
+          if (pendingResponses === 1) void rotate(cluster)
+          if (pendingResponses === 3) stop.abort()
         },
       },
     )

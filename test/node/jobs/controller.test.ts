@@ -259,7 +259,7 @@ t.test('a transaction whose outcome is unknown neither loses nor repeats a resul
   farm.store.transact = async (transaction) => {
     const result = farm.random.chance(0.97) ? await transact(transaction) : undefined
     if (result !== undefined && farm.random.chance(0.97)) return result
-    throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'no answer')
+    throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'no response')
   }
   t.has(await farm.finish(), { state: 'succeeded', done: 300 })
   t.equal(await verifyAndCountResults(farm), 300)
@@ -282,7 +282,7 @@ t.test(
         await transact(transaction)
         return transact(next)
       }
-      throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'no answer')
+      throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'no response')
     }
     t.has(await farm.finish(), { state: 'succeeded', done: 10, interruptions: 0 })
   },

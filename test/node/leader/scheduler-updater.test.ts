@@ -124,9 +124,9 @@ class TestCluster {
   }
 
   list(range: { readonly key: string; readonly rangeEnd: string }): readonly KeyValue[] {
-    const answer = this.store.range(range)
-    if (answer.kind !== 'range') throw new Error(answer.kind)
-    return answer.result.items
+    const response = this.store.range(range)
+    if (response.kind !== 'range') throw new Error(response.kind)
+    return response.result.items
   }
 
   msUntilFenced(id: MachineId): number {

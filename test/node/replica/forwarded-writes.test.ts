@@ -70,7 +70,7 @@ t.test('the outcome is unknown if the leader reports only an internal error', as
   const { clock, entropy } = fixture()
   const machine = 'b'.repeat(32)
   const call = async (): Promise<never> => {
-    throw new JangadaError('JGD_INTERNAL', 'no answer')
+    throw new JangadaError('JGD_INTERNAL', 'no response')
   }
   const connections = (): PeerConnections =>
     ({ callStreamTo: async () => ({ call }) }) as unknown as PeerConnections

@@ -15,7 +15,7 @@ class TestMember {
     return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }))
   }
 
-  answer(settlement: 'resolve' | 'reject'): void {
+  respond(settlement: 'resolve' | 'reject'): void {
     for (const waiting of this.#waiting.splice(0)) waiting[settlement](new Error('no quorum'))
   }
 }
@@ -51,10 +51,10 @@ t.test('a local copy that keeps up is checked occasionally, and only on demand',
   t.equal(own.requests, 0, 'no caller asked')
   for (let n = 0; n < 5; n += 1) t.ok(freshness.isUpToDate())
   t.equal(own.requests, 1)
-  own.answer('resolve')
+  own.respond('resolve')
   await time.runFor(upToDateMs / 2)
   t.ok(freshness.isUpToDate())
-  t.equal(own.requests, 1, 'the last answer is recent enough')
+  t.equal(own.requests, 1, 'the last response is recent enough')
   await time.runFor(upToDateMs)
   t.ok(freshness.isUpToDate())
   t.equal(own.requests, 2)
@@ -66,12 +66,12 @@ t.test('a member that gets heartbeats but cannot read is not up to date', async 
   const own = replica.own
   t.ok(freshness.isUpToDate(), 'not known yet')
   await time.runFor(upToDateMs + 1)
-  t.notOk(freshness.isUpToDate(), 'the linearizable read has no answer yet')
-  own.answer('reject')
+  t.notOk(freshness.isUpToDate(), 'the linearizable read has no response yet')
+  own.respond('reject')
   await time.runFor(upToDateMs + 1)
   t.notOk(freshness.isUpToDate())
   t.equal(own.requests, 2, 'it asks again by itself')
-  own.answer('resolve')
+  own.respond('resolve')
   await time.runFor(1)
   t.ok(freshness.isUpToDate())
   t.equal(refreshed(), 1, 'everything that follows the copy has caught up')
@@ -86,7 +86,7 @@ t.test(
     t.notOk(freshness.isUpToDate())
     replica.own.staleForMs = 0
     t.notOk(freshness.isUpToDate(), 'a leader sends messages again, but nothing was read since')
-    replica.own.answer('resolve')
+    replica.own.respond('resolve')
     await time.runFor(1)
     t.ok(freshness.isUpToDate())
     t.equal(caughtUp(), 1, 'the connections that were accepted without a leader are checked')
@@ -94,12 +94,12 @@ t.test(
     freshness.isUpToDate()
     const previous = replica.own
     replica.own = new TestMember()
-    previous.answer('reject')
+    previous.respond('reject')
     await time.runFor(2 * upToDateMs)
     t.notOk(freshness.isUpToDate(), 'the new member has not answered yet')
     t.equal(replica.own.requests, 1)
     t.equal(caughtUp(), 1)
-    replica.own.answer('resolve')
+    replica.own.respond('resolve')
     await time.runFor(1)
     t.ok(freshness.isUpToDate())
     t.equal(caughtUp(), 2)

@@ -90,15 +90,15 @@ async function createReceiver(applied = () => 0) {
   }
   const files = () => disk.list('wal/snapshots')
   /** Each new connection fails as the next entry of `breaks` specifies. Further connections do not fail. */
-  const dial = (breaks: readonly Break[], answer = arrive) => {
+  const dial = (breaks: readonly Break[], respond = arrive) => {
     const remainingBreaks = [...breaks]
     return async (): Promise<CallStream> => {
       const nextBreak = remainingBreaks.shift()
       let count = 0
       const call = async (method: string, body: unknown): Promise<unknown> => {
         count += 1
-        if (nextBreak === undefined || count < nextBreak.call) return answer(method, body)
-        if (count === nextBreak.call && nextBreak.arrives) await answer(method, body)
+        if (nextBreak === undefined || count < nextBreak.call) return respond(method, body)
+        if (count === nextBreak.call && nextBreak.arrives) await respond(method, body)
         throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'the connection broke')
       }
       return { call } as unknown as CallStream
@@ -276,14 +276,14 @@ t.test('an invalid snapshot is refused, and the log stays usable', async (t) => 
     messageWith({ config: { ...config, autoLeave: true } }),
   ]) {
     for (const method of ['snapshot.begin', 'snapshot.end']) {
-      const answer = receiver.arrive(method, { ...invalid, resume: false })
-      await t.rejects(answer, { code: 'JGD_BAD_REQUEST' }, JSON.stringify(invalid))
+      const response = receiver.arrive(method, { ...invalid, resume: false })
+      await t.rejects(response, { code: 'JGD_BAD_REQUEST' }, JSON.stringify(invalid))
     }
   }
   await receiver.arrive('snapshot.begin', messageFields)
   for (const piece of ['text', { length: 5 }, [1, 2]]) {
-    const answer = receiver.arrive('snapshot.piece', { index: 40, at: 0, piece })
-    await t.rejects(answer, { code: 'JGD_BAD_REQUEST' })
+    const response = receiver.arrive('snapshot.piece', { index: 40, at: 0, piece })
+    await t.rejects(response, { code: 'JGD_BAD_REQUEST' })
   }
   t.equal(receiver.wal.failure, undefined)
   t.same(receiver.inbox, [])

@@ -150,7 +150,7 @@ t.test('a peer that is being disconnected gets only its pending responses', asyn
   }
   const earlier = Promise.allSettled([calls.call('write', 1, 9000), read('request'), read('watch')])
   await time.runFor(100)
-  server.closeAfterAnswers(() => true, ['request'])
+  server.closeAfterResponses(() => true, ['request'])
   refuse()
   await t.rejects(time.runUntilSettled(calls.call('write', 2, 9000), 5000), /connection broke/)
   t.match(await earlier, [{ value: 1 }, { status: 'fulfilled' }, { status: 'rejected' }])
@@ -194,16 +194,16 @@ t.test(
 )
 
 t.test('a stream that is no longer needed closes after its last response', async (t) => {
-  const answer = Promise.withResolvers<string>()
+  const response = Promise.withResolvers<string>()
   const { time, calls } = await connectedPeers({
-    calls: new Map([['slow', () => answer.promise]]),
+    calls: new Map([['slow', () => response.promise]]),
     streamingCalls: new Map(),
   })
   const slowCall = calls.call('slow', {}, 10_000)
   calls.closeWhenIdle()
   await time.runFor(5000)
   t.notOk(calls.closed)
-  answer.resolve('done')
+  response.resolve('done')
   t.equal(await time.runUntilSettled(slowCall, 1000), 'done')
   await time.runFor(1000)
   t.ok(calls.closed)

@@ -30,9 +30,9 @@ export function convergence({ records, machines }: SimulatedCluster): Invariant 
         if (store === undefined) continue
         let count = 0
         for (let key = ''; ;) {
-          const answer = store.range({ key, rangeEnd: '\uffff' })
-          if (answer.kind !== 'range') break
-          const { items, more } = answer.result
+          const response = store.range({ key, rangeEnd: '\uffff' })
+          if (response.kind !== 'range') break
+          const { items, more } = response.result
           for (const item of items) {
             const expected = records.get(item.key)
             const isEqual =

@@ -1,7 +1,7 @@
 /** All machines are upgraded one after the other, while machines fail and leaders change. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
-import type { UpgradeAnswer } from '../../../src/node/api/operation-answers.ts'
+import type { UpgradeResponse } from '../../../src/node/api/operation-response-schemas.ts'
 import { readProgramMethod } from '../../../src/node/upgrade/messages.ts'
 import { callApi } from '../../support/call-api.ts'
 import { eventMessages, timeoutMs } from '../cluster-helpers.ts'
@@ -44,15 +44,15 @@ async function upgradeTo(
   return (await cluster.time.runUntilSettled(call, timeoutMs)).status
 }
 
-const read = (cluster: SimulatedCluster): Promise<UpgradeAnswer> =>
-  request<UpgradeAnswer>(cluster, 'GET', '/v1/upgrade')
+const read = (cluster: SimulatedCluster): Promise<UpgradeResponse> =>
+  request<UpgradeResponse>(cluster, 'GET', '/v1/upgrade')
 
 /** Runs until the upgrade is in this state. */
-async function waitFor(cluster: SimulatedCluster, state: string): Promise<UpgradeAnswer> {
+async function waitFor(cluster: SimulatedCluster, state: string): Promise<UpgradeResponse> {
   const endMs = cluster.time.nowMs + limitMs
   while (cluster.time.nowMs < endMs) {
-    const answer = await read(cluster).catch(() => undefined)
-    if (answer?.upgrade?.state === state) return answer
+    const response = await read(cluster).catch(() => undefined)
+    if (response?.upgrade?.state === state) return response
     await cluster.runFor(200)
   }
   throw new Error(`the upgrade is not ${state}: ${JSON.stringify(await read(cluster))}`)

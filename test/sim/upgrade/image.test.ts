@@ -4,8 +4,11 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { rootImageOf } from '../../../src/base/image-manifest.ts'
 import { clusterSettings, machines, upgrades } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas.ts'
-import type { ImageRow } from '../../../src/node/api/answers.ts'
-import type { ImagePlanAnswer, UpgradeAnswer } from '../../../src/node/api/operation-answers.ts'
+import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
+import type {
+  ImagePlanResponse,
+  UpgradeResponse,
+} from '../../../src/node/api/operation-response-schemas.ts'
 import { readImageToBoot } from '../../../src/node/cluster-state/image-versions.ts'
 import { imageUpgradeMethod } from '../../../src/node/upgrade/messages.ts'
 import { callApi } from '../../support/call-api.ts'
@@ -75,7 +78,7 @@ async function upload(
 const startUpgrade = (cluster: SimulatedCluster): Promise<void> =>
   upload(cluster, '/v1/upgrade/image?name=jangada&interval=0&', next)
 
-const read = (cluster: SimulatedCluster): Promise<UpgradeAnswer> =>
+const read = (cluster: SimulatedCluster): Promise<UpgradeResponse> =>
   request(cluster, 'GET', '/v1/upgrade')
 
 /** Runs until the upgrade is in this state. Calls `check` after each event of the simulation. */
@@ -83,11 +86,11 @@ async function waitFor(
   cluster: SimulatedCluster,
   state: string,
   check = (): void => undefined,
-): Promise<UpgradeAnswer> {
+): Promise<UpgradeResponse> {
   const endMs = cluster.time.nowMs + limitMs
   while (cluster.time.nowMs < endMs) {
-    const answer = await read(cluster).catch(() => undefined)
-    if (answer?.upgrade?.state === state) return answer
+    const response = await read(cluster).catch(() => undefined)
+    if (response?.upgrade?.state === state) return response
     await cluster.runUntil(() => {
       check()
       return false
@@ -128,7 +131,7 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   await cluster.runUntil(() => machinesRunning(cluster, 'everywhere.service').length === 4, limitMs)
   const dataMachines = machinesRunning(cluster, 'data.service')
   await request(cluster, 'POST', `/v1/machines/${second.id}/drain`, {})
-  const plan = await request<ImagePlanAnswer>(
+  const plan = await request<ImagePlanResponse>(
     cluster,
     'GET',
     `/v1/upgrade/image?name=jangada&root=${nextRoot}`,
@@ -312,7 +315,7 @@ t.test('a diskless machine is skipped if a reboot would delete its %H volume', a
   await startUnit(cluster, 'data.service', file)
   await cluster.runUntil(() => machinesRunning(cluster, 'data.service').length === 4, limitMs)
   const path = `/v1/upgrade/image?name=jangada&root=${nextRoot}`
-  const plan = await request<ImagePlanAnswer>(cluster, 'GET', path)
+  const plan = await request<ImagePlanResponse>(cluster, 'GET', path)
   t.match(plan.machines, [{ skipReason: /would delete its volume for data.service/ }])
 })
 

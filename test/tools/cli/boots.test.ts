@@ -175,7 +175,7 @@ t.test('the output names a boot node that does not respond', async (t) => {
   })
   t.match(await jangada('boots'), {
     code: 1,
-    err: /^no boot node remembers a boot\n[^]*\nno answer from n2\n$/,
+    err: /^no boot node remembers a boot\n[^]*\nno response from n2\n$/,
   })
   t.match(await jangada('boots n9'), { code: 1, err: /no boot node remembers a boot of n9/ })
 })

@@ -571,7 +571,7 @@ t.test('leave refuses a lost machine without starting a drain', async (t) => {
   t.match(await jangada('leave n2'), { code: 1, err: /n2 is lost.*\nnext: .*leave n2 --force/ })
   t.match(JSON.parse((await jangada('machines --json')).out), { machines: [{}, { drain: null }] })
   t.match((await jangada('machines')).out, /n2 +lost/)
-  t.match(await jangada('top'), { code: 1, err: 'no answer from n2\n' })
+  t.match(await jangada('top'), { code: 1, err: 'no response from n2\n' })
 })
 
 t.test('a unit that cannot be moved does not stop the rebalance of others', async (t) => {
@@ -631,7 +631,7 @@ t.test('usage is shown beside reservations, and silent machines are named', asyn
     out: /big\.service +n1 +1\.50 +300[^]* +512[^]*small\.service +n1 +0\.25 +5/,
     err: '',
   })
-  t.match(await jangada('top'), { code: 1, out: /big/, err: 'no answer from n2\n' })
+  t.match(await jangada('top'), { code: 1, out: /big/, err: 'no response from n2\n' })
   t.equal(JSON.parse((await jangada('top n1 --json')).out).units[0].used.cpus, 0.25)
   t.match(await jangada('top n9'), { code: 1, err: /JGD_NOT_FOUND/ })
 })

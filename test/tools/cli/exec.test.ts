@@ -6,7 +6,7 @@ import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
 import {
-  type Answer,
+  type TestResponse,
   ids,
   machine as machineRecord,
   type Node,
@@ -163,7 +163,7 @@ t.test('an event names who ran a command in a container, but not the command', a
 })
 
 /** Sends the first frame of a request for `web.service` on n2. */
-async function open(node: Node, frame: object): Promise<Answer> {
+async function open(node: Node, frame: object): Promise<TestResponse> {
   await submit(node)
   node.store.put(placement('web.service', ids.n2))
   async function* upload(): AsyncGenerator<Uint8Array> {
@@ -176,8 +176,8 @@ async function open(node: Node, frame: object): Promise<Answer> {
 t.test('a client cannot name another unit after its permissions were checked', async (t) => {
   const { node } = await makeTestCluster(t, { unitExec: echo })
   commands.length = 0
-  const answer = await open(node, { command: ['sh'], unit: 'privileged.service', hash: 'other' })
-  t.equal(answer.status, 400)
+  const response = await open(node, { command: ['sh'], unit: 'privileged.service', hash: 'other' })
+  t.equal(response.status, 400)
   t.same(commands, [])
 })
 

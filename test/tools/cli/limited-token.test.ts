@@ -20,11 +20,11 @@ async function withToken(
   const client: HttpClient = {
     request: async ({ method, path, body }) => {
       const value = body?.kind === 'json' ? body.value : undefined
-      const answer = await node.ask(method, path, value, { listener: 'tls', bearer })
+      const response = await node.ask(method, path, value, { listener: 'tls', bearer })
       const chunks = (async function* () {
-        yield utf8(answer.text)
+        yield utf8(response.text)
       })()
-      return { status: answer.status, chunks }
+      return { status: response.status, chunks }
     },
   }
   return { openNode: () => client }

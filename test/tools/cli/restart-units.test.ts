@@ -4,7 +4,7 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { units } from '../../../src/core/records/keyspace.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { openHttpClient } from '../../../src/platform/http-client.ts'
-import type { EventsAnswer } from '../../../src/node/api/answers.ts'
+import type { EventsResponse } from '../../../src/node/api/response-schemas.ts'
 import { ids, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
 
@@ -87,7 +87,7 @@ t.test(
     await jangada('start hello@{1..3}')
     /** The events `unit.loaded` and `unit.launched`. */
     const desiredStateEvents = async (): Promise<string[]> => {
-      const { events } = (await node.ask('GET', '/v1/events')).value as EventsAnswer
+      const { events } = (await node.ask('GET', '/v1/events')).value as EventsResponse
       return events.flatMap(({ kind, unit }) =>
         kind.startsWith('unit.l') ? `${kind} ${unit}` : [],
       )
@@ -168,8 +168,8 @@ t.test('a restart whose first request gets no response leaves the unit running',
     const http = openHttpClient(target)
     return {
       request: async (request) => {
-        const answer = await http.request(request)
-        if (request.method !== 'POST' || failures === 2) return answer
+        const response = await http.request(request)
+        if (request.method !== 'POST' || failures === 2) return response
         failures += 1
         throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'the leader went away')
       },

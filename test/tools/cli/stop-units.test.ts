@@ -3,7 +3,7 @@
  * unknown.
  */
 import t, { type Test } from 'tap'
-import type { EventsAnswer } from '../../../src/node/api/answers.ts'
+import type { EventsResponse } from '../../../src/node/api/response-schemas.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { leavingUnits, placements, states } from '../../../src/core/records/keyspace.ts'
 import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
@@ -160,7 +160,7 @@ t.test(
       unawaited.out,
       'Desired state of hello@1.service is now launched\nDesired state of hello@2.service is now launched\n',
     )
-    const { events } = (await node.ask('GET', '/v1/events')).value as EventsAnswer
+    const { events } = (await node.ask('GET', '/v1/events')).value as EventsResponse
     t.same(
       events.slice(-4).map(({ kind, unit }) => `${kind} ${unit}`),
       [

@@ -161,10 +161,10 @@ t.test('a compressed file is unpacked, and its content is checked', { skip }, as
 
 t.test('a machine without enough memory reports it to the boot node', { skip }, async (t) => {
   const paths: string[] = []
-  const answer = complete([])
+  const respond = complete([])
   const node = await serve(t, (request, response) => {
     paths.push(request.url ?? '')
-    answer(request, response)
+    respond(request, response)
   })
   const url = `http://${node.host}/boot/1/root.squashfs?nonce=N1`
   const shell = await initramfsShell(t)

@@ -7,7 +7,7 @@ import { classifyClient, observedClient } from './client.ts'
 import type { LinkContext, MachineView } from './link.ts'
 import { option } from './options.ts'
 import type { DhcpPacket } from './packet.ts'
-import { addressReply, bootAnswer, nakReply, proxyReply } from './reply.ts'
+import { addressReply, bootResponse, nakReply, proxyReply } from './reply.ts'
 import type { Destination, Reply } from './reply.ts'
 
 export type Decision =
@@ -63,11 +63,11 @@ export function decide(packet: DhcpPacket, link: LinkContext, view: MachineView)
     case 'request':
       return decideRequest(packet, link, view, server)
     case 'inform':
-      // The client itself claims this address, and the answer goes to it. An answer must never
+      // The client itself claims this address, and the response goes to it. A response must never
       // leave the link.
       if (!isHostIn(link.subnet, packet.ciaddr)) return noReply('off-link')
       if (link.mode === 'proxy') return noReply('proxy-mode')
-      return answerWith('ack', packet, undefined, link, view)
+      return respondWith('ack', packet, undefined, link, view)
     case 'decline':
       return decideDecline(packet, link, view, server)
     case 'release':
@@ -106,29 +106,29 @@ export function decideBootServerRequest(
     return noReply('not-a-request')
   }
   if (!isHostIn(link.subnet, ciaddr)) return noReply('off-link')
-  const answer = bootAnswer(classifyClient(options), packet, view, link)
-  if (answer === 'no-loader') return noReply('no-loader')
-  if (answer === 'no-boot') return noReply('proxy-mode')
-  return replyIfFits(proxyReply(packet, answer, link, client))
+  const response = bootResponse(classifyClient(options), packet, view, link)
+  if (response === 'no-loader') return noReply('no-loader')
+  if (response === 'no-boot') return noReply('proxy-mode')
+  return replyIfFits(proxyReply(packet, response, link, client))
 }
 
 function decideDiscover(packet: DhcpPacket, link: LinkContext, view: MachineView): Decision {
-  const answer = bootAnswer(classifyClient(packet.options), packet, view, link)
+  const response = bootResponse(classifyClient(packet.options), packet, view, link)
   // Firmware for which there is no loader gets no reply. This check comes before the binding is created,
   // so that such firmware uses up no address.
-  if (answer === 'no-loader') return noReply('no-loader')
+  if (response === 'no-loader') return noReply('no-loader')
   if (link.mode === 'proxy') {
     // An operating system needs no boot file. The initramfs sends this packet only to show that its machine is still
     // booting. If it got a proxy offer, it would accept it, although the offer has no address.
-    return answer === 'no-boot' || observedClient(packet.options) === 'os'
+    return response === 'no-boot' || observedClient(packet.options) === 'os'
       ? noReply('proxy-mode')
-      : replyIfFits(proxyReply(packet, answer, link))
+      : replyIfFits(proxyReply(packet, response, link))
   }
   const { binding } = view
   if (binding === undefined || binding.isExpired || !isHostIn(link.subnet, binding.address)) {
     return needsBinding(packet, undefined)
   }
-  return answerWith('offer', packet, binding.address, link, view)
+  return respondWith('offer', packet, binding.address, link, view)
 }
 
 const needsBinding = ({ mac }: DhcpPacket, address: Ipv4 | undefined): Decision => ({
@@ -181,7 +181,7 @@ function decideRequest(
     return refuse(packet, 'this machine is bound to another address', link)
   }
   if (binding.isExpired) return needsBinding(packet, undefined)
-  return answerWith('ack', packet, binding.address, link, view)
+  return respondWith('ack', packet, binding.address, link, view)
 }
 
 /** In proxy mode, only the other DHCP server sends NAKs. */
@@ -208,14 +208,14 @@ function decideDecline(
   return { kind: 'quarantine', mac: packet.mac, address }
 }
 
-function answerWith(
+function respondWith(
   message: 'offer' | 'ack',
   packet: DhcpPacket,
   yiaddr: Ipv4 | undefined,
   link: LinkContext,
   view: MachineView,
 ): Decision {
-  const answer = bootAnswer(classifyClient(packet.options), packet, view, link)
-  if (answer === 'no-loader') return noReply('no-loader')
-  return replyIfFits(addressReply(message, packet, yiaddr, answer, view, link))
+  const response = bootResponse(classifyClient(packet.options), packet, view, link)
+  if (response === 'no-loader') return noReply('no-loader')
+  return replyIfFits(addressReply(message, packet, yiaddr, response, view, link))
 }

@@ -23,7 +23,7 @@ export type DhcpMode = 'full' | 'proxy'
 
 export interface LinkContext extends NetworkSettings {
   readonly mode: DhcpMode
-  /** The boot node's address, which every answer names as siaddr, as option 54 and as the host of URLs. */
+  /** The boot node's address, which every response names as siaddr, as option 54 and as the host of URLs. */
   readonly ownAddress: Ipv4
   /** The subnet of the client. The boot node is on a different subnet if a relay has forwarded the packet. */
   readonly subnet: Subnet
@@ -43,7 +43,7 @@ export interface Binding {
   readonly address: Ipv4
   /**
    * The machine has not used the address for so long that another machine may get it soon. So the use of the
-   * address must be recorded before the machine gets an answer.
+   * address must be recorded before the machine gets a response.
    */
   readonly isExpired: boolean
 }

@@ -11,7 +11,7 @@ import type { DhcpMode } from './link.ts'
 import { messageType, option } from './options.ts'
 import { decodePacket, encodePacket } from './packet.ts'
 
-/** Asks for an answer by broadcast, because the node does not use the address that it is offered. */
+/** Asks for a response by broadcast, because the node does not use the address that it is offered. */
 const broadcastFlag = 0x8000
 
 export function encodeProbe(mac: Mac, xid: number): Uint8Array {
@@ -36,15 +36,15 @@ export function encodeProbe(mac: Mac, xid: number): Uint8Array {
 }
 
 /**
- * The server that offers an address in `answer`. Undefined if `answer` is anything other than an offer for this
+ * The server that offers an address in `response`. Undefined if `response` is anything other than an offer for this
  * probe. `from` is the sender, for servers that do not name themselves.
  */
 export function findOfferingServer(
-  answer: Uint8Array,
+  response: Uint8Array,
   from: Ipv4,
   probe: { readonly mac: Mac; readonly xid: number },
 ): Ipv4 | undefined {
-  const decoded = decodePacket(answer)
+  const decoded = decodePacket(response)
   if (decoded.kind !== 'packet') return undefined
   const { op, xid, mac, messageType: type, yiaddr, options } = decoded.packet
   const isOffer = op === 2 && type === 'offer' && yiaddr !== unspecified
@@ -57,7 +57,7 @@ export interface OtherServer {
   readonly mode: DhcpMode
   /** The server that gives the addresses, while there is one. */
   readonly server: Ipv4 | undefined
-  /** The number of probes without an answer since the last sign of `server`. */
+  /** The number of probes without a response since the last sign of `server`. */
   readonly missedProbes: number
 }
 

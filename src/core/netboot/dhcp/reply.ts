@@ -34,7 +34,7 @@ export interface Reply {
 }
 
 /** The boot options of a reply. */
-interface BootAnswer {
+interface DhcpBootResponse {
   readonly file: string
   readonly vendorClass: 'PXEClient' | 'HTTPClient' | undefined
   readonly vendorInformation: Uint8Array | undefined
@@ -47,7 +47,7 @@ interface BootAnswer {
  * - `no-boot`: the client is an operating system. It gets an address, and no boot options.
  * - `no-loader`: there is no loader for the client's firmware. It gets no reply.
  */
-export type Answer = BootAnswer | 'no-boot' | 'no-loader'
+export type DhcpResponse = DhcpBootResponse | 'no-boot' | 'no-loader'
 
 /**
  * PXE discovery control: the client uses the boot file of this offer and asks no boot server (PXE
@@ -66,12 +66,12 @@ export const bootServerPort = 4011
 const broadcastFlag = 0x8000
 const udpAndIpHeaderBytes = 28
 
-export function bootAnswer(
+export function bootResponse(
   client: DhcpClient,
   packet: DhcpPacket,
   view: MachineView,
   link: LinkContext,
-): Answer {
+): DhcpResponse {
   const base = `http://${formatIpv4(link.ownAddress)}:${link.httpPort}/boot/`
   switch (client.kind) {
     case 'os':
@@ -128,11 +128,11 @@ export function addressReply(
   message: 'offer' | 'ack',
   packet: DhcpPacket,
   yiaddr: Ipv4 | undefined,
-  answer: BootAnswer | 'no-boot',
+  response: DhcpBootResponse | 'no-boot',
   view: MachineView,
   link: LinkContext,
 ): Reply | undefined {
-  const boot = answer === 'no-boot' ? undefined : answer
+  const boot = response === 'no-boot' ? undefined : response
   const ownAddress = link.ownAddress
   const ciaddr = message === 'ack' ? packet.ciaddr : unspecified
   const bytes = encodePacket({
@@ -155,13 +155,13 @@ export function addressReply(
 }
 
 /**
- * Builds the answer of a proxy: boot options without an address. The OFFER answers a DISCOVER by broadcast. The
+ * Builds the response of a proxy: boot options without an address. The OFFER answers a DISCOVER by broadcast. The
  * ACK answers a request to port 4011 and goes to `client`, the port from which the client asked: EDK2 uses 4011
- * there, and iPXE 68. Returns undefined when the answer is longer than the client can receive.
+ * there, and iPXE 68. Returns undefined when the response is longer than the client can receive.
  */
 export function proxyReply(
   packet: DhcpPacket,
-  boot: BootAnswer,
+  boot: DhcpBootResponse,
   link: LinkContext,
   client?: Destination,
 ): Reply | undefined {
@@ -187,7 +187,7 @@ export function proxyReply(
   return { message, bytes, to: client ?? destinationOf(packet, unspecified) }
 }
 
-/** The item that the client has chosen from the menu of a boot server. The answer must repeat it (PXE 2.1). */
+/** The item that the client has chosen from the menu of a boot server. The response must repeat it (PXE 2.1). */
 function chosenBootItem(packet: DhcpPacket): Uint8Array | undefined {
   const information = packet.options.get(option.vendorInformation)
   const item = information && readEncapsulated(information)?.get(pxeBootItem)
@@ -256,7 +256,7 @@ function networkOptions(view: MachineView, link: LinkContext): OptionList {
 }
 
 /** EDK2 prefers siaddr. When siaddr is zero, EDK2 reads option 54 without checking it. */
-const bootFields = (boot: BootAnswer | undefined, ownAddress: Ipv4) =>
+const bootFields = (boot: DhcpBootResponse | undefined, ownAddress: Ipv4) =>
   boot === undefined
     ? { siaddr: unspecified, sname: '', file: '' }
     : { siaddr: ownAddress, sname: formatIpv4(ownAddress), file: boot.file }
@@ -265,10 +265,10 @@ const bootFields = (boot: BootAnswer | undefined, ownAddress: Ipv4) =>
  * EDK2 may write a NUL after the value, over the next option. So the value ends with a NUL of its own, and only
  * the relay's option, which must come last, may follow it.
  */
-const bootFileOption = (boot: BootAnswer | undefined): OptionList =>
+const bootFileOption = (boot: DhcpBootResponse | undefined): OptionList =>
   boot?.repeatsFile === true ? [[option.bootFile, utf8(`${boot.file}\0`)]] : []
 
-function bootOptions(packet: DhcpPacket, boot: BootAnswer | undefined): OptionList {
+function bootOptions(packet: DhcpPacket, boot: DhcpBootResponse | undefined): OptionList {
   if (boot === undefined) return []
   const machineId = packet.options.get(option.clientMachineId)
   const { vendorClass, vendorInformation, ipxe } = boot

@@ -24,7 +24,7 @@ export type TransferOutcome =
   | 'protocol-error'
 
 /**
- * The waits between retransmissions. After the last wait without an answer, the transfer ends. The long waits are for
+ * The waits between retransmissions. After the last wait without a response, the transfer ends. The long waits are for
  * clients that repeat a lost ACK only after several seconds of silence (five seconds for atftp).
  */
 export const retransmitAfterMs = [500, 1000, 2000, 6000, 6000, 6000] as const
@@ -49,7 +49,7 @@ export class Transfer {
   #sent = 0
   /** True until the client has answered the OACK with ACK 0. */
   #negotiating: boolean
-  /** How often the window was sent again without an answer. Any progress resets it to zero. */
+  /** How often the window was sent again without a response. Any progress resets it to zero. */
   #timeouts = 0
   /**
    * Whether to ignore duplicate ACKs for the current window. Clients also repeat an ACK for each duplicate packet,
@@ -167,7 +167,7 @@ export class Transfer {
 
   /**
    * Handles a repeated ACK. With a window of several blocks it means that the first block of the window was
-   * lost, so the window is sent again, once. With single blocks it is ignored, because an answer would double
+   * lost, so the window is sent again, once. With single blocks it is ignored, because a response would double
    * every packet from then on (RFC 1123, section 4.2.3.1).
    */
   #onRepeatedAck(nowMs: number): readonly TransferEffect[] {

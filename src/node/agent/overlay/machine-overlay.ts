@@ -246,7 +246,7 @@ export class MachineOverlay {
     this.#nameServer = { address, stop }
   }
 
-  /** Most clients use the first address, so the order changes with each answer. */
+  /** Most clients use the first address, so the order changes with each response. */
   #resolve(name: string, from: string): readonly string[] | undefined {
     const { networksOf, entropy } = this.#options
     this.#names ??= new NameTable(this.#reachableEndpoints())

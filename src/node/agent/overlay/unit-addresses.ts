@@ -23,7 +23,7 @@ import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts
 
 /** A container stops after this time even if the cluster still lists it, for example because there is no quorum. */
 const withdrawalMsMax = 3000
-/** The time allowed for all machines to update their tables and for cached DNS answers to expire. */
+/** The time allowed for all machines to update their tables and for cached DNS responses to expire. */
 const propagationMs = 1500
 const pollMs = 50
 

@@ -18,14 +18,14 @@ import { type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import {
-  type AlertsAnswer,
-  alertsAnswerSchema,
+  type AlertsResponse,
+  alertsResponseSchema,
   receiverNameSchema,
   type ReceiverRow,
-  type ReceiversAnswer,
-  receiversAnswerSchema,
+  type ReceiversResponse,
+  receiversResponseSchema,
   receiverTestSchema,
-} from './answers.ts'
+} from './response-schemas.ts'
 import { alertRow, publicAlertRow, sortAlerts } from './rows.ts'
 
 export const alertRoutes = (context: ApiContext): Route[] => [
@@ -38,7 +38,7 @@ export const alertRoutes = (context: ApiContext): Route[] => [
       operationId: 'listAlerts',
       summary: 'Lists the alerts that fire',
       description: 'A limited token sees only the alerts about its units.',
-      responses: { 200: alertsAnswerSchema },
+      responses: { 200: alertsResponseSchema },
     },
     handler: ({ caller }) => listAlerts(context, permissionsOf(caller)),
   }),
@@ -49,7 +49,7 @@ export const alertRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listReceivers',
       summary: 'Lists the receivers of alerts, with the state of their deliveries',
-      responses: { 200: receiversAnswerSchema },
+      responses: { 200: receiversResponseSchema },
     },
     handler: () => listReceivers(context),
   }),
@@ -105,7 +105,7 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-async function listAlerts(context: ApiContext, permissions: Permissions): Promise<AlertsAnswer> {
+async function listAlerts(context: ApiContext, permissions: Permissions): Promise<AlertsResponse> {
   const store = timeSlicedReader(context)
   const stale = stalenessOf(await readMemberView(context))
   const { items, revision } = await listAll(store, alerts.range, 'local')
@@ -126,7 +126,7 @@ async function listAlerts(context: ApiContext, permissions: Permissions): Promis
   }
 }
 
-async function listReceivers({ store }: ApiContext): Promise<ReceiversAnswer> {
+async function listReceivers({ store }: ApiContext): Promise<ReceiversResponse> {
   const all = await listRecords(store, receivers, 'linearizable')
   const { items } = await listAll(store, notifications.range, 'local', { keysOnly: true })
   const rows = all.map(async (receiver) => {

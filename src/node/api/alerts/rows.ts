@@ -1,6 +1,6 @@
 /** The rows of alerts. Only the fields that `publicAlertRow` names are shown without a credential. */
 import type { AlertRecord } from '../../../core/records/alert-schemas.ts'
-import type { AlertRow } from './answers.ts'
+import type { AlertRow } from './response-schemas.ts'
 
 /** The description is empty, because it may name a user or a path. */
 export const publicAlertRow = ({

@@ -24,12 +24,12 @@ import { requireName } from '../units/decisions.ts'
 import {
   type AutoscalerDryRun,
   autoscalerNameSchema,
-  type AutoscalersAnswer,
-  autoscalersAnswerSchema,
+  type AutoscalersResponse,
+  autoscalersResponseSchema,
   type AutoscalerSettings,
   dryRunSchema,
   settingsSchema,
-} from './answers.ts'
+} from './response-schemas.ts'
 import { urlReading } from './loop.ts'
 import { sealUrl } from './sealed-url.ts'
 import { readScaleTarget, requireProjectAccess, usageGoals } from './target.ts'
@@ -51,7 +51,7 @@ export const autoscalerRoutes = (context: ApiContext): Route[] => [
       querystring: Type.Object({
         name: Type.Optional(Type.String({ description: 'Only this autoscaler.' })),
       }),
-      responses: { 200: autoscalersAnswerSchema },
+      responses: { 200: autoscalersResponseSchema },
     },
     handler: ({ query, caller }) => listAutoscalers(context, permissionsOf(caller), query.name),
   }),
@@ -244,7 +244,7 @@ async function listAutoscalers(
   context: ApiContext,
   { limits = {} }: Permissions,
   onlyName: string | undefined,
-): Promise<AutoscalersAnswer> {
+): Promise<AutoscalersResponse> {
   const visible = (await listRecords(context.store, autoscalers, 'local'))
     .map(({ value }) => value)
     .filter(({ name }) => (onlyName ?? name) === name && coversInstances(limits, name))

@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import type { UrlNumber } from '../../../core/autoscale/url-number.ts'
 import { autoscalersMax } from '../../../core/records/autoscale-schemas.ts'
 import { checker } from '../../replica/wire-schemas.ts'
-import { type AutoscalerRound, roundSchema } from './answers.ts'
+import { type AutoscalerRound, roundSchema } from './response-schemas.ts'
 
 /** Both methods reject with JGD_NO_QUORUM, or when the leader does not answer. Neither checks permissions. */
 export interface LeaderAutoscalers {

@@ -11,7 +11,7 @@ import { unchanged } from '../../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../../leader/context.ts'
 import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
 import { restorePermissions } from '../permissions.ts'
-import type { AutoscalerRound } from './answers.ts'
+import type { AutoscalerRound } from './response-schemas.ts'
 import { type RunningStates, sampleOf, WarmUp } from './instances.ts'
 import { readScaleTarget, type ScaleTarget, usageGoals } from './target.ts'
 
@@ -88,7 +88,7 @@ export class AutoscalerLoop {
       return { state, from: count, to: count, reason, readings }
     }
     try {
-      // The URL comes first, so that the records are still current after a slow answer.
+      // The URL comes first, so that the records are still current after a slow response.
       const { signal } = this.#leaderTerm
       const urlNumber = autoscaler.url && (await this.#sources.readUrl(autoscaler, signal))
       const target = await readScaleTarget(this.#context, autoscaler.name)

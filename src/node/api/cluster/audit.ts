@@ -7,7 +7,7 @@ import {
 } from '../../audit/audit-entry.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
-import { type AuditAnswer, auditAnswerSchema } from '../operation-answers.ts'
+import { type AuditResponse, auditResponseSchema } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import * as Type from 'typebox'
@@ -41,9 +41,9 @@ export const auditRoutes = (context: ApiContext): Route[] => [
       operationId: 'readAuditLog',
       summary: 'Lists the changes and the refused requests, with their senders',
       querystring: querySchema,
-      responses: { 200: auditAnswerSchema },
+      responses: { 200: auditResponseSchema },
     },
-    handler: async ({ query: { since, until, callerId, unit, limit } }): Promise<AuditAnswer> => {
+    handler: async ({ query: { since, until, callerId, unit, limit } }): Promise<AuditResponse> => {
       const query = {
         limit,
         ...(since !== undefined && { sinceMs: since }),
@@ -54,16 +54,16 @@ export const auditRoutes = (context: ApiContext): Route[] => [
       const { machines } = await readCluster(context.store)
       const currentMachines = [...machines.values()].filter(({ status }) => status !== 'left')
       const readyMachines = currentMachines.filter(({ status }) => status === 'ready')
-      const answers = await askMachines(context, readyMachines, (machine) =>
+      const responses = await askMachines(context, readyMachines, (machine) =>
         context.readAudit(machine, query),
       )
-      const entries = answers.flatMap(({ machine, answer = [] }) =>
-        answer
+      const entries = responses.flatMap(({ machine, response = [] }) =>
+        response
           .filter((entry) => matchesQuery(entry, query))
           .map((entry) => ({ ...entry, node: machine.name })),
       )
       const answeredIds = new Set(
-        answers.filter(({ answer }) => answer).map(({ machine }) => machine.id),
+        responses.filter(({ response }) => response).map(({ machine }) => machine.id),
       )
       return {
         entries: newestEntries(entries, limit),

@@ -5,7 +5,12 @@ import { features, firstFeatureLevel } from '../../../core/records/features.ts'
 import { isRotating } from '../../../core/trust/ca.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { readCa } from '../../enrol/ca.ts'
-import { type CaAnswer, caAnswerSchema, type CaRotated, caRotatedSchema } from '../answers.ts'
+import {
+  type CaResponse,
+  caResponseSchema,
+  type CaRotated,
+  caRotatedSchema,
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import { requireFeature } from './feature-level.ts'
@@ -26,9 +31,9 @@ export const caRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'getCa',
       summary: 'The CA of the cluster, and the machines with its certificates',
-      responses: { 200: caAnswerSchema },
+      responses: { 200: caResponseSchema },
     },
-    handler: () => readAnswer(context),
+    handler: () => readResponse(context),
   }),
   route({
     method: 'POST',
@@ -44,12 +49,12 @@ export const caRoutes = (context: ApiContext): Route[] => [
       await requireUpgradedMachines(context)
       const author = context.author?.()
       const { isNewRotation } = await context.rotateCa({ force, ...(author && { author }) })
-      return { isNewRotation, ...(await readAnswer(context)) }
+      return { isNewRotation, ...(await readResponse(context)) }
     },
   }),
 ]
 
-async function readAnswer({ store, crypto }: ApiContext): Promise<CaAnswer> {
+async function readResponse({ store, crypto }: ApiContext): Promise<CaResponse> {
   const { value } = await readCa(store)
   const { certificatePem, createdMs, previous = [] } = value
   const keyHash = crypto.keyHashOf(certificatePem)

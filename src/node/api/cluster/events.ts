@@ -9,11 +9,11 @@ import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { followEvents, type NewEvents, readEvents } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
-  type EventsAnswer,
-  eventsAnswerSchema,
+  type EventsResponse,
+  eventsResponseSchema,
   type PublicEvent,
   publicEventSchema,
-} from '../answers.ts'
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { component, integer, list } from '../fields.ts'
@@ -90,7 +90,7 @@ export const eventRoutes = (context: ApiContext): Route[] => [
       operationId: 'listEvents',
       summary: 'Lists the latest events, oldest first',
       querystring: listQuery,
-      responses: { 200: eventsAnswerSchema },
+      responses: { 200: eventsResponseSchema },
     },
     handler: ({ query, caller }) => listEvents(context, permissionsOf(caller), query),
   }),
@@ -132,7 +132,7 @@ export async function listEvents(
   context: ApiContext,
   permissions: Permissions,
   query: Type.Static<typeof listQuery>,
-): Promise<EventsAnswer> {
+): Promise<EventsResponse> {
   const stale = stalenessOf(await readMemberView(context))
   const matches = await matcherOf(context, permissions, query)
   const { limit = query.since === undefined ? eventsDefault : eventsMax } = query

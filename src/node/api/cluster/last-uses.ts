@@ -17,13 +17,13 @@ export async function readLastUses(context: ApiContext): Promise<LastUses> {
   const { machines } = await readCluster(context.store)
   const currentMachines = [...machines.values()].filter(({ status }) => status !== 'left')
   const readyMachines = currentMachines.filter(({ status }) => status === 'ready')
-  const answers = await askMachines(context, readyMachines, context.readLastUses)
+  const responses = await askMachines(context, readyMachines, context.readLastUses)
   const answeredIds = new Set(
-    answers.filter(({ answer }) => answer).map(({ machine }) => machine.id),
+    responses.filter(({ response }) => response).map(({ machine }) => machine.id),
   )
   return {
     lastUsedMs: (id) => {
-      const times = answers.flatMap(({ answer }) => answer?.[id] ?? [])
+      const times = responses.flatMap(({ response }) => response?.[id] ?? [])
       return times.length === 0 ? null : Math.max(...times)
     },
     silentMachines: currentMachines

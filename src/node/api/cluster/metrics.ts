@@ -32,7 +32,7 @@ const historyQuery = Type.Object({
   }),
 })
 
-const historyAnswerSchema = component('MetricsHistoryAnswer', 'Series of the same length.', {
+const historyResponseSchema = component('MetricsHistoryResponse', 'Series of the same length.', {
   startMs: time('The time of the first point. A young history starts later than the range.'),
   stepMs: number('The time between two points. A point is the mean of its step.'),
   series: map(
@@ -42,7 +42,7 @@ const historyAnswerSchema = component('MetricsHistoryAnswer', 'Series of the sam
   ),
 })
 
-const loadsAnswerSchema = component('MachineLoadsAnswer', 'The latest usage of the machines.', {
+const loadsResponseSchema = component('MachineLoadsResponse', 'The latest usage of the machines.', {
   atMs: nullable(time('When the values were recorded; null without recent values.')),
   machines: list(
     component('MachineLoad', 'The usage of one machine.', {
@@ -64,7 +64,7 @@ export const metricsRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listMachineLoads',
       summary: 'The latest use of processors and memory on every ready machine',
-      responses: { 200: loadsAnswerSchema },
+      responses: { 200: loadsResponseSchema },
     },
     handler: async ({ caller }) => {
       const permissions = permissionsOf(caller)
@@ -94,7 +94,7 @@ export const metricsRoutes = (context: ApiContext): Route[] => [
 
 function historyRoutes(context: ApiContext): Route[] {
   const shared = { method: 'GET', access: 'monitor' } as const
-  const schema = { querystring: historyQuery, responses: { 200: historyAnswerSchema } }
+  const schema = { querystring: historyQuery, responses: { 200: historyResponseSchema } }
   const read = async (caller: Caller, scope: HistoryScope, rangeSeconds: number) => {
     await requireMayReadHistory(context, permissionsOf(caller), scope)
     return context.metricsHistory.read({ scope, rangeMs: rangeSeconds * 1000 })

@@ -4,12 +4,12 @@ import { registries } from '../../../core/records/keyspace.ts'
 import type { RegistryRecord } from '../../../core/records/schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { deleteRegistry, registryLoginSchema, saveRegistry } from '../../enrol/registries.ts'
-import { type RegistryRow, registryRowSchema } from '../answers.ts'
+import { type RegistryRow, registryRowSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { readAndRequireFeature } from './feature-level.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
-import { registriesAnswerSchema, registryRemovedSchema } from '../operation-answers.ts'
+import { registriesResponseSchema, registryRemovedSchema } from '../operation-response-schemas.ts'
 
 export function registryRoutes(context: ApiContext): Route[] {
   const { store } = context
@@ -21,7 +21,7 @@ export function registryRoutes(context: ApiContext): Route[] {
       schema: {
         operationId: 'listRegistries',
         summary: 'Lists the registries with credentials',
-        responses: { 200: registriesAnswerSchema },
+        responses: { 200: registriesResponseSchema },
       },
       handler: async () => {
         const found = await listRecords(store, registries, 'linearizable')

@@ -11,12 +11,12 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { readRecord } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { deleteSecret, saveSecret } from '../../secrets/secrets.ts'
-import { type SecretRow, secretRowSchema } from '../answers.ts'
+import { type SecretRow, secretRowSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { readAndRequireFeature } from './feature-level.ts'
-import { removedSchema, secretsAnswerSchema } from '../operation-answers.ts'
+import { removedSchema, secretsResponseSchema } from '../operation-response-schemas.ts'
 
 /** Four bytes of base64 hold three bytes. A longer text is refused before it is decoded. */
 const textMax = Math.ceil(secretBytesMax / 3) * 4
@@ -49,7 +49,7 @@ export const secretRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listSecrets',
       summary: 'Lists secrets without their values, and the units that use them',
-      responses: { 200: secretsAnswerSchema },
+      responses: { 200: secretsResponseSchema },
     },
     handler: async () => {
       const found = await listRecords(context.store, secrets, 'linearizable')

@@ -12,7 +12,7 @@ import {
   readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
-import { type SettingsAnswer, settingsAnswerSchema } from '../operation-answers.ts'
+import { type SettingsResponse, settingsResponseSchema } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
@@ -33,9 +33,9 @@ export const settingsRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listSettings',
       summary: 'Lists the settings of the cluster',
-      responses: { 200: settingsAnswerSchema },
+      responses: { 200: settingsResponseSchema },
     },
-    handler: async () => toAnswer((await readSettings(context)).value),
+    handler: async () => toResponse((await readSettings(context)).value),
   }),
   route({
     method: 'PATCH',
@@ -45,16 +45,16 @@ export const settingsRoutes = (context: ApiContext): Route[] => [
       operationId: 'changeSettings',
       summary: 'Changes settings of the cluster',
       body: changesSchema,
-      responses: { 200: settingsAnswerSchema },
+      responses: { 200: settingsResponseSchema },
     },
     handler: async ({ body }) => {
       const changes = Object.entries(body.settings)
-      return toAnswer(await commitAndAwaitLocal(context.store, () => decide(context, changes)))
+      return toResponse(await commitAndAwaitLocal(context.store, () => decide(context, changes)))
     },
   }),
 ]
 
-const toAnswer = (settings: ClusterSettingsRecord): SettingsAnswer => ({
+const toResponse = (settings: ClusterSettingsRecord): SettingsResponse => ({
   settings: settingsList.map((setting) => {
     const value = setting.read(settings)
     const withDefault = setting.withValue(settings, '')

@@ -8,14 +8,14 @@ import {
   type TokenCreated,
   tokenCreatedSchema,
   type TokenRow,
-  type TokensAnswer,
-  tokensAnswerSchema,
-} from '../answers.ts'
+  type TokensResponse,
+  tokensResponseSchema,
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { readLastUses } from './last-uses.ts'
-import { tokenRevokedSchema } from '../operation-answers.ts'
+import { tokenRevokedSchema } from '../operation-response-schemas.ts'
 
 const defaultLifetimeMs = 24 * 3_600_000
 
@@ -79,7 +79,7 @@ export const tokenRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listTokens',
       summary: 'Lists tokens, without their secrets',
-      responses: { 200: tokensAnswerSchema },
+      responses: { 200: tokensResponseSchema },
     },
     handler: () => listWithUses(context),
   }),
@@ -102,7 +102,7 @@ export const tokenRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-async function listWithUses(context: ApiContext): Promise<TokensAnswer> {
+async function listWithUses(context: ApiContext): Promise<TokensResponse> {
   const { lastUsedMs, silentMachines } = await readLastUses(context)
   const ca = await readCa(context.store)
   const caKeyHash = context.crypto.keyHashOf(ca.value.certificatePem)

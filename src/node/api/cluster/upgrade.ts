@@ -54,11 +54,11 @@ import {
   toUpgradeMachines,
 } from '../../leader/upgrade-machines.ts'
 import {
-  type ImagePlanAnswer,
-  imagePlanAnswerSchema,
-  type UpgradeAnswer,
-  upgradeAnswerSchema,
-} from '../operation-answers.ts'
+  type ImagePlanResponse,
+  imagePlanResponseSchema,
+  type UpgradeResponse,
+  upgradeResponseSchema,
+} from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route, uploadOf } from '../route.ts'
@@ -119,7 +119,7 @@ const imageRoutes = (context: ApiContext): Route[] => [
       operationId: 'planImageUpgrade',
       summary: 'The machines that an upgrade of a system image would reboot',
       querystring: planQuery,
-      responses: { 200: imagePlanAnswerSchema },
+      responses: { 200: imagePlanResponseSchema },
     },
     handler: ({ query: { name, root } }) => planImageUpgrade(context, name, root),
   }),
@@ -132,7 +132,7 @@ const imageRoutes = (context: ApiContext): Route[] => [
       operationId: 'startImageUpgrade',
       summary: 'Reboots the machines of a system image with the image in the body',
       querystring: imageQuery,
-      responses: { 200: upgradeAnswerSchema },
+      responses: { 200: upgradeResponseSchema },
     },
     handler: async ({ query: { sha256, name, interval }, body }) => {
       const archive = requireUpload(sha256, body)
@@ -152,7 +152,7 @@ const binaryRoutes = (context: ApiContext): Route[] => [
       operationId: 'startUpgrade',
       summary: 'Upgrades all machines to the jangada binary in the body',
       querystring: startQuery,
-      responses: { 200: upgradeAnswerSchema },
+      responses: { 200: upgradeResponseSchema },
     },
     handler: async ({ query: { sha256, size, interval }, body }) => {
       const chunks = requireUpload(sha256, body)
@@ -171,7 +171,7 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
       operationId: 'getUpgrade',
       summary: 'The last upgrade, and the machines in the order of their turns',
       querystring: statusQuery,
-      responses: { 200: upgradeAnswerSchema },
+      responses: { 200: upgradeResponseSchema },
     },
     handler: ({ query: { plan } }) => readUpgrade(context, { isPlan: plan !== undefined }),
   }),
@@ -204,7 +204,7 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
       method: 'POST',
       url: `/v1/upgrade/${name}`,
       access: 'admin',
-      schema: { operationId, summary, responses: { 200: upgradeAnswerSchema } },
+      schema: { operationId, summary, responses: { 200: upgradeResponseSchema } },
       handler: async () => {
         const nowMs = context.clock.wallMs()
         await changeUpgrade(context, (current, conditions) => decide(current, conditions, nowMs))
@@ -274,7 +274,7 @@ async function planImageUpgrade(
   context: ApiContext,
   image: string,
   root: string,
-): Promise<ImagePlanAnswer> {
+): Promise<ImagePlanResponse> {
   // `toRelease` throws for a third-party operating system, whose machines do not join the cluster.
   toRelease(await requireUpgradableImage(context, image))
   const rows = await readRows(context, { image, to: { sha256: root }, state: 'running' })
@@ -360,7 +360,7 @@ async function readConditions({ store }: ApiContext): Promise<UpgradeConditions>
   }
 }
 
-async function readUpgrade(context: ApiContext, { isPlan = false } = {}): Promise<UpgradeAnswer> {
+async function readUpgrade(context: ApiContext, { isPlan = false } = {}): Promise<UpgradeResponse> {
   const upgrade = (await readLocalRecord(context.store, upgrades, 'current'))?.value
   return {
     upgrade: upgrade === undefined ? null : toRow(upgrade),
@@ -376,7 +376,7 @@ type Progress = Pick<UpgradeRecord, 'image' | 'state' | 'isBack' | 'machine' | '
 async function readRows(
   context: ApiContext,
   upgrade: Progress | undefined,
-): Promise<UpgradeAnswer['machines']> {
+): Promise<UpgradeResponse['machines']> {
   const store = timeSlicedReader(context)
   const records = {
     machines: (await listRecords(store, machines, 'local')).map(({ value }) => value),
@@ -449,7 +449,7 @@ const toRow = ({
   reason,
   startedMs,
   backUntilMs,
-}: UpgradeRecord): NonNullable<UpgradeAnswer['upgrade']> => ({
+}: UpgradeRecord): NonNullable<UpgradeResponse['upgrade']> => ({
   ...(image !== undefined && { image }),
   to,
   from,

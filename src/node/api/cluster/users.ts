@@ -9,15 +9,15 @@ import {
   type UserCreated,
   userCreatedSchema,
   type UserRow,
-  type UsersAnswer,
-  usersAnswerSchema,
-} from '../answers.ts'
+  type UsersResponse,
+  usersResponseSchema,
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import { readAndRequireFeature } from './feature-level.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { readLastUses } from './last-uses.ts'
-import { removedSchema } from '../operation-answers.ts'
+import { removedSchema } from '../operation-response-schemas.ts'
 
 const userLifetimeMs = 90 * 24 * 3_600_000
 
@@ -86,9 +86,9 @@ export const userRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listUsers',
       summary: 'Lists users and their permissions',
-      responses: { 200: usersAnswerSchema },
+      responses: { 200: usersResponseSchema },
     },
-    handler: async (): Promise<UsersAnswer> => {
+    handler: async (): Promise<UsersResponse> => {
       const { lastUsedMs, silentMachines } = await readLastUses(context)
       const records = await listRecords(context.store, users, 'linearizable')
       const rows = records.map(({ value }) => rowOf(value, lastUsedMs(value.name)))

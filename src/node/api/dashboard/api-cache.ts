@@ -1,6 +1,6 @@
 /**
- * Answers of the node's own API for the pages that need more than records: graphs, boots, the reasons of a
- * placement. A page gets the last answer at once, and a new one is fetched in the background. So a slow machine
+ * Responses of the node's own API for the pages that need more than records: graphs, boots, the reasons of a
+ * placement. A page gets the last response at once, and a new one is fetched in the background. So a slow machine
  * never delays a page. The routes check the viewer's permissions, as they do for any other client.
  */
 import { fromUtf8 } from '../../../base/bytes.ts'
@@ -14,8 +14,8 @@ import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
 import type { ClientPermissions, Route } from '../route.ts'
 
-/** The least recently used answer is dropped first. */
-const answersMax = 512
+/** The least recently used response is dropped first. */
+const responsesMax = 512
 /** Questions beyond these limits wait for the next refresh of their page. */
 const runningMax = 8
 const questionsPerSecond = 20
@@ -35,18 +35,18 @@ export interface Question {
   /** The route answers with JSON lines, which become a list. */
   readonly hasLines?: true
   readonly freshMs: number
-  /** A change of this value makes the answer stale before `freshMs` have passed. */
+  /** A change of this value makes the response stale before `freshMs` have passed. */
   readonly dependsOn?: unknown
 }
 
-/** Both fields are undefined until the first answer has arrived. */
-export interface Answer<T> {
+/** Both fields are undefined until the first response has arrived. */
+export interface CachedResponse<T> {
   readonly value?: T
   readonly error?: JangadaError
 }
 
 interface Entry {
-  answer: Answer<unknown>
+  response: CachedResponse<unknown>
   isRunning: boolean
   dependsOn: unknown
   /** On the monotonic clock. */
@@ -57,7 +57,7 @@ interface Entry {
 export class ApiCache {
   readonly #context: ApiContext
   readonly #routes: readonly Route[]
-  readonly #onAnswer: (isUrgent: boolean) => void
+  readonly #onResponse: (isUrgent: boolean) => void
   readonly #entries = new Map<string, Entry>()
   readonly #starts: TokenBucket
   #running = 0
@@ -65,19 +65,19 @@ export class ApiCache {
   constructor(
     context: ApiContext,
     routes: readonly Route[],
-    onAnswer: (isUrgent: boolean) => void,
+    onResponse: (isUrgent: boolean) => void,
   ) {
     this.#context = context
     this.#routes = routes
-    this.#onAnswer = onAnswer
+    this.#onResponse = onResponse
     this.#starts = new TokenBucket(questionsPerSecond, questionsBurst, context.clock.monotonicMs())
   }
 
-  /** `isRefreshing`: a newer answer is on its way, and `onAnswer` will be called. */
+  /** `isRefreshing`: a newer response is on its way, and `onResponse` will be called. */
   ask<T>(
     permissions: ClientPermissions,
     question: Question,
-  ): Answer<T> & { readonly isRefreshing: boolean } {
+  ): CachedResponse<T> & { readonly isRefreshing: boolean } {
     const { url, params, query, dependsOn } = question
     const route = this.#routes.find((each) => each.method === 'GET' && each.url === url)
     assert(route !== undefined, `the API has the route ${url}`)
@@ -90,17 +90,17 @@ export class ApiCache {
     if (isDue && this.#running < runningMax && this.#starts.take(nowMs)) {
       void this.#refresh(entry, question, () => call(route, permissions, question))
     }
-    return { ...(entry.answer as Answer<T>), isRefreshing: entry.isRunning }
+    return { ...(entry.response as CachedResponse<T>), isRefreshing: entry.isRunning }
   }
 
   #entryOf(key: string): Entry {
     const entry = this.#entries.get(key) ?? {
-      ...{ answer: {}, isRunning: false, dependsOn: undefined },
+      ...{ response: {}, isRunning: false, dependsOn: undefined },
       ...{ staleAtMs: -Infinity, restsUntilMs: -Infinity },
     }
     this.#entries.delete(key)
     this.#entries.set(key, entry)
-    if (this.#entries.size > answersMax) {
+    if (this.#entries.size > responsesMax) {
       for (const oldest of this.#entries.keys().take(1)) this.#entries.delete(oldest)
     }
     return entry
@@ -109,26 +109,26 @@ export class ApiCache {
   async #refresh(entry: Entry, question: Question, read: () => Promise<unknown>): Promise<void> {
     const { clock } = this.#context
     const startMs = clock.monotonicMs()
-    const isRenewal = entry.answer.value !== undefined && entry.dependsOn === question.dependsOn
+    const isRenewal = entry.response.value !== undefined && entry.dependsOn === question.dependsOn
     entry.isRunning = true
     this.#running += 1
-    const answer: Answer<unknown> = await read().then(
+    const response: CachedResponse<unknown> = await read().then(
       (value) => ({ value }),
       (error: unknown) => ({ error: codedError(this.#context, { method: 'GET' }, error) }),
     )
     this.#running -= 1
     const endMs = clock.monotonicMs()
     entry.isRunning = false
-    if ((answer.error?.status ?? 200) >= 500) {
-      if (entry.answer.value === undefined) entry.answer = answer
+    if ((response.error?.status ?? 200) >= 500) {
+      if (entry.response.value === undefined) entry.response = response
       entry.restsUntilMs = endMs + retryMs
     } else {
-      entry.answer = answer
+      entry.response = response
       entry.dependsOn = question.dependsOn
       entry.staleAtMs = startMs + question.freshMs
       entry.restsUntilMs = startMs + restFactor * (endMs - startMs)
     }
-    this.#onAnswer(!isRenewal || question.freshMs < slowFreshMs)
+    this.#onResponse(!isRenewal || question.freshMs < slowFreshMs)
   }
 }
 
@@ -175,7 +175,7 @@ async function call(
     caller,
   }
   const reply = new RecordedReply()
-  const { value, chunks } = reply.toAnswer(await route.handler(request, reply))
+  const { value, chunks } = reply.toResponse(await route.handler(request, reply))
   if (chunks === undefined) return value
   let text = ''
   for await (const chunk of chunks) text += typeof chunk === 'string' ? chunk : fromUtf8(chunk)

@@ -29,11 +29,11 @@ const keepFollowingMs = 600_000
 /** A first response waits this long for the records that its page needs. After that it says that they are loading. */
 const recordsWaitMs = 3000
 /**
- * How long a first response waits for other data, such as answers from other machines. Counted from the request.
+ * How long a first response waits for other data, such as responses from other machines. Counted from the request.
  * Data that arrives later reaches the browser as a live update.
  */
-const answersWaitMs = 250
-/** With more machines, counting the units takes longer than `answersWaitMs`, so a first response does not wait for it. */
+const responsesWaitMs = 250
+/** With more machines, counting the units takes longer than `responsesWaitMs`, so a first response does not wait for it. */
 const smallClusterMachinesMax = 200
 
 /** Public pages read the API with these permissions, and show only some of the fields. */
@@ -85,7 +85,7 @@ export class Dashboard {
       const feeds = new Feeds(context.clock, queue)
       const cache = new ApiCache(context, routes, (isUrgent) => {
         this.#wakeRequests()
-        // Other answers, such as graphs, reach the browsers together with the next tick.
+        // Other responses, such as graphs, reach the browsers together with the next tick.
         if (isUrgent) feeds.refresh()
       })
       return { queue, feeds, cache }
@@ -101,7 +101,7 @@ export class Dashboard {
     const startMs = this.#context.clock.monotonicMs()
     await this.#waitUntil(startMs + recordsWaitMs, async () => canBuild(live, request.name))
     let view: View | undefined
-    await this.#waitUntil(startMs + answersWaitMs, async () => {
+    await this.#waitUntil(startMs + responsesWaitMs, async () => {
       const built = await queue.run(() => this.#build(request))
       view = built.view
       const isLarge =
@@ -167,9 +167,9 @@ export class Dashboard {
         nowMs: Math.round(this.#context.clock.wallMs() / tickMs) * tickMs,
         overview: overviewFor(following, audience),
         ask: (question) => {
-          const answer = cache.ask<never>(audience.clientPermissions, question)
-          if (answer.isRefreshing) isComplete = false
-          return answer
+          const response = cache.ask<never>(audience.clientPermissions, question)
+          if (response.isRefreshing) isComplete = false
+          return response
         },
       }
       if (detailFor(source) === 'counts' && name !== 'cluster') throw notPublicError('counts')

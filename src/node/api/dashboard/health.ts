@@ -1,7 +1,7 @@
 /** Reduces the states of units and machines to the four that the dashboard draws. */
 import { subStateText } from '../../../base/sub-state.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
-import type { UnitRow } from '../answers.ts'
+import type { UnitRow } from '../response-schemas.ts'
 import type { Health, HealthCounts } from './views.ts'
 
 export const noCounts: HealthCounts = { good: 0, waiting: 0, bad: 0, off: 0 }

@@ -12,7 +12,7 @@ import type { CrashRecord, LeavingRecord, PlacementRecord } from '../../../core/
 import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import { forgetUnitFile, unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { UnitRow } from '../answers.ts'
+import type { UnitRow } from '../response-schemas.ts'
 import { unitRows } from '../rows.ts'
 import { countHealths, healthOf, problemsFirst, worstOf } from './health.ts'
 import { JobInstances } from './job-instances.ts'

@@ -1,7 +1,7 @@
 /** Units by service, and the counts of their rows by service and by machine. */
 import { forEachYielding } from '../../../base/parts.ts'
 import type { UnitRecord } from '../../../core/records/schemas.ts'
-import type { UnitRow } from '../answers.ts'
+import type { UnitRow } from '../response-schemas.ts'
 import { healthOf, noCounts } from './health.ts'
 import { byName } from './names.ts'
 import type { Health, HealthCounts } from './views.ts'

@@ -48,7 +48,7 @@ const checkHealth = ({ store }: ApiContext): Promise<HttpResponse> =>
 /** Adds the checks of permissions and the audit log to the v2 API. */
 function guardedV2(context: ApiContext, access: EtcdAccess): EtcdApi['http'] {
   const v2 = createV2(context)
-  const answer = async (request: HttpRequest): Promise<HttpResponse> => {
+  const respond = async (request: HttpRequest): Promise<HttpResponse> => {
     const { client, method, path } = request
     const scope = method === 'GET' || method === 'HEAD' ? 'read' : 'deploy'
     // The query may contain a value.
@@ -62,7 +62,7 @@ function guardedV2(context: ApiContext, access: EtcdAccess): EtcdApi['http'] {
     )
   }
   return (request) =>
-    answer(request).catch((error: unknown) => {
+    respond(request).catch((error: unknown) => {
       if (isJangadaError(error) && isRefusal(error)) {
         const message = 'The request requires user authentication'
         return jsonResponse(401, { errorCode: 110, message, cause: error.message, index: 0 })

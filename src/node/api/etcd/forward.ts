@@ -134,8 +134,8 @@ export class EtcdForwarder {
     return {
       calls: new Map(),
       streamingCalls: new Map<string, StreamingHandler>([
-        ['etcd.http', (...args) => this.#answer(answerHttp, ...args)],
-        ['etcd.grpc', (...args) => this.#answer(answerGrpc, ...args)],
+        ['etcd.http', (...args) => this.#respond(answerHttp, ...args)],
+        ['etcd.grpc', (...args) => this.#respond(answerGrpc, ...args)],
         ['etcd.grpc-input', (body) => this.#takeInput(checkInput(body).name)],
       ]),
     }
@@ -211,8 +211,8 @@ export class EtcdForwarder {
     throw new JangadaError('JGD_NOT_FOUND', 'this node forwards no such stream')
   }
 
-  async *#answer(
-    answer: (body: unknown, answering: Answering) => AsyncIterable<unknown>,
+  async *#respond(
+    respond: (body: unknown, answering: Answering) => AsyncIterable<unknown>,
     body: unknown,
     { peer, callsToPeer }: CallContext,
     signal: AbortSignal,
@@ -248,7 +248,7 @@ export class EtcdForwarder {
     const end = (): void => ended.abort('closed')
     for (const each of [signal, served.signal]) each.addEventListener('abort', end)
     try {
-      yield* answer(body, { api: served.api, signal: ended.signal, callsToPeer, clientOf, hold })
+      yield* respond(body, { api: served.api, signal: ended.signal, callsToPeer, clientOf, hold })
       if (served.signal.aborted) throw settingChangedError()
     } finally {
       for (const each of [signal, served.signal]) each.removeEventListener('abort', end)

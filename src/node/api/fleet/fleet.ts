@@ -11,12 +11,12 @@ import { machineRoutes } from './machines.ts'
 import { FleetError, fleetJson } from './replies.ts'
 import { stateRoutes } from './states.ts'
 import { unitRoutes } from './units.ts'
-import { errorAnswerSchema } from './answers.ts'
+import { errorResponseSchema } from './response-schemas.ts'
 
 export const fleetApi = (context: ApiContext): RouteGroup => ({
   prefix: '/fleet/v1',
   answersHead: false,
-  errorSchema: errorAnswerSchema,
+  errorSchema: errorResponseSchema,
   routes: [
     ...unitRoutes(context),
     ...stateRoutes(context),

@@ -11,7 +11,7 @@ import { type Route, route } from '../route.ts'
 import { readBodyOf } from '../validator.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readJson } from './replies.ts'
-import { type FleetMachine, machinePageSchema } from './answers.ts'
+import { type FleetMachine, machinePageSchema } from './response-schemas.ts'
 import { noContent } from '../responses.ts'
 
 const opsMax = 1000

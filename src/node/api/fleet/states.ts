@@ -6,7 +6,7 @@ import { permissionsOf, visibleTo } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readUnitName } from './replies.ts'
-import { type FleetUnitState, unitStatePageSchema, unitStateSchema } from './answers.ts'
+import { type FleetUnitState, unitStatePageSchema, unitStateSchema } from './response-schemas.ts'
 
 export const stateRoutes = ({ store }: ApiContext): Route[] => [
   route({

@@ -28,7 +28,7 @@ import { type ApiRequest, type Route, route } from '../route.ts'
 import { readBodyOf } from '../validator.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readUnitName, readJson } from './replies.ts'
-import { type FleetUnit, unitPageSchema, unitSchema } from './answers.ts'
+import { type FleetUnit, unitPageSchema, unitSchema } from './response-schemas.ts'
 import { noContent } from '../responses.ts'
 
 const nullable = <T extends Type.TSchema>(schema: T) =>

@@ -16,12 +16,12 @@ import { type Permissions, permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { requireMayRerun } from './access.ts'
 import {
-  jobAnswerSchema,
+  jobResponseSchema,
   jobChangeSchema,
-  jobsAnswerSchema,
+  jobsResponseSchema,
   newJobSchema,
   startedJobSchema,
-} from './answers.ts'
+} from './response-schemas.ts'
 import { checkNewJob } from './new-job.ts'
 import { findAccessibleJob, jobSummary, listJobs, readJob } from './reads.ts'
 import { jobResultRoutes } from './results.ts'
@@ -36,7 +36,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listJobs',
       summary: 'Lists the jobs with their progress',
-      responses: { 200: jobsAnswerSchema },
+      responses: { 200: jobsResponseSchema },
     },
     handler: ({ caller }) => listJobs(context, permissionsOf(caller)),
   }),
@@ -48,7 +48,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'getJob',
       summary: 'A job with its progress, its settings and its history',
-      responses: { 200: jobAnswerSchema },
+      responses: { 200: jobResponseSchema },
     },
     handler: ({ params, caller }) => readJob(context, permissionsOf(caller), params.name),
   }),

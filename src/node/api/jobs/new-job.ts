@@ -30,7 +30,7 @@ import {
   requireSecretAccess,
 } from '../units/decisions.ts'
 import { requireJobAccess } from './access.ts'
-import { type JobSettings, jobSettingsSchema, type NewJob } from './answers.ts'
+import { type JobSettings, jobSettingsSchema, type NewJob } from './response-schemas.ts'
 
 const defaults = { attempts: 1, retentionMs: 7 * 86_400_000 }
 

@@ -7,13 +7,13 @@ import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
 import { findJob, type FoundJob, type JobAndStatus } from '../../jobs/decisions.ts'
-import type { Listing } from '../answers.ts'
+import type { Listing } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { hasJobAccess, type Permissions } from '../permissions.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { requireJobAccess } from './access.ts'
-import type { JobAnswer, JobsAnswer, JobSummary } from './answers.ts'
+import type { JobResponse, JobsResponse, JobSummary } from './response-schemas.ts'
 import { requireJobName, settingsOf } from './new-job.ts'
 
 /** `nowMs` is on the wall clock. Without `history`, the speed is unknown. */
@@ -59,7 +59,10 @@ export async function readListing(context: ApiContext): Promise<Listing> {
   return { revision: view.revision, stale: stalenessOf(view) }
 }
 
-export async function listJobs(context: ApiContext, permissions: Permissions): Promise<JobsAnswer> {
+export async function listJobs(
+  context: ApiContext,
+  permissions: Permissions,
+): Promise<JobsResponse> {
   const [listing, store] = [await readListing(context), timeSlicedReader(context)]
   const summaries: JobSummary[] = []
   for (const { value: job } of await listRecords(store, jobs, 'local')) {
@@ -78,7 +81,7 @@ export async function readJob(
   context: ApiContext,
   permissions: Permissions,
   name: string,
-): Promise<JobAnswer> {
+): Promise<JobResponse> {
   const { store, clock } = context
   requireJobName(name)
   requireJobAccess(permissions, name)

@@ -21,7 +21,7 @@ import {
   type JobResult,
   type JobResultLine,
   jobResultLineSchema,
-} from './answers.ts'
+} from './response-schemas.ts'
 import { findAccessibleJob } from './reads.ts'
 
 /** Lines are sent in chunks of about this many characters. */
@@ -136,7 +136,7 @@ async function* linesOf(
     const source = { ...context, blobs: blobsOf(context) }
     let count = 0
     for await (const result of readResults(source, status, signal, { onlyFailed: query.failed })) {
-      yield { result: toAnswer(result, interruptions[result.row] ?? 0, query) }
+      yield { result: toResponse(result, interruptions[result.row] ?? 0, query) }
       count += 1
       if (count === query.limit) break
     }
@@ -162,7 +162,7 @@ async function* encode(lines: AsyncIterable<JobResultLine>): AsyncGenerator<Uint
   yield utf8(chunk)
 }
 
-function toAnswer(result: RowResult, interruptions: number, query: ResultsQuery): JobResult {
+function toResponse(result: RowResult, interruptions: number, query: ResultsQuery): JobResult {
   const { row, values, status, exitCode, message, attempt, machine, machineName } = result
   const { startedMs, finishedMs, output } = result
   const files = query.files ? result.files : []

@@ -32,9 +32,9 @@ import {
   newScheduleSchema,
   scheduleChangeSchema,
   type ScheduleRow,
-  schedulesAnswerSchema,
+  schedulesResponseSchema,
   storedScheduleSchema,
-} from './schedule-answers.ts'
+} from './schedule-response-schemas.ts'
 
 /** A token needs access to all jobs that the schedule can have. */
 const allJobsOf = (schedule: string): string => `${schedule}-*`
@@ -77,7 +77,7 @@ const listRoute = (context: ApiContext): Route =>
     schema: {
       operationId: 'listSchedules',
       summary: 'Lists the schedules with their next and last runs',
-      responses: { 200: schedulesAnswerSchema },
+      responses: { 200: schedulesResponseSchema },
     },
     handler: async ({ caller }) => {
       const [listing, store] = [await readListing(context), timeSlicedReader(context)]

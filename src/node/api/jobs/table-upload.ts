@@ -10,7 +10,7 @@ import { badRequest } from '../errors.ts'
 import { blobsOf } from '../projects/blobs.ts'
 import { type Route, route, uploadOf } from '../route.ts'
 import { readUpload } from '../upload.ts'
-import { jobTableSchema } from './answers.ts'
+import { jobTableSchema } from './response-schemas.ts'
 
 /** In JSON, a single character can take six bytes (`\u0001`). */
 const lineLengthMax = 6 * jobLimits.rowBytes
@@ -22,7 +22,7 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
     method: 'POST',
     url: '/v1/job-tables',
     access: 'deploy',
-    // The answer describes only the upload, and names no job of another user.
+    // The response describes only the upload, and names no job of another user.
     limitedTokens: 'filtered',
     bodyFormat: 'bytes',
     schema: {

@@ -21,22 +21,22 @@ import type { Consistency, TransactionResult } from '../../replica/store-access.
 import { authorize } from '../auth.ts'
 import type { ApiContext } from '../context.ts'
 import {
-  type KvCasAnswer,
-  kvCasAnswerSchema,
-  type KvCompactAnswer,
-  kvCompactAnswerSchema,
-  type KvDeleteAnswer,
-  kvDeleteAnswerSchema,
+  type KvCasResponse,
+  kvCasResponseSchema,
+  type KvCompactResponse,
+  kvCompactResponseSchema,
+  type KvDeleteResponse,
+  kvDeleteResponseSchema,
   type KvEncoding,
   kvEncodingSchema,
-  type KvGetAnswer,
-  kvGetAnswerSchema,
-  type KvListAnswer,
-  kvListAnswerSchema,
-  type KvPutAnswer,
-  kvPutAnswerSchema,
+  type KvGetResponse,
+  kvGetResponseSchema,
+  type KvListResponse,
+  kvListResponseSchema,
+  type KvPutResponse,
+  kvPutResponseSchema,
   type KvRead,
-} from './answers.ts'
+} from './response-schemas.ts'
 import {
   isInSystemRange,
   itemOf,
@@ -92,7 +92,7 @@ const readQuery = Type.Object({
     minimum: 1,
     maximum: keysPerPageMax,
     default: keysPerPageMax,
-    description: 'The largest number of keys in the answer.',
+    description: 'The largest number of keys in the response.',
   }),
   revision: Type.Optional(
     Type.With(revisionSchema, { description: 'Reads the keys as they were at this revision.' }),
@@ -125,9 +125,9 @@ const casSchema = Type.Object(
   noOtherProperties,
 )
 
-const readAnswer = content(
+const readResponse = content(
   'application/json',
-  Type.Union([kvGetAnswerSchema, kvListAnswerSchema]),
+  Type.Union([kvGetResponseSchema, kvListResponseSchema]),
   'One key, or a page of keys.',
 )
 
@@ -142,7 +142,7 @@ export const kvRoutes = (context: ApiContext): Route[] => [
       operationId: 'readKeys',
       summary: 'Reads one key, or a list',
       querystring: readQuery,
-      responses: { 200: readAnswer },
+      responses: { 200: readResponse },
     },
     handler: (request, reply) => read(context, request, reply),
   }),
@@ -156,7 +156,7 @@ export const kvRoutes = (context: ApiContext): Route[] => [
       summary: 'Writes a value',
       querystring: putQuery,
       body: { content: { 'application/json': { schema: putSchema } } },
-      responses: { 200: kvPutAnswerSchema },
+      responses: { 200: kvPutResponseSchema },
     },
     handler: (request) => put(context, request),
   }),
@@ -168,9 +168,9 @@ export const kvRoutes = (context: ApiContext): Route[] => [
       operationId: 'deleteKeys',
       summary: 'Deletes a key, a prefix or a range',
       querystring: Type.Object(selectionQuery),
-      responses: { 200: kvDeleteAnswerSchema },
+      responses: { 200: kvDeleteResponseSchema },
     },
-    handler: async ({ query }): Promise<KvDeleteAnswer> => {
+    handler: async ({ query }): Promise<KvDeleteResponse> => {
       const operation = { kind: 'delete', ...selectionOf(query) } as const
       const result = await commit(context, { compare: [], then: [operation], otherwise: [] })
       const [deletion] = result.results
@@ -189,7 +189,7 @@ export const kvRoutes = (context: ApiContext): Route[] => [
       summary: 'Writes a value if the key is as expected',
       querystring: Type.Object({ encoding: encodingSchema }),
       body: casSchema,
-      responses: { 200: kvCasAnswerSchema },
+      responses: { 200: kvCasResponseSchema },
     },
     handler: ({ body, query }) => compareAndSwap(context, body, query.encoding),
   }),
@@ -201,9 +201,9 @@ export const kvRoutes = (context: ApiContext): Route[] => [
       operationId: 'compactHistory',
       summary: 'Deletes the history below a revision',
       body: Type.Object({ revision: revisionSchema }, noOtherProperties),
-      responses: { 200: kvCompactAnswerSchema },
+      responses: { 200: kvCompactResponseSchema },
     },
-    handler: async ({ body: { revision: oldestKept } }): Promise<KvCompactAnswer> => {
+    handler: async ({ body: { revision: oldestKept } }): Promise<KvCompactResponse> => {
       await context.store.compact(revision(oldestKept))
       return { revision: oldestKept }
     },
@@ -236,13 +236,13 @@ async function read(
     if (bytes >= streamedBytesMin) {
       return reply.type(jsonType).stream(listInPieces(common, result, row), bytes)
     }
-    return { ...common, items: items.map(row), more } satisfies KvListAnswer
+    return { ...common, items: items.map(row), more } satisfies KvListResponse
   }
   const [item] = result.items
-  return { ...common, item: item === undefined ? null : row(item) } satisfies KvGetAnswer
+  return { ...common, item: item === undefined ? null : row(item) } satisfies KvGetResponse
 }
 
-/** A `KvListAnswer` as JSON. Each piece is rendered when the client has read the earlier ones. */
+/** A `KvListResponse` as JSON. Each piece is rendered when the client has read the earlier ones. */
 async function* listInPieces(
   common: KvRead,
   { items, more }: RangeResult,
@@ -313,7 +313,7 @@ async function rangeForUsers(
 async function put(
   context: ApiContext,
   { query, body }: ApiRequest<string, typeof putQuery, typeof putSchema>,
-): Promise<KvPutAnswer> {
+): Promise<KvPutResponse> {
   const selection = selectionOf(query)
   if (selection.rangeEnd !== undefined) throw badRequest('put needs one key: ?key=KEY')
   const upload = uploadOf(body)
@@ -338,8 +338,8 @@ async function readAll(upload: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
 async function compareAndSwap(
   context: ApiContext,
   { key, value, encoding, lease, ...condition }: Type.Static<typeof casSchema>,
-  answerEncoding: KvEncoding | undefined,
-): Promise<KvCasAnswer> {
+  responseEncoding: KvEncoding | undefined,
+): Promise<KvCasResponse> {
   const swap =
     value === null
       ? ({ kind: 'delete', key } as const)
@@ -355,7 +355,7 @@ async function compareAndSwap(
   return {
     succeeded,
     revision: result.revision,
-    item: succeeded || item === undefined ? null : itemOf(item, answerEncoding),
+    item: succeeded || item === undefined ? null : itemOf(item, responseEncoding),
   }
 }
 

@@ -6,10 +6,10 @@ import type { ApiContext } from '../context.ts'
 import {
   type KvLease,
   kvLeaseIdSchema,
-  type KvLeasesAnswer,
-  kvLeasesAnswerSchema,
+  type KvLeasesResponse,
+  kvLeasesResponseSchema,
   kvLeaseSchema,
-} from './answers.ts'
+} from './response-schemas.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 
@@ -38,9 +38,9 @@ export const kvLeaseRoutes = ({ store }: ApiContext): Route[] => [
       querystring: Type.Object({
         after: Type.String({ default: '', description: 'The last id of the previous page.' }),
       }),
-      responses: { 200: kvLeasesAnswerSchema },
+      responses: { 200: kvLeasesResponseSchema },
     },
-    handler: ({ query: { after } }): Promise<KvLeasesAnswer> => {
+    handler: ({ query: { after } }): Promise<KvLeasesResponse> => {
       if (after.length > maxLeaseIdLength) throw badRequest('after must be the id of a lease')
       return store.leaseList(after)
     },

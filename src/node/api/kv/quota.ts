@@ -6,7 +6,7 @@ import { quotaBytesMin } from '../../../core/store/quota.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { readRecord } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
-import { type KvQuotaAnswer, kvQuotaAnswerSchema } from './answers.ts'
+import { type KvQuotaResponse, kvQuotaResponseSchema } from './response-schemas.ts'
 import { type Route, route } from '../route.ts'
 
 /** The largest quota that can be set. It is more than a node can hold in memory. */
@@ -25,7 +25,7 @@ export const kvQuotaRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'getQuota',
       summary: 'Shows the quota and how much of it is used',
-      responses: { 200: kvQuotaAnswerSchema },
+      responses: { 200: kvQuotaResponseSchema },
     },
     handler: () => readQuota(context),
   }),
@@ -37,7 +37,7 @@ export const kvQuotaRoutes = (context: ApiContext): Route[] => [
       operationId: 'setQuota',
       summary: 'Sets the quota',
       body: quotaSchema,
-      responses: { 200: kvQuotaAnswerSchema },
+      responses: { 200: kvQuotaResponseSchema },
     },
     handler: async ({ body: { quotaBytes: bytes } }) => {
       const mib = Math.floor(bytes / 1_048_576)
@@ -53,7 +53,7 @@ export const kvQuotaRoutes = (context: ApiContext): Route[] => [
 ]
 
 /** Linearizable except for the sizes, which come from the responding member. */
-async function readQuota({ store }: ApiContext): Promise<KvQuotaAnswer> {
+async function readQuota({ store }: ApiContext): Promise<KvQuotaResponse> {
   const alarm = await readRecord(store, quotaAlarm, 'alarm')
   const { quotaUsage } = await store.view()
   if (quotaUsage === undefined) {

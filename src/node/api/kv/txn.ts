@@ -6,7 +6,7 @@ import { authorize } from '../auth.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
-import { type KvTxnAnswer, kvTxnAnswerSchema } from './answers.ts'
+import { type KvTxnResponse, kvTxnResponseSchema } from './response-schemas.ts'
 import { commit, encodingSchema, keysPerPageMax, revisionSchema } from './kv.ts'
 import { isInSystemRange, rejectSystemKeys, resultOf, selectionOf, valueOf } from './shapes.ts'
 
@@ -62,7 +62,7 @@ export const kvTxnRoutes = (context: ApiContext): Route[] => [
       summary: 'Compares keys, then runs one of two lists of operations',
       querystring: txnQuery,
       body: txnSchema,
-      responses: { 200: kvTxnAnswerSchema },
+      responses: { 200: kvTxnResponseSchema },
     },
     handler: (request) => transact(context, request),
   }),
@@ -71,7 +71,7 @@ export const kvTxnRoutes = (context: ApiContext): Route[] => [
 async function transact(
   context: ApiContext,
   { body, query: { encoding }, client }: ApiRequest<string, typeof txnQuery, typeof txnSchema>,
-): Promise<KvTxnAnswer> {
+): Promise<KvTxnResponse> {
   const compare = (body.compare ?? []).map(compareOf)
   const then = (body.then ?? []).map(operationOf)
   const otherwise = (body.else ?? []).map(operationOf)

@@ -7,7 +7,7 @@ import { utf8 } from '../../../base/bytes.ts'
 import type { Revision } from '../../../base/ids.ts'
 import type { StoreEvent } from '../../../core/store/types.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
-import type { KvEncoding, KvEvent } from './answers.ts'
+import type { KvEncoding, KvEvent } from './response-schemas.ts'
 import { itemOf } from './shapes.ts'
 
 /**

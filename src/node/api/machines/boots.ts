@@ -20,7 +20,7 @@ import type { BootsOfNode } from '../../boot/boots-call.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { type BootRow, type BootsAnswer, bootsAnswerSchema } from '../answers.ts'
+import { type BootRow, type BootsResponse, bootsResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import { findByIdOrName, isNamedBy, namesOf } from './find-machine.ts'
@@ -28,7 +28,7 @@ import { findByIdOrName, isNamedBy, namesOf } from './find-machine.ts'
 /** How long a result is cached, so that many status readers cause only one request to each boot node. */
 const cacheTtlMs = 1000
 /** A boot node that does not answer within this time is left out. */
-const answerTimeoutMs = 1000
+const responseTimeoutMs = 1000
 
 export const bootRoutes = (context: ApiContext): Route[] => {
   const source = new BootsSource(context)
@@ -48,19 +48,19 @@ export const bootRoutes = (context: ApiContext): Route[] => {
             }),
           ),
         }),
-        responses: { 200: bootsAnswerSchema },
+        responses: { 200: bootsResponseSchema },
       },
-      handler: async ({ query: { machine } }): Promise<BootsAnswer> => {
+      handler: async ({ query: { machine } }): Promise<BootsResponse> => {
         const records = await listRecords(timeSlicedReader(context), machines, 'local')
-        const answer = await source.read(records.map(({ value }) => value))
-        if (machine === undefined) return answer
+        const response = await source.read(records.map(({ value }) => value))
+        if (machine === undefined) return response
         const known = await listRecords(timeSlicedReader(context), admissions, 'local')
         const admitted = known.map(({ value }) => value).filter(isApproved)
         const isAdmitted =
           records.some(({ value }) => value.status !== 'left' && value.name === machine) ||
           admitted.some((each) => hasNameOrMac(each, machine))
-        const candidates = isAdmitted ? bootsOf(admitted, answer.boots) : answer.boots
-        return { ...answer, boots: [findBoot(candidates, machine)] }
+        const candidates = isAdmitted ? bootsOf(admitted, response.boots) : response.boots
+        return { ...response, boots: [findBoot(candidates, machine)] }
       },
     }),
   ]
@@ -95,24 +95,24 @@ function findBoot(boots: readonly BootRow[], text: string): BootRow {
 
 export class BootsSource {
   readonly #context: ApiContext
-  #last: { readonly atMs: number; readonly answer: Promise<BootsAnswer> } | undefined
+  #last: { readonly atMs: number; readonly response: Promise<BootsResponse> } | undefined
 
   constructor(context: ApiContext) {
     this.#context = context
   }
 
   /** Returns the cached result while it is fresh. */
-  read(machineRecords: readonly MachineRecord[]): Promise<BootsAnswer> {
+  read(machineRecords: readonly MachineRecord[]): Promise<BootsResponse> {
     const nowMs = this.#context.clock.monotonicMs()
-    if (this.#last !== undefined && nowMs - this.#last.atMs < cacheTtlMs) return this.#last.answer
-    const answer = this.#read(machineRecords)
-    this.#last = { atMs: nowMs, answer }
+    if (this.#last !== undefined && nowMs - this.#last.atMs < cacheTtlMs) return this.#last.response
+    const response = this.#read(machineRecords)
+    this.#last = { atMs: nowMs, response }
     // Do not reuse a failure.
-    answer.catch(() => (this.#last = undefined))
-    return answer
+    response.catch(() => (this.#last = undefined))
+    return response
   }
 
-  async #read(machineRecords: readonly MachineRecord[]): Promise<BootsAnswer> {
+  async #read(machineRecords: readonly MachineRecord[]): Promise<BootsResponse> {
     const { clock, machineId } = this.#context
     // Skip restricted workers: they boot no other machines, and a forged response could mislead the operator.
     const bootNodes = machineRecords.filter(
@@ -121,8 +121,8 @@ export class BootsSource {
         roleCeiling === 'voter' &&
         (id === machineId || bootAddresses.length > 0),
     )
-    const answers = await askMachines(this.#context, bootNodes, (id) => this.#ask(id))
-    const boots = answers.flatMap(({ answer = [] }) => answer)
+    const responses = await askMachines(this.#context, bootNodes, (id) => this.#ask(id))
+    const boots = responses.flatMap(({ response = [] }) => response)
     const admissionRecords =
       boots.length === 0 && bootNodes.every(({ bootAddresses = [] }) => bootAddresses.length === 0)
         ? []
@@ -131,7 +131,7 @@ export class BootsSource {
           )
     return {
       boots: bootRows(boots, admissionRecords, machineRecords, clock.wallMs()),
-      silentNodes: answers.flatMap(({ machine, answer }) => (answer ? [] : machine.name)),
+      silentNodes: responses.flatMap(({ machine, response }) => (response ? [] : machine.name)),
     }
   }
 
@@ -139,10 +139,10 @@ export class BootsSource {
   async #ask(machine: MachineId): Promise<readonly Boot[] | undefined> {
     const { clock, readBoots } = this.#context
     const answered = new AbortController()
-    const timeout = sleep(clock, answerTimeoutMs, answered.signal).then(() => undefined)
+    const timeout = sleep(clock, responseTimeoutMs, answered.signal).then(() => undefined)
     try {
-      const answer = await Promise.race([readBoots(machine), timeout])
-      return answer && withLocalTimes(answer, clock.wallMs())
+      const response = await Promise.race([readBoots(machine), timeout])
+      return response && withLocalTimes(response, clock.wallMs())
     } finally {
       answered.abort()
     }
@@ -152,7 +152,7 @@ export class BootsSource {
 /** A smaller clock skew does not matter, and looks the same as network latency. */
 const clockDifferenceMsMin = 1000
 
-/** Converts the times of the boots to this node's clock. `nowMs` is when the answer arrived. */
+/** Converts the times of the boots to this node's clock. `nowMs` is when the response arrived. */
 function withLocalTimes({ wallMs, boots }: BootsOfNode, nowMs: number): readonly Boot[] {
   // Rounded, so that the times stay the same from one response to the next.
   const aheadMs = Math.round((wallMs - nowMs) / clockDifferenceMsMin) * clockDifferenceMsMin

@@ -3,7 +3,7 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { connectAnswerSchema } from '../answers.ts'
+import { connectResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 
@@ -24,7 +24,7 @@ export const connectRoutes = ({ connect, machineId }: ApiContext): Route[] => [
       operationId: 'connectToMachine',
       summary: 'Connects this node to another machine by address',
       body: connectSchema,
-      responses: { 200: connectAnswerSchema },
+      responses: { 200: connectResponseSchema },
     },
     handler: async ({ body: { address } }) => {
       // This reads no records, because it serves nodes that have lost contact with the cluster.

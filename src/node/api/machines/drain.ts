@@ -17,7 +17,7 @@ import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { checkLeave } from './leave.ts'
 import { findMachine } from './find-machine.ts'
 import { type Route, route } from '../route.ts'
-import { drainAnswerSchema } from '../operation-answers.ts'
+import { drainResponseSchema } from '../operation-response-schemas.ts'
 
 /** One week. For a longer drain, an operator should repeat the request. */
 const deadlineMsMax = 7 * 86_400_000
@@ -56,7 +56,7 @@ export function drainRoutes(context: ApiContext): Route[] {
         operationId: 'drainMachine',
         summary: 'Moves the units of a machine elsewhere',
         body: drainSchema,
-        responses: { 200: drainAnswerSchema },
+        responses: { 200: drainResponseSchema },
       },
       handler: async ({ params: { id }, body: { deadlineMs, leaves } }) => {
         if (leaves === true) await checkLeave(context, id)
@@ -76,7 +76,7 @@ export function drainRoutes(context: ApiContext): Route[] {
       schema: {
         operationId: 'undrainMachine',
         summary: 'Lets a machine take units again',
-        responses: { 200: drainAnswerSchema },
+        responses: { 200: drainResponseSchema },
       },
       handler: ({ params: { id } }) => setDrain(id, undefined),
     }),

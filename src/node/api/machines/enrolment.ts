@@ -14,19 +14,19 @@ import {
   renewRequestSchema,
 } from '../../enrol/messages.ts'
 import {
-  type NodeAnswer,
-  nodeAnswerSchema,
-  type VersionAnswer,
-  versionAnswerSchema,
-} from '../answers.ts'
+  type NodeResponse,
+  nodeResponseSchema,
+  type VersionResponse,
+  versionResponseSchema,
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import {
-  admittedAnswerSchema,
-  pendingAnswerSchema,
-  renewalAnswerSchema,
-} from '../operation-answers.ts'
+  admittedResponseSchema,
+  pendingResponseSchema,
+  renewalResponseSchema,
+} from '../operation-response-schemas.ts'
 
 export const enrolmentRoutes = (context: ApiContext): Route[] => [
   route({
@@ -38,7 +38,7 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
       operationId: 'enrolMachine',
       summary: 'Lets a machine join',
       bodyCheckedByHandler: enrolRequestSchema,
-      responses: { 200: admittedAnswerSchema, 202: pendingAnswerSchema },
+      responses: { 200: admittedResponseSchema, 202: pendingResponseSchema },
     },
     handler: async ({ body, client }, reply) => {
       if (!isEnrolRequest(body))
@@ -46,9 +46,9 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
           'the body is not a valid request to join',
           'names have at most 256 characters, and no control characters',
         )
-      const answer = await context.enrol(body satisfies EnrolRequest, client.address)
-      reply.code(answer.state === 'pending' ? 202 : 200)
-      return answer
+      const response = await context.enrol(body satisfies EnrolRequest, client.address)
+      reply.code(response.state === 'pending' ? 202 : 200)
+      return response
     },
   }),
   route({
@@ -60,7 +60,7 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
       operationId: 'renewMachineCertificate',
       summary: "Renews a machine's certificate",
       bodyCheckedByHandler: renewRequestSchema,
-      responses: { 200: renewalAnswerSchema },
+      responses: { 200: renewalResponseSchema },
     },
     handler: ({ body, client: { peer } }) => {
       if (!isRenewRequest(body))
@@ -77,9 +77,9 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'getNode',
       summary: 'The node that answers',
-      responses: { 200: nodeAnswerSchema },
+      responses: { 200: nodeResponseSchema },
     },
-    handler: async (): Promise<NodeAnswer> => ({
+    handler: async (): Promise<NodeResponse> => ({
       machineId: context.machineId,
       name: context.machineName,
       version: context.version,
@@ -93,13 +93,13 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'getVersion',
       summary: 'The version of this node, and the main settings of its cluster',
-      responses: { 200: versionAnswerSchema },
+      responses: { 200: versionResponseSchema },
     },
     handler: () => readVersion(context),
   }),
 ]
 
-async function readVersion(context: ApiContext): Promise<VersionAnswer> {
+async function readVersion(context: ApiContext): Promise<VersionResponse> {
   const { settings } = await readCluster(context.store)
   const mainSettings =
     settings === undefined

@@ -10,11 +10,11 @@ import type { StoredImage } from '../../assets/assets.ts'
 import { readImageRecord } from '../../assets/image-record.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/record-access.ts'
-import { type ImageNodeRow, type ImageRow, imageRowSchema } from '../answers.ts'
+import { type ImageNodeRow, type ImageRow, imageRowSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route, uploadOf } from '../route.ts'
-import { imagesAnswerSchema, removedSchema } from '../operation-answers.ts'
+import { imagesResponseSchema, removedSchema } from '../operation-response-schemas.ts'
 
 const importQuery = Type.Object({
   sha256: Type.String({ description: 'The SHA-256 of the body, in lower-case hex.' }),
@@ -31,7 +31,7 @@ export const imageRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listImages',
       summary: 'Lists the system images, and the machines that have them',
-      responses: { 200: imagesAnswerSchema },
+      responses: { 200: imagesResponseSchema },
     },
     handler: async () => ({ images: await listImages(context) }),
   }),

@@ -29,8 +29,8 @@ import {
   readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
-import type { MemberRow } from '../answers.ts'
-import { type LeaveAnswer, leaveAnswerSchema } from '../operation-answers.ts'
+import type { MemberRow } from '../response-schemas.ts'
+import { type LeaveResponse, leaveResponseSchema } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { requireFeature } from '../cluster/feature-level.ts'
 import { findMachine } from './find-machine.ts'
@@ -63,7 +63,7 @@ export const leaveRoutes = (context: ApiContext): Route[] => [
       operationId: 'removeMachine',
       summary: 'Removes a machine; repeat the request until isDone is true',
       body: leaveSchema,
-      responses: { 200: leaveAnswerSchema },
+      responses: { 200: leaveResponseSchema },
     },
     handler: ({ params: { id }, body }) => {
       // A machine cannot read from the cluster after the write that revokes its own key.
@@ -77,7 +77,7 @@ async function decideLeave(
   context: ApiContext,
   machineText: string,
   request: LeaveRequest,
-): Promise<Decision<LeaveAnswer>> {
+): Promise<Decision<LeaveResponse>> {
   const records = await readClusterWithFiles(context, 'linearizable')
   const rows = memberRows(records, await context.store.view())
   const machine = findLeavingMachine(records, machineText)
@@ -97,7 +97,7 @@ async function decideLeave(
   const event = { kind: 'machine.leaving', severity: 'info', message, machine: machine.id } as const
   return {
     // The key is still valid, even if the machine has no units and no member. The next request revokes it.
-    value: answerOf(record, unitsOn(records, record), rows),
+    value: responseOf(record, unitsOn(records, record), rows),
     compare: [unchanged(machines.key(machine.id), stored)],
     then: [
       machines.put(record, machine.id),
@@ -197,11 +197,11 @@ async function finish(
   machine: MachineRecord,
   rows: readonly MemberRow[],
   { force = false, isOff = false }: LeaveRequest,
-): Promise<Decision<LeaveAnswer>> {
+): Promise<Decision<LeaveResponse>> {
   const { id, name, silent } = machine
   const units = unitsOn(records, machine, force)
   if (silent === true && !force && units.size > 0) throw mayStillRunError(name)
-  const value = answerOf(machine, units, rows)
+  const value = responseOf(machine, units, rows)
   const admission = await readRecord(context.store, admissions, id)
   // A machine that still sends heartbeats is not off, whatever the request says, and needs its key to report the stops.
   const canReport = silent !== true && admission !== undefined
@@ -247,11 +247,11 @@ function countAwaitingReport(records: ClusterRecords, id: string): number {
   }).length
 }
 
-function answerOf(
+function responseOf(
   { id, name, status }: MachineRecord,
   units: ReadonlySet<string>,
   rows: readonly MemberRow[],
-): LeaveAnswer {
+): LeaveResponse {
   const isMember = rows.some(({ machineId }) => machineId === id)
   return { id, name, status, units: units.size, isMember, isDone: false }
 }

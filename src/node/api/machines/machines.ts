@@ -6,7 +6,11 @@ import type { AdmissionRecord } from '../../../core/records/schemas.ts'
 import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitLocal } from '../../cluster-state/record-access.ts'
 import { admit, defaultGrant, pendingMachines } from '../../enrol/admit.ts'
-import { type MachinesAnswer, machinesAnswerSchema, type PendingMachine } from '../answers.ts'
+import {
+  type MachinesResponse,
+  machinesResponseSchema,
+  type PendingMachine,
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { decideLabels, labelNameMax, labelValueMax } from './labels.ts'
 import { findMachine, findByIdOrName } from './find-machine.ts'
@@ -15,10 +19,10 @@ import { machineDetails, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
 import {
-  admissionAnswerSchema,
-  labelsAnswerSchema,
-  pendingMachinesAnswerSchema,
-} from '../operation-answers.ts'
+  admissionResponseSchema,
+  labelsResponseSchema,
+  pendingMachinesResponseSchema,
+} from '../operation-response-schemas.ts'
 
 /**
  * Only characters that a placement rule can contain: no spaces, no equals sign, nothing that a unit file
@@ -67,7 +71,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listMachines',
       summary: 'Lists machines',
-      responses: { 200: machinesAnswerSchema },
+      responses: { 200: machinesResponseSchema },
     },
     handler: ({ caller }) => listMachines(context, permissionsOf(caller)),
   }),
@@ -78,7 +82,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listPendingMachines',
       summary: 'Lists the machines that wait for admission',
-      responses: { 200: pendingMachinesAnswerSchema },
+      responses: { 200: pendingMachinesResponseSchema },
     },
     handler: async () => {
       const rows: PendingMachine[] = []
@@ -96,7 +100,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
       operationId: 'admitMachine',
       summary: 'Admits a machine',
       body: admitSchema,
-      responses: { 200: admissionAnswerSchema },
+      responses: { 200: admissionResponseSchema },
     },
     handler: async ({ params, body: { keyHash, roleCeiling, disk } }) => {
       const id = await findPending(context, params.id)
@@ -118,7 +122,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
       operationId: 'changeMachineLabels',
       summary: "Changes a machine's labels; null removes one",
       body: metadataSchema,
-      responses: { 200: labelsAnswerSchema },
+      responses: { 200: labelsResponseSchema },
     },
     handler: async ({ params, body: { metadata } }) => {
       const { id } = findMachine(await readCluster(context.store), params.id)
@@ -135,7 +139,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
 async function listMachines(
   context: ApiContext,
   permissions: Permissions,
-): Promise<MachinesAnswer> {
+): Promise<MachinesResponse> {
   const view = await readMemberView(context)
   const { visible: records } = visibleTo(permissions, await readClusterWithFiles(context))
   return {

@@ -23,7 +23,7 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { PowerFactsReader } from '../../power/facts.ts'
-import { type PowerOffAnswer, powerOffAnswerSchema } from '../answers.ts'
+import { type PowerOffResponse, powerOffResponseSchema } from '../response-schemas.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { type Caller, type Route, route } from '../route.ts'
@@ -48,7 +48,7 @@ export const powerOffRoutes = (context: ApiContext): Route[] => [
       operationId: 'powerOffMachine',
       summary: 'Moves the units of a machine and switches it off, or declares a lost machine off',
       body: powerOffSchema,
-      responses: { 200: powerOffAnswerSchema },
+      responses: { 200: powerOffResponseSchema },
     },
     handler: ({ params: { id }, body: { force = false } }) =>
       commitAndAwaitLocal(context.store, () => decidePowerOff(context, id, force)),
@@ -59,7 +59,7 @@ async function decidePowerOff(
   context: ApiContext,
   text: string,
   force: boolean,
-): Promise<Decision<PowerOffAnswer>> {
+): Promise<Decision<PowerOffResponse>> {
   await readAndRequireFeature(context.store, 'power')
   const store = timeSlicedReader(context)
   const all = (await listRecords(store, machines, 'linearizable')).map(({ value }) => value)
@@ -67,7 +67,7 @@ async function decidePowerOff(
   const stored = await readMachine(context, id)
   const machine = stored.value
   const { name, status, bootId } = machine
-  const answerWith = (power: PowerRecord) => ({
+  const respondWith = (power: PowerRecord) => ({
     machine: id,
     name,
     power: powerRow(machine, power),
@@ -78,7 +78,7 @@ async function decidePowerOff(
     })
   }
   if (machine.power !== undefined)
-    return { value: answerWith(machine.power), compare: [], then: [] }
+    return { value: respondWith(machine.power), compare: [], then: [] }
   const facts = await new PowerFactsReader(store).readWithVolumes(machine)
   await requireMayPowerOff(context, facts, all, force)
   const request = { cause: 'operator', sinceMs: context.clock.wallMs() } as const
@@ -89,7 +89,7 @@ async function decidePowerOff(
       ? `${name} is being switched off: its units move to other machines`
       : `${name} was lost, and is declared off: it is woken when units wait for it`
   return {
-    value: answerWith(power),
+    value: respondWith(power),
     compare: [unchanged(stored.key, stored)],
     then: [
       machines.put({ ...machine, power }, id),

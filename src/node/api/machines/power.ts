@@ -9,7 +9,7 @@ import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readWakeTarget, readySenders, sendWake, type WakeTarget } from '../../power/send-wake.ts'
-import { type PowerOnAnswer, powerOnAnswerSchema } from '../answers.ts'
+import { type PowerOnResponse, powerOnResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Caller, type Route, route } from '../route.ts'
 import { findByIdOrName, namesOf } from './find-machine.ts'
@@ -25,7 +25,7 @@ export const powerRoutes = (context: ApiContext): Route[] => [
       summary:
         'Switches a machine on by Wake-on-LAN, from a node on its link, or cancels its power-off',
       description: 'Only the scope `admin` can cancel a power-off that an operator has asked for.',
-      responses: { 200: powerOnAnswerSchema },
+      responses: { 200: powerOnResponseSchema },
     },
     handler: ({ params: { id }, caller }) => powerOn(context, caller, id),
   }),
@@ -37,15 +37,19 @@ interface Target extends WakeTarget {
   readonly isReady: boolean
 }
 
-async function powerOn(context: ApiContext, caller: Caller, text: string): Promise<PowerOnAnswer> {
+async function powerOn(
+  context: ApiContext,
+  caller: Caller,
+  text: string,
+): Promise<PowerOnResponse> {
   const records = await listRecords(timeSlicedReader(context), machines, 'local')
   const all = records.map(({ value }) => value)
   const { macs, addresses, ...target } = await findTarget(context, all, text)
-  const answer = { ...target, sentMs: context.clock.wallMs() }
+  const response = { ...target, sentMs: context.clock.wallMs() }
   if (target.isReady) {
     const leaving = all.find(({ id, power }) => id === target.machine && power !== undefined)
     if (leaving !== undefined) await cancelPowerOff(context, caller, leaving.id)
-    return { ...answer, sender: null, links: [] }
+    return { ...response, sender: null, links: [] }
   }
   const sent = await sendWake(context, readySenders(all).nearestTo(addresses), { macs, addresses })
   if (sent === undefined) {
@@ -54,14 +58,14 @@ async function powerOn(context: ApiContext, caller: Caller, text: string): Promi
       hint: 'switch the machine on by hand; Wake-on-LAN needs a node on the same link, because routers do not forward it',
     })
   }
-  // Operators also switch machines on to regain the quorum, so the answer does not wait for the event.
+  // Operators also switch machines on to regain the quorum, so the response does not wait for the event.
   void reportAction(context, {
     kind: 'machine.power-on',
     severity: 'info',
     message: `${target.name} was asked to switch on: ${sent.sender.name} sent it a Wake-on-LAN packet`,
     machine: target.machine ?? '',
   })
-  return { ...answer, sender: sent.sender.name, links: sent.links }
+  return { ...response, sender: sent.sender.name, links: sent.links }
 }
 
 /** Finds a machine by MAC address, id or name, even if it has never joined. Throws JGD_NOT_FOUND. */

@@ -41,12 +41,12 @@ import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import {
-  type MachineProfileAnswer,
-  machineProfileAnswerSchema,
+  type MachineProfileResponse,
+  machineProfileResponseSchema,
   type ProfileRow,
-  type ProfilesAnswer,
-  profilesAnswerSchema,
-} from '../operation-answers.ts'
+  type ProfilesResponse,
+  profilesResponseSchema,
+} from '../operation-response-schemas.ts'
 import { type Route, route } from '../route.ts'
 import { findByIdOrName, namesOf } from './find-machine.ts'
 
@@ -81,9 +81,9 @@ export const profileRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listProfiles',
       summary: 'Lists the boot profiles',
-      responses: { 200: profilesAnswerSchema },
+      responses: { 200: profilesResponseSchema },
     },
-    handler: async (): Promise<ProfilesAnswer> => ({ profiles: await readRows(context) }),
+    handler: async (): Promise<ProfilesResponse> => ({ profiles: await readRows(context) }),
   }),
   route({
     method: 'PATCH',
@@ -93,9 +93,9 @@ export const profileRoutes = (context: ApiContext): Route[] => [
       operationId: 'changeProfile',
       summary: 'Creates, changes or deletes a boot profile',
       body: changesSchema,
-      responses: { 200: profilesAnswerSchema },
+      responses: { 200: profilesResponseSchema },
     },
-    handler: async ({ body: { name, settings, cloudConfig } }): Promise<ProfilesAnswer> => {
+    handler: async ({ body: { name, settings, cloudConfig } }): Promise<ProfilesResponse> => {
       const changes = Object.entries(settings)
       if (cloudConfig !== undefined) await checkCloudConfig(cloudConfig)
       await commitAndAwaitLocal(context.store, () => decide(context, name, changes, cloudConfig))
@@ -109,9 +109,9 @@ export const profileRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'getMachineProfile',
       summary: 'The boot profile of a machine, and why it applies',
-      responses: { 200: machineProfileAnswerSchema },
+      responses: { 200: machineProfileResponseSchema },
     },
-    handler: async ({ params: { id } }): Promise<MachineProfileAnswer> => {
+    handler: async ({ params: { id } }): Promise<MachineProfileResponse> => {
       const { name, hardware } = await findHardware(context, id)
       return machineProfile(name, await readProfileOf(context.store, hardware))
     },
@@ -278,7 +278,7 @@ async function findHardware(
   return { name: found.name, hardware: hardwareOf(found, found) }
 }
 
-function machineProfile(machine: string, choice: ProfileChoice): MachineProfileAnswer {
+function machineProfile(machine: string, choice: ProfileChoice): MachineProfileResponse {
   const { name, record, defaults, matches, others, needsSerial } = choice
   const settings = profileSettings
     .filter(({ isSelector }) => !isSelector)

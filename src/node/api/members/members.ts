@@ -12,19 +12,19 @@ import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/
 import type { StoreAccess } from '../../replica/store-access.ts'
 import {
   type MemberDetails,
-  type MembersAnswer,
-  membersAnswerSchema,
-  type PreferenceAnswer,
-  preferenceAnswerSchema,
+  type MembersResponse,
+  membersResponseSchema,
+  type PreferenceResponse,
+  preferenceResponseSchema,
   type RolePreference,
-} from '../answers.ts'
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { requireFeature } from '../cluster/feature-level.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { memberRows, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
-import { leaderAnswerSchema } from '../operation-answers.ts'
+import { leaderResponseSchema } from '../operation-response-schemas.ts'
 
 const transferSchema = Type.Object({
   machine: Type.String({ maxLength: 256, description: 'The name or id of a machine.' }),
@@ -48,7 +48,7 @@ export const memberRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listMembers',
       summary: 'Lists the members of the Raft group',
-      responses: { 200: membersAnswerSchema },
+      responses: { 200: membersResponseSchema },
     },
     handler: () => listMembers(context),
   }),
@@ -60,7 +60,7 @@ export const memberRoutes = (context: ApiContext): Route[] => [
       operationId: 'setRolePreference',
       summary: 'Sets whether a machine should vote',
       body: preferenceSchema,
-      responses: { 200: preferenceAnswerSchema },
+      responses: { 200: preferenceResponseSchema },
     },
     handler: ({ params: { machine }, body }) => setPreference(context, machine, body),
   }),
@@ -72,13 +72,13 @@ export const memberRoutes = (context: ApiContext): Route[] => [
       operationId: 'transferLeadership',
       summary: 'Transfers leadership to a voter',
       body: transferSchema,
-      responses: { 200: leaderAnswerSchema },
+      responses: { 200: leaderResponseSchema },
     },
     handler: ({ body: { machine } }) => transfer(context, machine),
   }),
 ]
 
-async function listMembers(context: ApiContext): Promise<MembersAnswer> {
+async function listMembers(context: ApiContext): Promise<MembersResponse> {
   const view = await readMemberView(context)
   const records = await readCluster(context.store)
   const preferences = await readPreferences(context.store)
@@ -101,7 +101,7 @@ function setPreference(
   context: ApiContext,
   text: string,
   { preference: requested, force = false }: Type.Static<typeof preferenceSchema>,
-): Promise<PreferenceAnswer> {
+): Promise<PreferenceResponse> {
   return commitAndAwaitLocal(context.store, async () => {
     const records = await readCluster(context.store, 'linearizable')
     requireFeature(records, 'votingPreferences')
@@ -116,7 +116,7 @@ function setPreference(
       requireReplacement(records, machine, voters, await readPreferences(context.store))
     }
     const storedPreference = await readRecord(context.store, votingPreferences, id)
-    const value: PreferenceAnswer = { id, name, preference, role }
+    const value: PreferenceResponse = { id, name, preference, role }
     if ((storedPreference?.value.preference ?? 'auto') === preference)
       return { compare: [], then: [], value }
     const key = votingPreferences.key(id)

@@ -12,10 +12,10 @@ import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/
 import type { MemberReport, QuorumReport } from '../../leader/quorum-report.ts'
 import {
   type MemberRow,
-  type QuorumAnswer,
-  quorumAnswerSchema,
+  type QuorumResponse,
+  quorumResponseSchema,
   type QuorumRow,
-} from '../answers.ts'
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { requireFeature } from '../cluster/feature-level.ts'
 import { memberRows, stalenessOf } from '../rows.ts'
@@ -40,7 +40,7 @@ export const quorumRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'getQuorum',
       summary: 'The state of the quorum',
-      responses: { 200: quorumAnswerSchema },
+      responses: { 200: quorumResponseSchema },
     },
     handler: () => readQuorum(context),
   }),
@@ -52,13 +52,13 @@ export const quorumRoutes = (context: ApiContext): Route[] => [
       operationId: 'changeQuorum',
       summary: 'Sets the number of voters, and which machines may vote',
       body: votingSchema,
-      responses: { 200: quorumAnswerSchema },
+      responses: { 200: quorumResponseSchema },
     },
     handler: ({ body }) => setVoting(context, body),
   }),
 ]
 
-async function readQuorum(context: ApiContext): Promise<QuorumAnswer> {
+async function readQuorum(context: ApiContext): Promise<QuorumResponse> {
   const report = await requestReport(context)
   const view = await readMemberView(context)
   const records = await readCluster(context.store)
@@ -71,7 +71,7 @@ async function readQuorum(context: ApiContext): Promise<QuorumAnswer> {
   }
   return {
     ...common,
-    ...(report === undefined ? answerWithoutLeader(rows) : answerFromReport(rows, report)),
+    ...(report === undefined ? responseWithoutLeader(rows) : responseFromReport(rows, report)),
   }
 }
 
@@ -85,9 +85,9 @@ async function requestReport(context: ApiContext): Promise<QuorumReport | undefi
   }
 }
 
-type QuorumState = Omit<QuorumAnswer, 'revision' | 'stale' | 'targetVoters' | 'featureLevel'>
+type QuorumState = Omit<QuorumResponse, 'revision' | 'stale' | 'targetVoters' | 'featureLevel'>
 
-function answerFromReport(rows: readonly MemberRow[], report: QuorumReport): QuorumState {
+function responseFromReport(rows: readonly MemberRow[], report: QuorumReport): QuorumState {
   const { members, isJoint, leader, pendingChange } = report
   const nameOf = (id: number): string => rows.find((row) => row.id === id)?.name ?? `member ${id}`
   const toQuorumMember = (each: MemberReport): QuorumMember => ({
@@ -121,7 +121,7 @@ function answerFromReport(rows: readonly MemberRow[], report: QuorumReport): Quo
   }
 }
 
-function answerWithoutLeader(rows: readonly MemberRow[]): QuorumState {
+function responseWithoutLeader(rows: readonly MemberRow[]): QuorumState {
   const voters = rows.filter(({ role }) => role === 'voter').length
   const majority = voters === 0 ? 0 : majorityOf(voters)
   const members = rows.map(({ id, name, role }): QuorumRow => {
@@ -139,7 +139,7 @@ function answerWithoutLeader(rows: readonly MemberRow[]): QuorumState {
 async function setVoting(
   context: ApiContext,
   changes: Type.Static<typeof votingSchema>,
-): Promise<QuorumAnswer> {
+): Promise<QuorumResponse> {
   await commitAndAwaitLocal(context.store, async () => {
     const stored = await readRecord(context.store, clusterSettings, 'cluster')
     if (stored === undefined) {

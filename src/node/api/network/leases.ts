@@ -17,10 +17,10 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import {
   type LeaseRow,
-  type LeasesAnswer,
-  leasesAnswerSchema,
+  type LeasesResponse,
+  leasesResponseSchema,
   leasesFreedSchema,
-} from '../operation-answers.ts'
+} from '../operation-response-schemas.ts'
 import { type Route, route } from '../route.ts'
 import { readSubnets } from './subnets.ts'
 
@@ -39,9 +39,9 @@ export const leaseRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listDhcpLeases',
       summary: 'Lists the addresses that DHCP has given to machines',
-      responses: { 200: leasesAnswerSchema },
+      responses: { 200: leasesResponseSchema },
     },
-    handler: async (): Promise<LeasesAnswer> => ({ leases: await readRows(context) }),
+    handler: async (): Promise<LeasesResponse> => ({ leases: await readRows(context) }),
   }),
   route({
     method: 'PUT',
@@ -51,9 +51,9 @@ export const leaseRoutes = (context: ApiContext): Route[] => [
       operationId: 'reserveDhcpLease',
       summary: 'Reserves an address for a network card',
       body: reservationSchema,
-      responses: { 200: leasesAnswerSchema },
+      responses: { 200: leasesResponseSchema },
     },
-    handler: async ({ params, body }): Promise<LeasesAnswer> => {
+    handler: async ({ params, body }): Promise<LeasesResponse> => {
       const address = await commitAndAwaitLocal(context.store, () =>
         decideReservation(context, params.lease, body.address),
       )

@@ -29,7 +29,11 @@ import {
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type SubnetRow, type SubnetsAnswer, subnetsAnswerSchema } from '../operation-answers.ts'
+import {
+  type SubnetRow,
+  type SubnetsResponse,
+  subnetsResponseSchema,
+} from '../operation-response-schemas.ts'
 import { type Route, route } from '../route.ts'
 
 /** The limit on subnets: enough for a large site. Each change reads all of them. */
@@ -55,9 +59,9 @@ export const subnetRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listSubnets',
       summary: 'Lists the subnets with their DHCP settings',
-      responses: { 200: subnetsAnswerSchema },
+      responses: { 200: subnetsResponseSchema },
     },
-    handler: async (): Promise<SubnetsAnswer> => ({ subnets: await readRows(context) }),
+    handler: async (): Promise<SubnetsResponse> => ({ subnets: await readRows(context) }),
   }),
   route({
     method: 'PATCH',
@@ -67,9 +71,9 @@ export const subnetRoutes = (context: ApiContext): Route[] => [
       operationId: 'changeSubnet',
       summary: 'Changes DHCP settings of a subnet',
       body: changesSchema,
-      responses: { 200: subnetsAnswerSchema },
+      responses: { 200: subnetsResponseSchema },
     },
-    handler: async ({ body }): Promise<SubnetsAnswer> => {
+    handler: async ({ body }): Promise<SubnetsResponse> => {
       const subnet = parseSubnet(body.subnet)
       if (subnet === undefined) {
         throw badRequest(

@@ -10,7 +10,12 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiRequest, type Route, route, uploadOf } from '../route.ts'
 import { readUpload } from '../upload.ts'
-import { blobExistsSchema, blobStoredSchema, type BuildLine, buildLineSchema } from './answers.ts'
+import {
+  blobExistsSchema,
+  blobStoredSchema,
+  type BuildLine,
+  buildLineSchema,
+} from './response-schemas.ts'
 import { jsonLines } from '../responses.ts'
 
 const texts = Type.Record(text, Type.String({ maxLength: 65_536 }), { maxProperties: 256 })

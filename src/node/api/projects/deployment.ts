@@ -52,7 +52,7 @@ import {
   requireName,
 } from '../units/decisions.ts'
 import { requireNoClash } from './clashes.ts'
-import type { DeployedUnit, DeploymentAnswer } from './answers.ts'
+import type { DeployedUnit, DeploymentResponse } from './response-schemas.ts'
 
 export interface Deployment {
   readonly project: string
@@ -213,7 +213,7 @@ export async function findAutoscaled(
 export async function decideDeployment(
   context: Context,
   requested: Deployment,
-): Promise<Decision<DeploymentAnswer>> {
+): Promise<Decision<DeploymentResponse>> {
   const { project, basedOn } = requested
   const current = await readProject(context, project)
   if (current.number !== basedOn) {
@@ -227,27 +227,27 @@ export async function decideDeployment(
   requireMaySubmitUnusedFiles(context.permissions, deployment, current.services)
   await requireNoClash(context, project, services)
   const unitDecisions = await decideUnits(context, deployment, current.services)
-  const answer = { number: current.number, units: unitDecisions.map(({ value }) => value) }
+  const response = { number: current.number, units: unitDecisions.map(({ value }) => value) }
   const pausedBefore = current.revision?.value.paused ?? []
   const paused = namesOf(services).filter(
     (name) => pausedBefore.includes(name) && !requested.start.includes(name),
   )
   if (current.stored !== undefined && sameJson(services, current.services)) {
     const hasChanges = unitDecisions.some(({ then }) => then.length > 0)
-    const event = hasChanges ? [deploymentEvent(context, project, answer)] : []
+    const event = hasChanges ? [deploymentEvent(context, project, response)] : []
     const then = [...event, ...putPaused(current.revision, paused)]
-    return combine(answer, unitDecisions, { compare: current.guards, then })
+    return combine(response, unitDecisions, { compare: current.guards, then })
   }
   const number = current.number + 1
   const all = [...(current.stored?.value.revisions ?? []), summaryOf(context, deployment, number)]
   const revisions = all.slice(-revisionsKept)
   const dropped = all.slice(0, -revisionsKept)
   const restored = await findRevision(context, requested, current.stored?.value)
-  const decision = combine({ ...answer, number }, unitDecisions, {
+  const decision = combine({ ...response, number }, unitDecisions, {
     compare: current.guards,
     then: [
       projects.put(
-        { v: 1, name: project, revisions, ...updateToWatch(context, deployment, answer.units) },
+        { v: 1, name: project, revisions, ...updateToWatch(context, deployment, response.units) },
         project,
       ),
       projectRevisions.put(
@@ -256,11 +256,11 @@ export async function decideDeployment(
         String(number),
       ),
       ...dropped.map((each) => deleteKey(projectRevisions.key(project, String(each.number)))),
-      deploymentEvent(context, project, { ...answer, number }, restored),
+      deploymentEvent(context, project, { ...response, number }, restored),
     ],
   })
   const kept = revisions.flatMap((each) => each.secrets)
-  return withDeletions(decision, await findUnusedSecrets(context, project, kept, answer.units))
+  return withDeletions(decision, await findUnusedSecrets(context, project, kept, response.units))
 }
 
 const summaryOf = (
@@ -353,7 +353,7 @@ function updateToWatch(
 export async function decideRemoval(
   context: Context,
   project: string,
-): Promise<Decision<DeploymentAnswer>> {
+): Promise<Decision<DeploymentResponse>> {
   const current = await readProject(context, project)
   if (current.stored === undefined) {
     // A first deployment that has failed leaves only its secrets.
@@ -529,26 +529,26 @@ async function findRevision(
 function deploymentEvent(
   context: StoreContext,
   project: string,
-  answer: DeploymentAnswer,
+  response: DeploymentResponse,
   restoredRevision?: number,
 ): Operation {
-  const changed = answer.units.filter(({ change }) => change !== 'none')
+  const changed = response.units.filter(({ change }) => change !== 'none')
   const counts = [...Map.groupBy(changed, ({ change }) => change)].map(
     ([change, all]) => `${all.length} ${change}`,
   )
   const rollback =
     restoredRevision === undefined ? '' : `, which goes back to revision ${restoredRevision}`
-  const message = `revision ${answer.number} of the project ${project} was deployed${rollback}; units: ${counts.join(', ') || 'unchanged'}`
+  const message = `revision ${response.number} of the project ${project} was deployed${rollback}; units: ${counts.join(', ') || 'unchanged'}`
   const names = changed.map(({ name }) => name)
   return putEvent(context, { kind: 'project.deployed', severity: 'info', message, units: names })
 }
 
 /** Merges the decisions into one transaction. The project's event replaces the events of its units. */
 function combine(
-  value: DeploymentAnswer,
+  value: DeploymentResponse,
   unitDecisions: readonly UnitDecision[],
   own: Omit<Decision<unknown>, 'value'>,
-): Decision<DeploymentAnswer> {
+): Decision<DeploymentResponse> {
   const then = [
     ...unitDecisions.flatMap((each) => each.then.filter((write) => !isEvent(write))),
     ...own.then,

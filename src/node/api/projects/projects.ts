@@ -15,7 +15,7 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { saveSecret } from '../../secrets/secrets.ts'
-import type { UnitRow } from '../answers.ts'
+import type { UnitRow } from '../response-schemas.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -24,16 +24,16 @@ import { type Route, route } from '../route.ts'
 import { stalenessOf, unitRows } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import {
-  type DeploymentAnswer,
-  deploymentAnswerSchema,
+  type DeploymentResponse,
+  deploymentResponseSchema,
   type ProjectRow,
-  type ProjectsAnswer,
-  projectsAnswerSchema,
+  type ProjectsResponse,
+  projectsResponseSchema,
   projectSecretSchema,
-  type RevisionAnswer,
-  revisionAnswerSchema,
+  type RevisionResponse,
+  revisionResponseSchema,
   serviceSchema,
-} from './answers.ts'
+} from './response-schemas.ts'
 import { blobsOf } from './blobs.ts'
 import {
   decideDeployment,
@@ -81,7 +81,7 @@ export const projectRoutes = (context: ApiContext): Route[] => [
       querystring: Type.Object({
         name: Type.Optional(Type.String({ description: 'Only this project.' })),
       }),
-      responses: { 200: projectsAnswerSchema },
+      responses: { 200: projectsResponseSchema },
     },
     handler: ({ query: { name } }) => listProjects(context, name),
   }),
@@ -97,7 +97,7 @@ export const projectRoutes = (context: ApiContext): Route[] => [
           Type.Integer({ minimum: 1, description: 'The number of the revision.' }),
         ),
       }),
-      responses: { 200: revisionAnswerSchema },
+      responses: { 200: revisionResponseSchema },
     },
     handler: ({ params: { name }, query: { number } }) => readRevision(context, name, number),
   }),
@@ -109,7 +109,7 @@ export const projectRoutes = (context: ApiContext): Route[] => [
       operationId: 'deployProject',
       summary: 'Creates a project, or changes all its units at once',
       body: deploymentSchema,
-      responses: { 200: deploymentAnswerSchema },
+      responses: { 200: deploymentResponseSchema },
     },
     handler: async ({ params, body, caller }) => {
       const project = requireProjectName(params.name)
@@ -130,7 +130,7 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'deleteProject',
       summary: 'Destroys the units of a project, and deletes its revisions and secrets',
-      responses: { 200: deploymentAnswerSchema },
+      responses: { 200: deploymentResponseSchema },
     },
     handler: ({ params: { name }, caller }) =>
       removeProject(context, permissionsOf(caller), requireProjectName(name)),
@@ -188,21 +188,21 @@ async function removeProject(
   context: ApiContext,
   permissions: Permissions,
   project: string,
-): Promise<DeploymentAnswer> {
+): Promise<DeploymentResponse> {
   const { store } = context
-  const answer = await commitAndAwaitLocal(store, () =>
+  const response = await commitAndAwaitLocal(store, () =>
     decideRemoval({ ...context, permissions }, project),
   )
   for (let hasMore = true; hasMore;) {
     hasMore = await commitAndAwaitLocal(store, () => decideSecretRemoval(context, project))
   }
-  return answer
+  return response
 }
 
 async function listProjects(
   context: ApiContext,
   onlyName: string | undefined,
-): Promise<ProjectsAnswer> {
+): Promise<ProjectsResponse> {
   const view = await readMemberView(context)
   const all = await listRecords(context.store, projects, 'local')
   const records = await readClusterWithFiles(context)
@@ -259,7 +259,7 @@ async function readRevision(
   { store }: ApiContext,
   name: string,
   wantedNumber: number | undefined,
-): Promise<RevisionAnswer> {
+): Promise<RevisionResponse> {
   const project = await readRecord(store, projects, requireProjectName(name))
   if (project === undefined) throw unknownProjectError(name)
   const kept = project.value.revisions.map(({ number }) => number)

@@ -3,12 +3,12 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { metricsContentType } from '../../../ports/metrics.ts'
 import {
-  type HealthAnswer,
-  healthAnswerSchema,
+  type HealthResponse,
+  healthResponseSchema,
   publicStatusSchema,
   statusCountsSchema,
   statusReportSchema,
-} from '../answers.ts'
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type ApiListener, type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
 import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
@@ -63,7 +63,7 @@ const monitoringRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'getHealth',
       summary: 'Whether this node has a quorum',
-      responses: { 200: healthAnswerSchema, 503: healthAnswerSchema },
+      responses: { 200: healthResponseSchema, 503: healthResponseSchema },
     },
     handler: (_request, reply) => answerHealth(context, reply),
   }),
@@ -105,7 +105,7 @@ const bootFileRoutes = (context: ApiContext): Route[] =>
   )
 
 /** 503 tells a load balancer that this node has no quorum. */
-async function answerHealth(context: ApiContext, reply: ApiReply): Promise<HealthAnswer> {
+async function answerHealth(context: ApiContext, reply: ApiReply): Promise<HealthResponse> {
   const { role, leader, hasQuorum } = await readMemberView(context)
   reply.code(hasQuorum ? 200 : 503).headers(noStore)
   return { ok: hasQuorum, role, leader: leader ?? null, hasQuorum }
@@ -127,9 +127,9 @@ async function answerStatus(
       hint: 'use /v1/status on port 7381 with a token',
     })
   }
-  const answer = await text.json(snapshot, 'public')
+  const response = await text.json(snapshot, 'public')
   reply.type(json).headers(noStore)
-  return answer
+  return response
 }
 
 /** The status as the sender of a request may see it. */

@@ -7,7 +7,7 @@ import { utf8 } from '../../../base/bytes.ts'
 import { forEachYielding } from '../../../base/parts.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
-import type { BootRow } from '../answers.ts'
+import type { BootRow } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { BootsSource } from '../machines/boots.ts'
 import {

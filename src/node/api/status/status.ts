@@ -9,7 +9,13 @@ import { statusOf } from '../../../base/machine-status.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { readEvents } from '../../cluster-state/events.ts'
 import type { MemberView } from '../../replica/store-access.ts'
-import type { PublicEvent, StatusCounts, StatusHead, StoreStatus, UnitRow } from '../answers.ts'
+import type {
+  PublicEvent,
+  StatusCounts,
+  StatusHead,
+  StoreStatus,
+  UnitRow,
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { eventRow, stalenessOf } from '../rows.ts'
 

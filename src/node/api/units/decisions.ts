@@ -27,7 +27,7 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { UnitChangeAnswer } from '../answers.ts'
+import type { UnitChangeResponse } from '../response-schemas.ts'
 import type { StoreContext } from '../context.ts'
 import {
   describeHostUnit,
@@ -41,7 +41,7 @@ import {
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { templateCannotRunError, unknownUnitError } from './units.ts'
 
-type UnitDecision = Decision<UnitChangeAnswer>
+type UnitDecision = Decision<UnitChangeResponse>
 
 /** Throws JGD_UNIT_NAME. */
 export function requireName(text: string): ParsedUnitName {
@@ -229,7 +229,7 @@ export async function decideNew(
   const verb = found === undefined ? 'submitted' : 'replaced'
   const message = `${name} was ${verb}${stateAfterSubmit[desired]}`
   return {
-    value: toAnswer(record, kind, found === undefined ? 'created' : 'replaced'),
+    value: toResponse(record, kind, found === undefined ? 'created' : 'replaced'),
     compare: [unchanged(units.key(name), found)],
     then: [
       units.put(record, name),
@@ -323,12 +323,12 @@ export async function decideDesired(
   const crash = await readLocalRecord(context.store, crashes, name)
   const crashDeletion: Operation[] = crash === undefined ? [] : [forgetCrashes(name)]
   if (desired === found.value.desired) {
-    return { value: toAnswer(record, kind), compare, then: crashDeletion }
+    return { value: toResponse(record, kind), compare, then: crashDeletion }
   }
   if (!(await areHostUnitsOn(context))) refuseInactiveHostUnit(found.value)
   const message = `${name} was ${describeChange(found.value.desired, desired)}`
   return {
-    value: toAnswer(record, kind),
+    value: toResponse(record, kind),
     compare,
     then: [
       units.put(record, name),
@@ -356,7 +356,7 @@ export async function decideDestroy(
   if (found === undefined) throw unknownUnitError(name)
   const message = `${name} was destroyed`
   return {
-    value: toAnswer({ ...found.value, desired: 'inactive' }, kind),
+    value: toResponse({ ...found.value, desired: 'inactive' }, kind),
     compare: [unchanged(found.key, found)],
     then: [
       { kind: 'delete', key: found.key },
@@ -369,11 +369,11 @@ export async function decideDestroy(
 const forgetCrashes = (name: string): Operation => ({ kind: 'delete', key: crashes.key(name) })
 
 /** `fileChange` is absent when the request neither creates nor replaces the unit's file. */
-const toAnswer = (
+const toResponse = (
   record: UnitRecord,
   kind: ParsedUnitName['kind'],
   fileChange?: 'created' | 'replaced',
-): UnitChangeAnswer => ({
+): UnitChangeResponse => ({
   name: record.name,
   desired: record.desired,
   hash: record.hash,

@@ -25,7 +25,7 @@ import {
   snapshotOf,
 } from '../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { type PlanAnswer, planAnswerSchema, type PlanRow } from '../answers.ts'
+import { type PlanResponse, planResponseSchema, type PlanRow } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { isTemplate, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -101,9 +101,9 @@ export const planRoutes = (context: ApiContext): Route[] => [
       operationId: 'planUnits',
       summary: 'What unit files would change; nothing is written',
       body: planSchema,
-      responses: { 200: planAnswerSchema },
+      responses: { 200: planResponseSchema },
     },
-    handler: async ({ body, caller }): Promise<PlanAnswer> => {
+    handler: async ({ body, caller }): Promise<PlanResponse> => {
       const view = await readMemberView(context)
       const records = await readClusterWithFiles(context)
       const permissions = planningPermissions(caller)

@@ -12,11 +12,11 @@ import { putEvent } from '../../cluster-state/events.ts'
 import { commitAndAwaitLocal, type Decision, unchanged } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import {
-  type MoveAnswer,
-  moveAnswerSchema,
-  type RebalanceAnswer,
-  rebalanceAnswerSchema,
-} from '../operation-answers.ts'
+  type MoveResponse,
+  moveResponseSchema,
+  type RebalanceResponse,
+  rebalanceResponseSchema,
+} from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { stalenessOf } from '../rows.ts'
@@ -36,7 +36,7 @@ const rebalanceQuery = Type.Object({
     minimum: 1,
     maximum: movesMax,
     default: movesDefault,
-    description: 'The largest number of moves in the answer.',
+    description: 'The largest number of moves in the response.',
   }),
 })
 
@@ -50,7 +50,7 @@ export const rebalanceRoutes = (context: ApiContext): Route[] => [
       operationId: 'planRebalance',
       summary: 'Lists the units that would be placed better elsewhere',
       querystring: rebalanceQuery,
-      responses: { 200: rebalanceAnswerSchema },
+      responses: { 200: rebalanceResponseSchema },
     },
     handler: ({ query: { max }, caller }) => listMoves(context, permissionsOf(caller), max),
   }),
@@ -62,7 +62,7 @@ export const rebalanceRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'moveUnit',
       summary: 'Moves a unit to another machine; its container stops once the replacement runs',
-      responses: { 200: moveAnswerSchema },
+      responses: { 200: moveResponseSchema },
     },
     handler: ({ params: { name }, caller }) =>
       commitAndAwaitLocal(context.store, () => decideMove(context, permissionsOf(caller), name)),
@@ -73,7 +73,7 @@ async function listMoves(
   context: ApiContext,
   permissions: Permissions,
   max: number,
-): Promise<RebalanceAnswer> {
+): Promise<RebalanceResponse> {
   const view = await readMemberView(context)
   const records = await readClusterWithFiles(context)
   const nameOf = (id: string): string => records.machines.get(id)?.name ?? id.slice(0, 8)
@@ -102,7 +102,7 @@ async function decideMove(
   context: ApiContext,
   permissions: Permissions,
   name: string,
-): Promise<Decision<MoveAnswer>> {
+): Promise<Decision<MoveResponse>> {
   requireAccess(permissions, name)
   const all = await readCluster(context.store, 'linearizable')
   const { visible: records } = visibleTo(permissions, all)

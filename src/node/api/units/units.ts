@@ -17,14 +17,14 @@ import {
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import {
   type Listing,
-  type UnitAnswer,
-  unitAnswerSchema,
+  type UnitResponse,
+  unitResponseSchema,
   type UnitFileRow,
-  unitFilesAnswerSchema,
-  unitsAnswerSchema,
-  type WhyAnswer,
-  whyAnswerSchema,
-} from '../answers.ts'
+  unitFilesResponseSchema,
+  unitsResponseSchema,
+  type WhyResponse,
+  whyResponseSchema,
+} from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import {
   requireAccess,
@@ -47,7 +47,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listUnits',
       summary: 'Lists units with their machines and states',
-      responses: { 200: unitsAnswerSchema },
+      responses: { 200: unitsResponseSchema },
     },
     handler: async ({ caller }) => {
       const permissions = permissionsOf(caller)
@@ -62,7 +62,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listUnitFiles',
       summary: 'Lists unit files',
-      responses: { 200: unitFilesAnswerSchema },
+      responses: { 200: unitFilesResponseSchema },
     },
     handler: async ({ caller }) => {
       const { records, listing } = await readVisible(context, permissionsOf(caller))
@@ -75,11 +75,11 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'getUnit',
       summary: 'A unit with its file',
-      responses: { 200: unitAnswerSchema },
+      responses: { 200: unitResponseSchema },
     },
     handler: async ({ params: { name }, caller }) => {
       const { records, listing } = await readVisible(context, permissionsOf(caller), name)
-      return unitAnswer(records.visible, listing, name)
+      return unitResponse(records.visible, listing, name)
     },
   }),
   route({
@@ -88,7 +88,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'explainUnit',
       summary: 'Why a unit may or may not run on each machine',
-      responses: { 200: whyAnswerSchema },
+      responses: { 200: whyResponseSchema },
     },
     handler: async ({ params: { name }, caller }) => {
       const { records, listing } = await readVisible(context, permissionsOf(caller), name)
@@ -129,7 +129,7 @@ export const templateCannotRunError = (name: string): JangadaError =>
     hint: `name instances: jangada start ${name.replace(/@\.(\w+)$/, '@{1..3}.$1').replace(/\.service$/, '')}`,
   })
 
-function unitAnswer(records: ClusterRecords, listing: Listing, name: string): UnitAnswer {
+function unitResponse(records: ClusterRecords, listing: Listing, name: string): UnitResponse {
   const { file, hash, desired, submittedMs } = requireUnit(records, name)
   const parsed = parseUnit(name, file)
   // Finds what would be refused today, although an earlier release accepted the unit.
@@ -151,7 +151,7 @@ function unitAnswer(records: ClusterRecords, listing: Listing, name: string): Un
   }
 }
 
-const summaryOf = (spec: UnitSpec): UnitAnswer['summary'] => ({
+const summaryOf = (spec: UnitSpec): UnitResponse['summary'] => ({
   description: spec.description,
   runsAs: spec.runsAs,
   image: spec.runsAs === 'container' ? spec.image : '',
@@ -193,7 +193,7 @@ async function explainPlacement(
   { visible: records, all, redactOthers }: VisibleRecords,
   listing: Listing,
   name: string,
-): Promise<WhyAnswer> {
+): Promise<WhyResponse> {
   const record = requireUnit(records, name)
   if (isTemplate(name)) throw templateCannotRunError(name)
   const snapshot = await snapshotOf(all, clock)

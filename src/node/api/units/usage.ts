@@ -8,7 +8,11 @@ import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/c
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
 import { findMachine } from '../machines/find-machine.ts'
-import { type UsageAnswer, usageAnswerSchema, type UsageRow } from '../operation-answers.ts'
+import {
+  type UsageResponse,
+  usageResponseSchema,
+  type UsageRow,
+} from '../operation-response-schemas.ts'
 import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -29,7 +33,7 @@ export const usageRoutes = (context: ApiContext): Route[] => [
       operationId: 'getUsage',
       summary: 'The memory and processors that units use now',
       querystring: usageQuery,
-      responses: { 200: usageAnswerSchema },
+      responses: { 200: usageResponseSchema },
     },
     handler: ({ query: { machine }, caller }) => readUsage(context, permissionsOf(caller), machine),
   }),
@@ -40,7 +44,7 @@ async function readUsage(
   context: ApiContext,
   permissions: Permissions,
   requestedMachine: string | undefined,
-): Promise<UsageAnswer> {
+): Promise<UsageResponse> {
   const view = await readMemberView(context)
   const all = await readClusterWithFiles(context)
   const { visible: records, isVisible } = visibleTo(permissions, all)
@@ -48,18 +52,18 @@ async function readUsage(
     requestedMachine === undefined
       ? [...records.machines.values()].filter(({ status }) => status === 'ready')
       : [findMachine(records, requestedMachine)]
-  const answers = await askMachines(context, targets, context.unitUsage)
+  const responses = await askMachines(context, targets, context.unitUsage)
   const lost = [...records.machines.values()].filter((machine) => statusOf(machine) === 'lost')
   return {
     revision: records.revision,
     stale: stalenessOf(view),
-    units: answers.flatMap(({ machine, answer }) =>
-      (answer ?? [])
+    units: responses.flatMap(({ machine, response }) =>
+      (response ?? [])
         .filter(({ unit }) => isVisible(unit))
         .map((unit) => rowOf(records, machine, unit)),
     ),
     silentMachines: [
-      ...answers.flatMap(({ machine, answer }) => (answer === undefined ? machine.name : [])),
+      ...responses.flatMap(({ machine, response }) => (response === undefined ? machine.name : [])),
       ...(requestedMachine === undefined ? lost.map(({ name }) => name) : []),
     ],
   }

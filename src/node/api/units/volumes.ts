@@ -12,7 +12,7 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { type VolumeRow, type VolumesAnswer, volumesAnswerSchema } from '../answers.ts'
+import { type VolumeRow, type VolumesResponse, volumesResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { findByIdOrName } from '../machines/find-machine.ts'
 import { permissionsOf, visibleTo } from '../permissions.ts'
@@ -20,7 +20,7 @@ import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import * as Type from 'typebox'
 import { type Route, route } from '../route.ts'
-import { volumesForgottenSchema } from '../operation-answers.ts'
+import { volumesForgottenSchema } from '../operation-response-schemas.ts'
 
 const forgetQuery = Type.Object({
   machine: Type.Optional(
@@ -37,9 +37,9 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listVolumes',
       summary: 'Lists named volumes',
-      responses: { 200: volumesAnswerSchema },
+      responses: { 200: volumesResponseSchema },
     },
-    handler: async ({ caller }): Promise<VolumesAnswer> => {
+    handler: async ({ caller }): Promise<VolumesResponse> => {
       const view = await readMemberView(context)
       const all = await readClusterWithFiles(context)
       const { visible: records } = visibleTo(permissionsOf(caller), all)

@@ -4,7 +4,7 @@ import { isJangadaError } from '../../../base/errors.ts'
 import { unitTextBytesMax } from '../../../core/units/options.ts'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
-import { type UnitChangeAnswer, unitChangeAnswerSchema } from '../answers.ts'
+import { type UnitChangeResponse, unitChangeResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Permissions, permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
@@ -58,16 +58,16 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
       operationId: 'submitUnit',
       summary: 'Submits a unit file, or changes the desired state of the unit',
       body: submitSchema,
-      responses: { 200: unitChangeAnswerSchema, 201: unitChangeAnswerSchema },
+      responses: { 200: unitChangeResponseSchema, 201: unitChangeResponseSchema },
     },
     handler: async ({ params, body, caller }, reply) => {
       const name = requireName(params.name)
       const permissions = permissionsOf(caller)
-      const answer = await commitAndAwaitLocal(context.store, () =>
+      const response = await commitAndAwaitLocal(context.store, () =>
         decideSubmit(context, permissions, name, body),
       )
-      reply.code(answer.created ? 201 : 200)
-      return answer
+      reply.code(response.created ? 201 : 200)
+      return response
     },
   }),
   route({
@@ -79,7 +79,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
       operationId: 'setUnitState',
       summary: 'Changes the desired state of a unit',
       body: stateSchema,
-      responses: { 200: unitChangeAnswerSchema },
+      responses: { 200: unitChangeResponseSchema },
     },
     handler: ({ params, body: { desired }, caller }) => {
       const name = requireName(params.name)
@@ -98,7 +98,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'destroyUnit',
       summary: 'Destroys a unit',
-      responses: { 200: unitChangeAnswerSchema },
+      responses: { 200: unitChangeResponseSchema },
     },
     handler: ({ params, caller }) => {
       const name = requireName(params.name)
@@ -114,7 +114,7 @@ async function decideSubmit(
   permissions: Permissions,
   name: ParsedUnitName,
   submit: Submit,
-): Promise<Decision<UnitChangeAnswer>> {
+): Promise<Decision<UnitChangeResponse>> {
   const found = await findUnit(context, permissions, name)
   if (submit.file === undefined && found !== undefined && submit.replace !== true) {
     return decideDesired(context, name, found, submit.desired ?? found.value.desired)

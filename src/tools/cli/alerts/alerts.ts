@@ -1,4 +1,4 @@
-import type { AlertRow } from '../../../node/api/alerts/answers.ts'
+import type { AlertRow } from '../../../node/api/alerts/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -28,8 +28,8 @@ export const alerts = defineCommand({
       .epilogue('"jangada docs alerts" lists the rules.'),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).listAlerts()
-    if (json) printJson(environment, answer)
-    else printTable(args, columns(environment.wallMs()), answer.alerts, 'no alert fires')
+    const response = await openNode(args).listAlerts()
+    if (json) printJson(environment, response)
+    else printTable(args, columns(environment.wallMs()), response.alerts, 'no alert fires')
   },
 })

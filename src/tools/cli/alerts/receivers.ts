@@ -1,6 +1,6 @@
 import type { Argv, InferredOptionTypes } from 'yargs'
 import { JangadaError } from '../../../base/errors.ts'
-import type { ReceiverRow } from '../../../node/api/alerts/answers.ts'
+import type { ReceiverRow } from '../../../node/api/alerts/response-schemas.ts'
 import { readSecret } from '../cluster/prompt.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
@@ -58,8 +58,8 @@ const add = defineCommand({
       setExitCode(interruptedCode)
       return
     }
-    const answer = await openNode(args).setReceiver(name, settings)
-    if (json) printJson(environment, answer)
+    const response = await openNode(args).setReceiver(name, settings)
+    if (json) printJson(environment, response)
     else
       environment.printLines([
         `Receiver ${name} gets all alerts from now on`,
@@ -113,11 +113,11 @@ const ls = defineCommand({
   builder: (yargs) => yargs as Argv<GlobalArguments & TableArguments>,
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).listReceivers()
+    const response = await openNode(args).listReceivers()
     const emptyMessage =
       'alerts are sent to nobody\nnext: jangada alerts receivers add NAME --type TYPE'
-    if (json) printJson(environment, answer)
-    else printTable(args, columns(environment.wallMs()), answer.receivers, emptyMessage)
+    if (json) printJson(environment, response)
+    else printTable(args, columns(environment.wallMs()), response.receivers, emptyMessage)
   },
 })
 
@@ -128,8 +128,8 @@ const rm = defineCommand({
     yargs.positional('name', namePositional).example('$0 alerts receivers rm chat', ''),
   handler: async (args) => {
     const { environment, json, name } = args
-    const answer = await openNode(args).deleteReceiver(requireName(name))
-    if (json) printJson(environment, answer)
+    const response = await openNode(args).deleteReceiver(requireName(name))
+    if (json) printJson(environment, response)
     else environment.printLines(`Receiver ${name} removed\n`)
   },
 })
@@ -141,17 +141,17 @@ const test = defineCommand({
     yargs.positional('name', namePositional).example('$0 alerts receivers test chat', ''),
   handler: async (args) => {
     const { environment, json, name } = args
-    const answer = await openNode(args).testReceiver(requireName(name))
-    if (answer.failure !== null) {
+    const response = await openNode(args).testReceiver(requireName(name))
+    if (response.failure !== null) {
       throw new JangadaError(
         'JGD_UNREACHABLE',
-        `the receiver ${name} did not get the test: ${answer.failure}`,
+        `the receiver ${name} did not get the test: ${response.failure}`,
         {
           hint: `check that the voters can reach it, or correct its settings: jangada alerts receivers add ${name} --type TYPE`,
         },
       )
     }
-    if (json) printJson(environment, answer)
+    if (json) printJson(environment, response)
     else environment.printLines(`Receiver ${name} has accepted a test alert and its resolution\n`)
   },
 })

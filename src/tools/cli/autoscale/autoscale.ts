@@ -1,6 +1,9 @@
 import type { Argv } from 'yargs'
 import { JangadaError } from '../../../base/errors.ts'
-import type { AutoscalerRound, AutoscalerRow } from '../../../node/api/autoscalers/answers.ts'
+import type {
+  AutoscalerRound,
+  AutoscalerRow,
+} from '../../../node/api/autoscalers/response-schemas.ts'
 import { defineCommand, type GlobalArguments } from '../command.ts'
 import { durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -83,9 +86,10 @@ const rm = defineCommand({
     yargs.positional('target', targetPositional).example('$0 autoscale rm shop/web', ''),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).deleteAutoscaler(templateOf(args.target))
-    if (json) printJson(environment, answer)
-    else environment.printLines([`The autoscaler of ${answer.name} is removed. Its instances stay`])
+    const response = await openNode(args).deleteAutoscaler(templateOf(args.target))
+    if (json) printJson(environment, response)
+    else
+      environment.printLines([`The autoscaler of ${response.name} is removed. Its instances stay`])
   },
 })
 
@@ -99,9 +103,9 @@ export const autoscale = defineCommand({
       .example('$0 autoscale', 'List the autoscalers with their last decisions')
       .epilogue('"jangada docs autoscaling" explains the rules.'),
   handler: async (args) => {
-    const answer = await openNode(args).listAutoscalers()
+    const response = await openNode(args).listAutoscalers()
     const emptyMessage = 'there are no autoscalers\nnext: jangada autoscale set --help'
-    if (args.json) printJson(args.environment, answer)
-    else printTable(args, columns, answer.autoscalers, emptyMessage)
+    if (args.json) printJson(args.environment, response)
+    else printTable(args, columns, response.autoscalers, emptyMessage)
   },
 })

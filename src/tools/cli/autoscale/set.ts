@@ -1,6 +1,9 @@
 import type { Argv, InferredOptionTypes } from 'yargs'
 import { parseBytes } from '../../../core/units/docker-values.ts'
-import type { AutoscalerDryRun, AutoscalerSettings } from '../../../node/api/autoscalers/answers.ts'
+import type {
+  AutoscalerDryRun,
+  AutoscalerSettings,
+} from '../../../node/api/autoscalers/response-schemas.ts'
 import { readSecret } from '../cluster/prompt.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
@@ -47,11 +50,11 @@ export const set = defineCommand({
     if (settings === undefined) return args.setExitCode(interruptedCode)
     const node = openNode(args)
     if (args['dry-run']) {
-      const answer = await node.previewAutoscaler(name, settings)
-      return json ? printJson(environment, answer) : printDryRun(args, name, settings, answer)
+      const response = await node.previewAutoscaler(name, settings)
+      return json ? printJson(environment, response) : printDryRun(args, name, settings, response)
     }
-    const answer = await node.setAutoscaler(name, settings)
-    if (json) return printJson(environment, answer)
+    const response = await node.setAutoscaler(name, settings)
+    if (json) return printJson(environment, response)
     environment.printLines([
       `${name} scales between ${settings.min} and ${countText(settings.max, 'instance')}`,
       `next: jangada autoscale show ${name}`,

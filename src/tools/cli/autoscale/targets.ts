@@ -1,7 +1,10 @@
 /** Parses the argument that names the template or service to scale, and formats an autoscaler's metrics. */
 import { templateOfService } from '../../../base/projects.ts'
 import { withServiceSuffix } from '../../../core/units/names.ts'
-import type { AutoscalerRow, MetricReading } from '../../../node/api/autoscalers/answers.ts'
+import type {
+  AutoscalerRow,
+  MetricReading,
+} from '../../../node/api/autoscalers/response-schemas.ts'
 import { usageError } from '../command.ts'
 import { sizeText } from '../format.ts'
 import { completes } from '../options.ts'

@@ -1,4 +1,4 @@
-import type { AuditRow } from '../../../node/api/operation-answers.ts'
+import type { AuditRow } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { agoText, idText } from '../format.ts'
 import { type NodeClient, openNode, type QueryOf } from '../node-client.ts'
@@ -95,11 +95,11 @@ export const audit = defineCommand({
       await followEntries(args, node, query)
       return
     }
-    const answer = await node.readAuditLog(query)
-    if (json) printJson(environment, answer)
-    else printTable(args, columns(nowMs), answer.entries, 'no entry matches')
-    if (answer.silentMachines.length === 0) return
-    if (!json) environment.stderr(`no answer from ${answer.silentMachines.join(', ')}\n`)
+    const response = await node.readAuditLog(query)
+    if (json) printJson(environment, response)
+    else printTable(args, columns(nowMs), response.entries, 'no entry matches')
+    if (response.silentMachines.length === 0) return
+    if (!json) environment.stderr(`no response from ${response.silentMachines.join(', ')}\n`)
     setExitCode(1)
   },
 })

@@ -1,4 +1,4 @@
-import type { CaAnswer } from '../../../node/api/answers.ts'
+import type { CaResponse } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { agoText, countText } from '../format.ts'
@@ -20,17 +20,17 @@ const show = defineCommand({
       ),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).getCa()
+    const response = await openNode(args).getCa()
     if (json) {
-      printJson(environment, answer)
+      printJson(environment, response)
       return
     }
-    const { keyHash, createdMs, earlierKeyHashes, certificatePem } = answer
+    const { keyHash, createdMs, earlierKeyHashes, certificatePem } = response
     environment.printLines([
       `Key hash: ${keyHash}`,
       `Created: ${agoText(createdMs, environment.wallMs())}`,
       `Earlier CAs that clients may still use: ${earlierKeyHashes.length}`,
-      ...(earlierKeyHashes.length > 0 ? [progressText(answer), ...silentLines(answer)] : []),
+      ...(earlierKeyHashes.length > 0 ? [progressText(response), ...silentLines(response)] : []),
       ...certificatePem.trimEnd().split('\n'),
     ])
   },
@@ -64,16 +64,16 @@ const rotate = defineCommand({
           : 'The last rotation still goes on, so no other one was started\n',
       )
     }
-    const answer = await waitForCertificates(args, node, rotated)
-    if (json) printJson(environment, { ...answer, isNewRotation: rotated.isNewRotation })
-    if (answer.isRotating) {
+    const response = await waitForCertificates(args, node, rotated)
+    if (json) printJson(environment, { ...response, isNewRotation: rotated.isNewRotation })
+    if (response.isRotating) {
       environment.stderr(['interrupted; the rotation goes on', 'next: jangada ca show'])
       setExitCode(interruptedCode)
       return
     }
     if (json) return
     environment.printLines([
-      ...silentLines(answer),
+      ...silentLines(response),
       'next, after a theft: replace the tokens of earlier CAs: jangada token ls',
     ])
   },
@@ -83,26 +83,26 @@ const rotate = defineCommand({
 async function waitForCertificates(
   { environment, json }: GlobalArguments,
   node: NodeClient,
-  first: CaAnswer,
-): Promise<CaAnswer> {
-  let answer = first
+  first: CaResponse,
+): Promise<CaResponse> {
+  let response = first
   for (let lastProgress = ''; ;) {
-    const progress = progressText(answer)
+    const progress = progressText(response)
     if (!json && progress !== lastProgress) environment.printLines(`${progress}\n`)
     lastProgress = progress
-    if (!answer.isRotating || environment.signal.aborted) return answer
+    if (!response.isRotating || environment.signal.aborted) return response
     await environment.sleep(pollMs)
-    if (environment.signal.aborted) return answer
-    answer = await node.getCa()
+    if (environment.signal.aborted) return response
+    response = await node.getCa()
   }
 }
 
-function progressText({ machines }: CaAnswer): string {
+function progressText({ machines }: CaResponse): string {
   const done = machines.filter(({ hasNewCertificate }) => hasNewCertificate).length
   return `${done} of ${countText(machines.length, 'machine')} have new certificates`
 }
 
-function silentLines({ machines }: CaAnswer): string[] {
+function silentLines({ machines }: CaResponse): string[] {
   const silent = machines.filter(({ isReady, hasNewCertificate }) => !isReady && !hasNewCertificate)
   if (silent.length === 0) return []
   const names = silent.slice(0, namesMax).map(({ name }) => name)

@@ -1,6 +1,6 @@
 import { authorText } from '../../../base/author.ts'
 import { isJangadaError } from '../../../base/errors.ts'
-import type { PublicEvent } from '../../../node/api/answers.ts'
+import type { PublicEvent } from '../../../node/api/response-schemas.ts'
 import type { EventBatch } from '../../../node/api/cluster/events.ts'
 import type { Colour } from '../colour.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
@@ -75,17 +75,17 @@ export const events = defineCommand({
     const filter = { unit: args.unit === undefined ? undefined : unitPattern(args.unit), machine }
     const since = timeOf('--since', args.since, environment.wallMs())
     const limit = args.lines ?? (since === undefined ? eventsDefault : eventsMax)
-    const answer = await openNode(args).listEvents({ limit, since, ...filter })
-    if (args.lines === undefined && answer.events.length === eventsMax) {
+    const response = await openNode(args).listEvents({ limit, since, ...filter })
+    if (args.lines === undefined && response.events.length === eventsMax) {
       environment.stderr(
         `jangada: only the latest ${eventsMax} events are shown; --unit and --machine find earlier ones\n`,
       )
     }
     if (follow) {
-      printEach(args, answer.events)
-      await followEvents(args, filter, answer.revision)
-    } else if (json) printJson(environment, answer)
-    else printTable(args, columns(environment.wallMs()), answer.events, 'no events')
+      printEach(args, response.events)
+      await followEvents(args, filter, response.revision)
+    } else if (json) printJson(environment, response)
+    else printTable(args, columns(environment.wallMs()), response.events, 'no events')
   },
 })
 

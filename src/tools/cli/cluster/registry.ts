@@ -1,6 +1,6 @@
 import type { InferredOptionTypes } from 'yargs'
 import { registryName } from '../../../base/registry-name.ts'
-import type { RegistryRow } from '../../../node/api/answers.ts'
+import type { RegistryRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
@@ -115,11 +115,11 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).listRegistries()
-    if (json) printJson(environment, answer)
+    const response = await openNode(args).listRegistries()
+    if (json) printJson(environment, response)
     else {
       const emptyMessage = 'no credentials are stored\nnext: jangada registry login REGISTRY'
-      printTable(args, columns(environment.wallMs()), answer.registries, emptyMessage)
+      printTable(args, columns(environment.wallMs()), response.registries, emptyMessage)
     }
   },
 })

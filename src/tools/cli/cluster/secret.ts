@@ -1,6 +1,6 @@
 import { concat, toBase64, utf8 } from '../../../base/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import type { SecretRow } from '../../../node/api/answers.ts'
+import type { SecretRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
@@ -159,11 +159,11 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).listSecrets()
-    if (json) printJson(environment, answer)
+    const response = await openNode(args).listSecrets()
+    if (json) printJson(environment, response)
     else {
       const emptyMessage = 'no secrets are stored\nnext: jangada secret set NAME'
-      printTable(args, columns(environment.wallMs()), answer.secrets, emptyMessage)
+      printTable(args, columns(environment.wallMs()), response.secrets, emptyMessage)
     }
   },
 })

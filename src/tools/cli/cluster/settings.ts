@@ -1,10 +1,10 @@
-import type { SettingsAnswer } from '../../../node/api/operation-answers.ts'
+import type { SettingsResponse } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 
-type Row = SettingsAnswer['settings'][number]
+type Row = SettingsResponse['settings'][number]
 
 const columns: readonly Column<Row>[] = [
   { name: 'name', cell: ({ name }) => name },
@@ -43,13 +43,13 @@ export const settings = defineCommand({
       return [change.slice(0, equals), change.slice(equals + 1)]
     })
     const node = openNode(args)
-    const answer =
+    const response =
       changes.length === 0
         ? await node.listSettings()
         : await node.changeSettings({
             settings: Object.fromEntries(changes),
           })
-    if (args.json) printJson(args.environment, answer)
-    else printTable(args, columns, answer.settings)
+    if (args.json) printJson(args.environment, response)
+    else printTable(args, columns, response.settings)
   },
 })

@@ -1,7 +1,7 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { machineArgument } from '../../../base/machine-argument.ts'
 import { listNames } from '../../../base/text.ts'
-import type { PublicUnitRow, StatusReport, UnitRow } from '../../../node/api/answers.ts'
+import type { PublicUnitRow, StatusReport, UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, sizeText } from '../format.ts'
 import { encryptionText } from '../network/encryption.ts'

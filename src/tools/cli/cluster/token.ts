@@ -1,7 +1,7 @@
 import type { InferredOptionTypes } from 'yargs'
 import { caLifetime } from '../../../core/trust/certificate.ts'
 import { permissionsText } from '../../../core/trust/token-limits.ts'
-import type { TokenRow, UserRow } from '../../../node/api/answers.ts'
+import type { TokenRow, UserRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -145,20 +145,20 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).listTokens()
+    const response = await openNode(args).listTokens()
     if (json) {
-      printJson(environment, answer)
+      printJson(environment, response)
       return
     }
-    printTable(args, columns(environment.wallMs()), answer.tokens)
-    const earlier = answer.tokens.filter(({ namesEarlierCa }) => namesEarlierCa)
+    printTable(args, columns(environment.wallMs()), response.tokens)
+    const earlier = response.tokens.filter(({ namesEarlierCa }) => namesEarlierCa)
     if (earlier.length > 0) {
       const ids = earlier.map(({ id }) => id).join(', ')
       environment.stderr([
         `created before the CA was rotated: ${ids}; replace these tokens if the key of the old CA was stolen`,
       ])
     }
-    warnAboutSilentMachines(environment, answer.silentMachines)
+    warnAboutSilentMachines(environment, response.silentMachines)
   },
 })
 
@@ -167,7 +167,7 @@ export function warnAboutSilentMachines(
   machines: readonly string[],
 ): void {
   if (machines.length === 0) return
-  stderr(`the column USED may be out of date: no answer from ${machines.join(', ')}\n`)
+  stderr(`the column USED may be out of date: no response from ${machines.join(', ')}\n`)
 }
 
 const rm = defineCommand({

@@ -1,4 +1,4 @@
-import type { UserCreated, UserRow } from '../../../node/api/answers.ts'
+import type { UserCreated, UserRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { choice, completes, duration, tableOptions, text } from '../options.ts'
@@ -116,13 +116,13 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).listUsers()
+    const response = await openNode(args).listUsers()
     if (json) {
-      printJson(environment, answer)
+      printJson(environment, response)
       return
     }
-    printTable(args, columns(environment.wallMs()), answer.users)
-    warnAboutSilentMachines(environment, answer.silentMachines)
+    printTable(args, columns(environment.wallMs()), response.users)
+    warnAboutSilentMachines(environment, response.silentMachines)
   },
 })
 

@@ -1,5 +1,5 @@
 import { isJangadaError } from '../../../base/errors.ts'
-import type { VersionAnswer } from '../../../node/api/answers.ts'
+import type { VersionResponse } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
@@ -11,7 +11,7 @@ export const version = defineCommand({
     yargs.epilogue('"jangada --version" prints only the version of this program.'),
   handler: async (args) => {
     const { environment, json } = args
-    let node: VersionAnswer | null = null
+    let node: VersionResponse | null = null
     try {
       node = await openNode(args).getVersion()
     } catch (error) {

@@ -1,6 +1,6 @@
 /** `up --canary N`: only the first N containers of each changed service get the new file. */
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
-import type { ServiceRecord } from '../../../node/api/projects/answers.ts'
+import type { ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import { usageError } from '../command.ts'
 
 /**

@@ -11,7 +11,7 @@ import type {
   SecretPlan,
 } from '../../../core/compose/plan.ts'
 import { type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
-import type { BuildLine, ServiceRecord } from '../../../node/api/projects/answers.ts'
+import type { BuildLine, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import type { PackedBlob, ProjectFiles } from '../../../ports/blobs.ts'
 import { sizeText } from '../format.ts'
 import type { NodeClient } from '../node-client.ts'

@@ -4,11 +4,11 @@ import { JangadaError } from '../../../base/errors.ts'
 import { type LoadedProject, loadProject } from '../../../core/compose/load.ts'
 import { type Problem, Report } from '../../../core/compose/values.ts'
 import type {
-  DeploymentAnswer,
+  DeploymentResponse,
   ProjectRow,
-  RevisionAnswer,
+  RevisionResponse,
   ServiceRecord,
-} from '../../../node/api/projects/answers.ts'
+} from '../../../node/api/projects/response-schemas.ts'
 import type { ProjectFiles } from '../../../ports/blobs.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import type { NodeClient } from '../node-client.ts'
@@ -91,14 +91,14 @@ export const readRevision = (
   node: NodeClient,
   project: string,
   number?: number,
-): Promise<RevisionAnswer> => node.getProjectRevision(project, { number })
+): Promise<RevisionResponse> => node.getProjectRevision(project, { number })
 
 /** Changes all units of the project at once. `start` names the services that must run afterwards. */
 export const deploy = (
   node: NodeClient,
   project: string,
   deployment: DeployProjectRequest,
-): Promise<DeploymentAnswer> => node.deployProject(project, deployment)
+): Promise<DeploymentResponse> => node.deployProject(project, deployment)
 
 /** Rejects with JGD_NOT_FOUND. */
 export async function readState(node: NodeClient, project: string): Promise<ProjectRow> {
@@ -111,7 +111,7 @@ export async function readState(node: NodeClient, project: string): Promise<Proj
 
 /** The services with these names, or all of them. Throws JGD_NOT_FOUND. */
 export function chooseServices(
-  { services }: Pick<RevisionAnswer, 'services'>,
+  { services }: Pick<RevisionResponse, 'services'>,
   names: readonly string[],
 ): readonly ServiceRecord[] {
   const unknown = names.find((name) => !services.some((service) => service.name === name))

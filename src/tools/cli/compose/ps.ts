@@ -1,5 +1,5 @@
-import type { UnitRow } from '../../../node/api/answers.ts'
-import type { ProjectRow, ServiceRecord } from '../../../node/api/projects/answers.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
+import type { ProjectRow, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -127,7 +127,7 @@ export const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment } = args
-    const answer = await openNode(args).listProjects()
+    const response = await openNode(args).listProjects()
     const columns: readonly Column<ProjectRow>[] = [
       { name: 'name', cell: ({ name }) => name },
       { name: 'revision', cell: ({ number }) => String(number) },
@@ -142,12 +142,12 @@ export const ls = defineCommand({
       },
       { name: 'status', cell: countsText },
     ]
-    if (args.json) printJson(environment, answer)
+    if (args.json) printJson(environment, response)
     else
       printTable(
         args,
         columns,
-        answer.projects,
+        response.projects,
         'The cluster has no projects. To create one: jangada compose up',
       )
   },

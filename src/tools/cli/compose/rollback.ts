@@ -40,7 +40,7 @@ export const rollback = defineCommand({
       args.environment.stderr(
         `Going back from revision ${number} to the services of revision ${wanted}\n`,
       )
-    const answer = await deploy(node, project, { services, start, basedOn: number })
-    await finishDeployment(args, node, { project, answer, services, start })
+    const response = await deploy(node, project, { services, start, basedOn: number })
+    await finishDeployment(args, node, { project, response, services, start })
   },
 })

@@ -3,7 +3,7 @@ import { oneOffName, oneOffOf } from '../../../core/compose/one-off.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { splitWords } from '../../../core/compose/process.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
-import type { UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { text, repeatableText } from '../options.ts'
@@ -151,7 +151,7 @@ async function runAttached(
   const until = stateWaiter(args, node, unit)
   const attempt = { hasStarted: false }
   const onStart = (): void => void (attempt.hasStarted = true)
-  /** The unit's state before an attempt that got no answer. The command may have started then. */
+  /** The unit's state before an attempt that got no response. The command may have started then. */
   let unanswered: UnitRow | undefined
   for (;;) {
     const row = await until((each) => each.sub === 'waiting-for-client' || hasFinished(each))

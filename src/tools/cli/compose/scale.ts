@@ -1,5 +1,8 @@
 import { allowsOneReplica } from '../../../core/compose/replicas.ts'
-import type { RevisionAnswer, ServiceRecord } from '../../../node/api/projects/answers.ts'
+import type {
+  RevisionResponse,
+  ServiceRecord,
+} from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import {
@@ -13,7 +16,7 @@ import { finishDeployment, waitOptions } from './wait.ts'
 
 /** Applies arguments of the form `web=3`. Throws JGD_USAGE, also for an autoscaled service, and JGD_NOT_FOUND. */
 export function withReplicas(
-  { services, autoscaled }: Omit<RevisionAnswer, 'number'>,
+  { services, autoscaled }: Omit<RevisionResponse, 'number'>,
   assignments: readonly string[],
 ): readonly ServiceRecord[] {
   const counts = new Map<string, number>()
@@ -62,7 +65,7 @@ export const scale = defineCommand({
     const current = await readRevision(node, project)
     const services = withReplicas(current, args.counts)
     const start = args.counts.map((assignment) => assignment.replace(/=.*$/, ''))
-    const answer = await deploy(node, project, { services, start, basedOn: current.number })
-    await finishDeployment(args, node, { project, answer, services, start })
+    const response = await deploy(node, project, { services, start, basedOn: current.number })
+    await finishDeployment(args, node, { project, response, services, start })
   },
 })

@@ -76,7 +76,7 @@ export const down = defineCommand({
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]
     const hasRemoved = await handleOneOffs(args, node, project)
-    const answer = await node.deleteProject(project).catch((error: unknown) => {
+    const response = await node.deleteProject(project).catch((error: unknown) => {
       // `run` needs no deployed project, so its containers may be all that there was.
       if (hasRemoved && isJangadaError(error, 'JGD_NOT_FOUND')) return { units: [] }
       throw error
@@ -86,9 +86,9 @@ export const down = defineCommand({
         args,
         node,
         project,
-        answer.units.map(({ name }) => name),
+        response.units.map(({ name }) => name),
       )
-    if (args.json) printJson(args.environment, answer)
+    if (args.json) printJson(args.environment, response)
     else
       args.environment.stderr(
         `The project ${project} is removed. Its volumes stay: jangada volumes\n`,
@@ -161,8 +161,8 @@ async function startServices(
   const current = await readRevision(uninterrupted, project)
   const { services, number } = current
   const start = chooseServices(current, args.services).map(({ name }) => name)
-  const answer = await deploy(uninterrupted, project, { services, start, basedOn: number })
-  await finishDeployment(args, node, { project, answer, services, start, ...awaited })
+  const response = await deploy(uninterrupted, project, { services, start, basedOn: number })
+  await finishDeployment(args, node, { project, response, services, start, ...awaited })
 }
 
 const withServices = (yargs: Parameters<typeof withProjectOptions>[0]) =>

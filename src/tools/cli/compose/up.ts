@@ -4,7 +4,7 @@ import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
-import type { RevisionAnswer } from '../../../node/api/projects/answers.ts'
+import type { RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -103,13 +103,13 @@ export const up = defineCommand({
     const services =
       args.canary === undefined ? scaled : withCanaries(scaled, current.services, args.canary)
     const deployment = { services, start, basedOn: current.number, ...rollbackRule(plan) }
-    const answer = await deploy(node, plan.name, deployment)
+    const response = await deploy(node, plan.name, deployment)
     const restarted = args['force-recreate'] ? start : blockedUpdates(plan, current, prepared)
     const replaced = plan.services.filter(({ name }) =>
-      answer.units.some(({ service, change }) => service === name && change === 'replaced'),
+      response.units.some(({ service, change }) => service === name && change === 'replaced'),
     )
     const monitorMs = monitorMsOf(replaced)
-    const result = { project: plan.name, answer, services, start, monitorMs }
+    const result = { project: plan.name, response, services, start, monitorMs }
     if (restarted.length > 0)
       await restartServices({ ...args, services: restarted }, plan.name, { start, monitorMs })
     else await finishDeployment(args, node, result)
@@ -123,7 +123,7 @@ export const up = defineCommand({
 function keptServices(
   args: ProjectArguments & { readonly 'remove-orphans': boolean | undefined },
   { plan, loaded, current }: Omit<Awaited<ReturnType<typeof planForCluster>>, 'prepare'>,
-): RevisionAnswer['services'] {
+): RevisionResponse['services'] {
   const declared = loaded.root.entries.get('services')
   const isOrphan = (name: string): boolean =>
     declared?.kind === 'mapping' && !declared.entries.has(name)
@@ -182,8 +182,8 @@ export async function planForCluster(
 /** The services whose rolling update would never end, because their old containers block a network change. */
 function blockedUpdates(
   plan: ProjectPlan,
-  current: RevisionAnswer,
-  prepared: RevisionAnswer['services'],
+  current: RevisionResponse,
+  prepared: RevisionResponse['services'],
 ): string[] {
   const fileOf = (all: typeof prepared, name: string): string =>
     all.find((each) => each.name === name)?.file ?? ''
@@ -204,7 +204,7 @@ function rollbackRule({ services }: ProjectPlan) {
 const monitorMsOf = (services: ProjectPlan['services']): number =>
   Math.round(Math.max(0, ...services.map(({ update }) => update?.monitorMs ?? 0)))
 
-async function readCurrentRevision(node: NodeClient, project: string): Promise<RevisionAnswer> {
+async function readCurrentRevision(node: NodeClient, project: string): Promise<RevisionResponse> {
   try {
     return await readRevision(node, project)
   } catch (error) {

@@ -1,11 +1,11 @@
 /** Waits until the containers of a deployment are ready, and prints each step. */
 import { unitsOfService } from '../../../base/projects.ts'
-import type { UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type {
   DeployedUnit,
-  DeploymentAnswer,
+  DeploymentResponse,
   ServiceRecord,
-} from '../../../node/api/projects/answers.ts'
+} from '../../../node/api/projects/response-schemas.ts'
 import { noMachineCode } from '../environment.ts'
 import type { NodeClient } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
@@ -52,7 +52,7 @@ interface WaitResult {
 
 export interface Rollout {
   readonly project: string
-  readonly answer: DeploymentAnswer
+  readonly response: DeploymentResponse
   readonly services: readonly ServiceRecord[]
   /** The services that must run. */
   readonly start: readonly string[]
@@ -67,28 +67,28 @@ export async function finishDeployment(
   rollout: Rollout,
 ): Promise<void> {
   const { environment, json, setExitCode } = args
-  const { project, answer, services, start, monitorMs = 0 } = rollout
-  const changed = answer.units.filter(({ change }) => change !== 'none')
+  const { project, response, services, start, monitorMs = 0 } = rollout
+  const changed = response.units.filter(({ change }) => change !== 'none')
   if (!json)
     environment.stderr(
       changed.map((unit) => `${containerName(project, unit.name)}: ${unit.change}`),
     )
-  const units = answer.units.filter(
+  const units = response.units.filter(
     ({ change, service }) => change !== 'removed' && start.includes(service),
   )
   if (args.wait) {
     const wait = new RolloutWait(args, node, project, units)
-    const { code, failed, rollbackCause } = await wait.run(answer.number, monitorMs)
+    const { code, failed, rollbackCause } = await wait.run(response.number, monitorMs)
     if (rollbackCause !== undefined) await followRollback(args, node, rollout, rollbackCause)
     setExitCode(code)
     if (rollbackCause !== undefined) return
     if (failed !== undefined) {
-      const back = answer.number > 1 ? '; to go back: jangada compose rollback' : ''
+      const back = response.number > 1 ? '; to go back: jangada compose rollback' : ''
       environment.stderr(`next: jangada compose logs ${failed}${back}\n`)
     }
   }
   const state = await readState(node, project)
-  if (json) printJson(environment, { ...state, changes: answer.units })
+  if (json) printJson(environment, { ...state, changes: response.units })
   else if (args.wait)
     printContainers({ environment, legend: true, full: false, fields: undefined }, state, services)
 }
@@ -96,7 +96,7 @@ export async function finishDeployment(
 async function followRollback(
   args: WaitArguments,
   node: NodeClient,
-  { project, answer: failed, start }: Rollout,
+  { project, response: failed, start }: Rollout,
   cause: string,
 ): Promise<void> {
   const { number, services } = await readRevision(node, project)
@@ -105,8 +105,8 @@ async function followRollback(
     `The cluster goes back from revision ${failed.number} to the services of revision ${failed.number - 1}`,
   ])
   // Deploying the same services again changes nothing, but returns the hashes to wait for.
-  const answer = await deploy(node, project, { services, start: [], basedOn: number })
-  await finishDeployment(args, node, { project, answer, services, start })
+  const response = await deploy(node, project, { services, start: [], basedOn: number })
+  await finishDeployment(args, node, { project, response, services, start })
 }
 
 class RolloutWait {

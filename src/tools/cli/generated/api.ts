@@ -46,7 +46,7 @@ export interface AddUserRequest {
 }
 
 /** An admitted machine. */
-export interface AdmissionAnswer {
+export interface AdmissionResponse {
   /** The id of the machine: 32 hex digits. */
   id: string
   /** The name of the machine. */
@@ -93,10 +93,10 @@ export interface AlertRow {
 }
 
 /** The alerts that fire. */
-export interface AlertsAnswer {
+export interface AlertsResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   /** The critical alerts come first, then the newest. */
   alerts: readonly AlertRow[]
@@ -110,7 +110,7 @@ export interface Amounts {
 }
 
 /** The audit logs of all machines. */
-export interface AuditAnswer {
+export interface AuditResponse {
   /** The newest comes last. */
   entries: readonly AuditRow[]
   /** The names of the machines that did not answer. */
@@ -317,7 +317,7 @@ export interface AutoscalerSettings {
 }
 
 /** The autoscalers. */
-export interface AutoscalersAnswer {
+export interface AutoscalersResponse {
   /** `lastRound` is null before the first round of a leader, and while no leader answers. */
   autoscalers: readonly AutoscalerRow[]
 }
@@ -369,7 +369,7 @@ export interface BootRow {
 }
 
 /** The network boots of machines. */
-export interface BootsAnswer {
+export interface BootsResponse {
   /** The newest boot comes last. */
   boots: readonly BootRow[]
   /** The names of the boot nodes that did not answer. */
@@ -408,7 +408,7 @@ export type BuildLine =
     }
 
 /** The CA of the cluster. */
-export interface CaAnswer {
+export interface CaResponse {
   /** The certificate of the CA. */
   certificatePem: string
   /** The hash of the CA's key. New tokens contain it as their pin. */
@@ -519,7 +519,7 @@ export interface CompareAndSwapKeyRequest {
 }
 
 /** The machine that answered. */
-export interface ConnectAnswer {
+export interface ConnectResponse {
   /** The id of the machine: 32 hex digits. */
   machine: string
 }
@@ -597,7 +597,7 @@ export interface DeployedUnit {
 }
 
 /** A changed project. */
-export interface DeploymentAnswer {
+export interface DeploymentResponse {
   /** The number of the current revision; 0 after the project was removed. */
   number: number
   units: readonly DeployedUnit[]
@@ -643,16 +643,6 @@ export interface Drain {
   byUpgrade?: true
 }
 
-/** A machine, and its drain. */
-export interface DrainAnswer {
-  /** The id of the machine: 32 hex digits. */
-  id: string
-  /** The name of the machine. */
-  name: string
-  /** Null if the machine is not draining. */
-  drain: Drain | null
-}
-
 export interface DrainMachineRequest {
   /**
    * Counted from now. Without it, the drain takes as long as it needs.
@@ -662,6 +652,16 @@ export interface DrainMachineRequest {
   deadlineMs?: number
   /** The client will remove the machine from the cluster after the drain. If the machine may not leave, the drain is refused. */
   leaves?: boolean
+}
+
+/** A machine, and its drain. */
+export interface DrainResponse {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** Null if the machine is not draining. */
+  drain: Drain | null
 }
 
 export interface EnrolMachineRequest {
@@ -724,12 +724,6 @@ export interface EnrolMachineRequest {
   }
 }
 
-/** The request has failed. */
-export interface ErrorAnswer {
-  /** An error, with the next step. */
-  error: ErrorBody
-}
-
 /** An error, with the next step. */
 export interface ErrorBody {
   /**
@@ -745,6 +739,12 @@ export interface ErrorBody {
   details?: unknown
 }
 
+/** The request has failed. */
+export interface ErrorResponse {
+  /** An error, with the next step. */
+  error: ErrorBody
+}
+
 /** New events. */
 export interface EventBatch {
   /** The client has now got all events up to this revision. */
@@ -754,10 +754,10 @@ export interface EventBatch {
 }
 
 /** The latest events. */
-export interface EventsAnswer {
+export interface EventsResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   /** The oldest comes first. */
   events: readonly PublicEvent[]
@@ -778,7 +778,7 @@ export type FleetChangeMachineLabelsRequest = readonly {
 }[]
 
 /** The request has failed. */
-export interface FleetErrorAnswer {
+export interface FleetErrorResponse {
   error: {
     /** The HTTP status. */
     code: number
@@ -873,7 +873,7 @@ export interface GrantKvLeaseRequest {
 }
 
 /** Whether this node has a quorum. */
-export interface HealthAnswer {
+export interface HealthResponse {
   /** The same as `hasQuorum`. */
   ok: boolean
   /** The role of this node in the Raft group, or `worker`. */
@@ -897,7 +897,7 @@ export interface ImageNodeRow {
 }
 
 /** The plan of an image upgrade. */
-export interface ImagePlanAnswer {
+export interface ImagePlanResponse {
   /** The machines that boot the image, in the order in which they are upgraded. */
   machines: readonly {
     /** The id of the machine: 32 hex digits. */
@@ -936,38 +936,8 @@ export interface ImageRow {
 }
 
 /** All system images. */
-export interface ImagesAnswer {
+export interface ImagesResponse {
   images: readonly ImageRow[]
-}
-
-/** A job with its settings and its history. */
-export interface JobAnswer {
-  /** The revision of the store at which the data was read. */
-  revision: number
-  /** False when the answer is current; otherwise its age. */
-  stale: Staleness
-  /** A job and its progress. */
-  job: JobSummary
-  /** How a job runs its rows. */
-  settings: JobSettings
-  /** The unit file. Empty for the scope `monitor`. */
-  file: string
-  /** The columns of the table. Empty for the scope `monitor`. */
-  columns: readonly string[]
-  /**
-   * The counts of rows over the time of the current round, oldest first.
-   * @maxItems 120
-   */
-  history: readonly {
-    /** @min 0 */
-    atMs: number
-    /** @min 0 */
-    running: number
-    /** @min 0 */
-    done: number
-    /** @min 0 */
-    failed: number
-  }[]
 }
 
 /** The job after a change. */
@@ -1008,6 +978,36 @@ export interface JobInterruption {
 export interface JobInterruptions {
   /** The first 10,000, oldest first. */
   interruptions: readonly JobInterruption[]
+}
+
+/** A job with its settings and its history. */
+export interface JobResponse {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the response is current; otherwise its age. */
+  stale: Staleness
+  /** A job and its progress. */
+  job: JobSummary
+  /** How a job runs its rows. */
+  settings: JobSettings
+  /** The unit file. Empty for the scope `monitor`. */
+  file: string
+  /** The columns of the table. Empty for the scope `monitor`. */
+  columns: readonly string[]
+  /**
+   * The counts of rows over the time of the current round, oldest first.
+   * @maxItems 120
+   */
+  history: readonly {
+    /** @min 0 */
+    atMs: number
+    /** @min 0 */
+    running: number
+    /** @min 0 */
+    done: number
+    /** @min 0 */
+    failed: number
+  }[]
 }
 
 /** The result of the last attempt at a row. */
@@ -1178,17 +1178,17 @@ export interface JobTable {
 }
 
 /** The jobs of the cluster. */
-export interface JobsAnswer {
+export interface JobsResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   /** The newest job comes first. */
   jobs: readonly JobSummary[]
 }
 
 /** The result of a compare-and-swap. */
-export interface KvCasAnswer {
+export interface KvCasResponse {
   /** The key was as expected, and was written. */
   succeeded: boolean
   /** The revision of the store after the request. */
@@ -1205,13 +1205,13 @@ export interface KvChange {
 }
 
 /** The history was deleted. */
-export interface KvCompactAnswer {
+export interface KvCompactResponse {
   /** The oldest revision that the caller asked to keep. */
   revision: number
 }
 
 /** The keys were deleted. */
-export interface KvDeleteAnswer {
+export interface KvDeleteResponse {
   /** The revision of the store after the request. */
   revision: number
   /** The number of keys that were deleted. */
@@ -1230,8 +1230,8 @@ export type KvEvent =
       key: string
     }
 
-/** The answer for `key`. */
-export interface KvGetAnswer {
+/** The response for `key`. */
+export interface KvGetResponse {
   /** The revision at which the keys were read. */
   revision: number
   consistency: 'linearizable' | 'local'
@@ -1273,7 +1273,7 @@ export interface KvLeaseId {
 }
 
 /** A page of the leases. */
-export interface KvLeasesAnswer {
+export interface KvLeasesResponse {
   /** Sorted by id. */
   leases: readonly {
     /** The id of the lease. */
@@ -1287,8 +1287,8 @@ export interface KvLeasesAnswer {
   more: boolean
 }
 
-/** The answer for a prefix or a range. */
-export interface KvListAnswer {
+/** The response for a prefix or a range. */
+export interface KvListResponse {
   /** The revision at which the keys were read. */
   revision: number
   consistency: 'linearizable' | 'local'
@@ -1307,13 +1307,13 @@ export interface KvProgress {
 }
 
 /** The value was written. */
-export interface KvPutAnswer {
+export interface KvPutResponse {
   /** The revision of the store after the request. */
   revision: number
 }
 
 /** The quota of the store. */
-export interface KvQuotaAnswer {
+export interface KvQuotaResponse {
   /** The size of live keys and values, plus about 256 bytes for each key. */
   usedBytes: number
   /** The limit for `usedBytes`. */
@@ -1325,7 +1325,7 @@ export interface KvQuotaAnswer {
 }
 
 /** The result of a transaction. */
-export interface KvTxnAnswer {
+export interface KvTxnResponse {
   /** True when every compare held and `then` ran; false when `else` ran. */
   succeeded: boolean
   /** The revision of the store after the request. */
@@ -1351,7 +1351,7 @@ export type KvTxnResult =
     }
 
 /** A machine with its new labels. */
-export interface LabelsAnswer {
+export interface LabelsResponse {
   /** The id of the machine: 32 hex digits. */
   id: string
   /** The name of the machine. */
@@ -1361,7 +1361,7 @@ export interface LabelsAnswer {
 }
 
 /** The new leader. */
-export interface LeaderAnswer {
+export interface LeaderResponse {
   /** The id of the machine: 32 hex digits. */
   machine: string
   /** The name of the machine. */
@@ -1394,19 +1394,19 @@ export interface LeaseRow {
   seenMs: number | null
 }
 
-/** DHCP leases, ordered by address. */
-export interface LeasesAnswer {
-  leases: readonly LeaseRow[]
-}
-
 /** The leases have ended. */
 export interface LeasesFreed {
   /** Their addresses. */
   freed: readonly string[]
 }
 
+/** DHCP leases, ordered by address. */
+export interface LeasesResponse {
+  leases: readonly LeaseRow[]
+}
+
 /** The progress of a leaving machine. */
-export interface LeaveAnswer {
+export interface LeaveResponse {
   /** The id of the machine: 32 hex digits. */
   id: string
   /** The name of the machine. */
@@ -1482,7 +1482,7 @@ export interface LogStart {
 
 /** The machine has joined. */
 export interface MachineAdmitted {
-  /** Tells the two answers apart. */
+  /** Tells the two responses apart. */
   state: 'admitted'
   /**
    * The id of the machine.
@@ -1618,7 +1618,7 @@ export interface MachineLoad {
 }
 
 /** The latest usage of the machines. */
-export interface MachineLoadsAnswer {
+export interface MachineLoadsResponse {
   /** When the values were recorded; null without recent values. In Unix milliseconds. */
   atMs: number | null
   /** The ready machines that have reported. */
@@ -1627,7 +1627,7 @@ export interface MachineLoadsAnswer {
 
 /** An operator must admit the machine. Repeat the request. */
 export interface MachinePending {
-  /** Tells the two answers apart. */
+  /** Tells the two responses apart. */
   state: 'pending'
   /**
    * The id of the machine.
@@ -1648,7 +1648,7 @@ export interface MachinePending {
 }
 
 /** The boot profile of a machine. */
-export interface MachineProfileAnswer {
+export interface MachineProfileResponse {
   /** The name of the machine. */
   machine: string
   /** The name of the profile that applies. */
@@ -1699,10 +1699,10 @@ export interface MachineRow {
 }
 
 /** The machines of the cluster. */
-export interface MachinesAnswer {
+export interface MachinesResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   machines: readonly MachineDetails[]
 }
@@ -1744,10 +1744,10 @@ export interface MemberRow {
 }
 
 /** The members of the Raft group. */
-export interface MembersAnswer {
+export interface MembersResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   members: readonly MemberDetails[]
 }
@@ -1769,7 +1769,7 @@ export interface MetricReading {
 }
 
 /** Series of the same length. */
-export interface MetricsHistoryAnswer {
+export interface MetricsHistoryResponse {
   /** The time of the first point. A young history starts later than the range. In Unix milliseconds. */
   startMs: number
   /** The time between two points. A point is the mean of its step. */
@@ -1779,7 +1779,7 @@ export interface MetricsHistoryAnswer {
 }
 
 /** A move that has begun. */
-export interface MoveAnswer {
+export interface MoveResponse {
   /** The name of the unit, such as `web@1.service`. */
   unit: string
   /** The id and the name of a machine. */
@@ -1813,7 +1813,7 @@ export interface NewJob {
    * @maxLength 131072
    */
   file: string
-  /** The answer of `uploadJobTable`, or a range. If absent, the job has one row. */
+  /** The response of `uploadJobTable`, or a range. If absent, the job has one row. */
   table?:
     | {
         kind: 'blocks'
@@ -1941,7 +1941,7 @@ export interface NewSchedule {
 }
 
 /** The node that received the request, even if it forwards other requests. */
-export interface NodeAnswer {
+export interface NodeResponse {
   /** The id of the machine: 32 hex digits. */
   machineId: string
   /** The name of the machine. */
@@ -1991,7 +1991,7 @@ export interface PendingMachine {
 }
 
 /** The machines that wait for admission. */
-export interface PendingMachinesAnswer {
+export interface PendingMachinesResponse {
   machines: readonly PendingMachine[]
 }
 
@@ -2044,10 +2044,10 @@ export interface PlacementRules {
 }
 
 /** The changes that the files would cause. Nothing has changed yet. */
-export interface PlanAnswer {
+export interface PlanResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   rows: readonly PlanRow[]
 }
@@ -2094,8 +2094,13 @@ export interface Power {
   sinceMs: number
 }
 
+export interface PowerOffMachineRequest {
+  /** Switch the machine off even if it may not wake again, others need it to boot or wake, or its volumes are only in memory. */
+  force?: boolean
+}
+
 /** A machine that is switched off. */
-export interface PowerOffAnswer {
+export interface PowerOffResponse {
   /** The id of the machine: 32 hex digits. */
   machine: string
   /** The name of the machine. */
@@ -2104,13 +2109,8 @@ export interface PowerOffAnswer {
   power: Power
 }
 
-export interface PowerOffMachineRequest {
-  /** Switch the machine off even if it may not wake again, others need it to boot or wake, or its volumes are only in memory. */
-  force?: boolean
-}
-
 /** The result of Wake-on-LAN. */
-export interface PowerOnAnswer {
+export interface PowerOnResponse {
   /** The id of the machine; null if it has never asked to join. */
   machine: string | null
   /** The name of the machine. */
@@ -2126,7 +2126,7 @@ export interface PowerOnAnswer {
 }
 
 /** The preferred role of a machine. The leader changes the current role later. */
-export interface PreferenceAnswer {
+export interface PreferenceResponse {
   /** The id of the machine: 32 hex digits. */
   id: string
   /** The name of the machine. */
@@ -2152,7 +2152,7 @@ export interface ProfileRow {
 }
 
 /** Boot profiles. */
-export interface ProfilesAnswer {
+export interface ProfilesResponse {
   profiles: readonly ProfileRow[]
 }
 
@@ -2233,10 +2233,10 @@ export interface ProjectSecret {
 }
 
 /** Projects with their units. */
-export interface ProjectsAnswer {
+export interface ProjectsResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   projects: readonly ProjectRow[]
 }
@@ -2290,7 +2290,7 @@ export interface PublicStatusReport {
   term: number
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   /** How full the store is. */
   store: StoreStatus
@@ -2342,10 +2342,10 @@ export interface PutKeyRequest {
 }
 
 /** The state of the quorum. */
-export interface QuorumAnswer {
+export interface QuorumResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   /** The state as one line of text. */
   summary: string
@@ -2385,10 +2385,10 @@ export interface QuorumRow {
 }
 
 /** The units that would be placed better elsewhere. */
-export interface RebalanceAnswer {
+export interface RebalanceResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   moves: readonly {
     /** The name of the unit, such as `web@1.service`. */
@@ -2475,12 +2475,12 @@ export interface ReceiverTest {
 }
 
 /** The receivers of alerts. */
-export interface ReceiversAnswer {
+export interface ReceiversResponse {
   receivers: readonly ReceiverRow[]
 }
 
 /** The registries with credentials. */
-export interface RegistriesAnswer {
+export interface RegistriesResponse {
   registries: readonly RegistryRow[]
 }
 
@@ -2544,7 +2544,7 @@ export interface RenewMachineCertificateRequest {
 }
 
 /** A renewed certificate. */
-export interface RenewalAnswer {
+export interface RenewalResponse {
   /** The new certificate of the machine. */
   certificatePem: string
 }
@@ -2558,7 +2558,7 @@ export interface ReserveDhcpLeaseRequest {
 }
 
 /** A revision of a project. */
-export interface RevisionAnswer {
+export interface RevisionResponse {
   /** The number of the revision. The first one is 1. */
   number: number
   services: readonly Service[]
@@ -2684,10 +2684,10 @@ export interface ScheduleChange {
 }
 
 /** The schedules of the cluster. */
-export interface SchedulesAnswer {
+export interface SchedulesResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   /** Sorted by name. */
   schedules: readonly Schedule[]
@@ -2706,7 +2706,7 @@ export interface SecretRow {
 }
 
 /** All secrets. */
-export interface SecretsAnswer {
+export interface SecretsResponse {
   secrets: readonly SecretRow[]
 }
 
@@ -2798,7 +2798,7 @@ export interface SetUnitStateRequest {
 }
 
 /** The settings of the cluster. */
-export interface SettingsAnswer {
+export interface SettingsResponse {
   settings: readonly {
     /** The name of the setting. */
     name: string
@@ -2813,7 +2813,7 @@ export interface SettingsAnswer {
   }[]
 }
 
-/** False when the answer is current; otherwise its age. */
+/** False when the response is current; otherwise its age. */
 export type Staleness =
   | false
   | {
@@ -2859,7 +2859,7 @@ export interface StatusCounts {
   term: number
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   counts: {
     /** The number of members. */
@@ -2900,7 +2900,7 @@ export interface StatusReport {
   term: number
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   /** How full the store is. */
   store: StoreStatus
@@ -2968,7 +2968,7 @@ export interface SubnetRow {
 }
 
 /** Subnets, ordered by address. */
-export interface SubnetsAnswer {
+export interface SubnetsResponse {
   subnets: readonly SubnetRow[]
 }
 
@@ -3030,7 +3030,7 @@ export interface TokenRow {
 }
 
 /** All tokens. */
-export interface TokensAnswer {
+export interface TokensResponse {
   tokens: readonly TokenRow[]
   /** The names of the machines that did not answer. */
   silentMachines: readonly string[]
@@ -3044,38 +3044,8 @@ export interface TransferLeadershipRequest {
   machine: string
 }
 
-/** A unit with its file and its states. */
-export interface UnitAnswer {
-  /** The revision of the store at which the data was read. */
-  revision: number
-  /** False when the answer is current; otherwise its age. */
-  stale: Staleness
-  /** The name of the unit, such as `web@1.service`. */
-  name: string
-  /** The unit file as it was submitted. */
-  file: string
-  /** The SHA-1 of the options of the unit file, as in fleet. */
-  hash: string
-  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
-  desired: DesiredState
-  /** When the file was submitted. In Unix milliseconds. */
-  submittedMs: number
-  /** The unit is a template, such as `web@.service`. */
-  isTemplate: boolean
-  /** The unit runs on every machine that may run it. */
-  isGlobal: boolean
-  /** Null if this node cannot read the file. */
-  summary: UnitSummary | null
-  /** Why the file would be refused if it were submitted now. The unit keeps the rules of the release that accepted it. Older nodes omit this field. */
-  problems?: readonly {
-    line: number
-    reason: string
-  }[]
-  states: readonly UnitRow[]
-}
-
 /** A unit after a change. */
-export interface UnitChangeAnswer {
+export interface UnitChangeResponse {
   /** The name of the unit, such as `web@1.service`. */
   name: string
   /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
@@ -3122,12 +3092,42 @@ export interface UnitFileRow {
 }
 
 /** All unit files. */
-export interface UnitFilesAnswer {
+export interface UnitFilesResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   unitFiles: readonly UnitFileRow[]
+}
+
+/** A unit with its file and its states. */
+export interface UnitResponse {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the response is current; otherwise its age. */
+  stale: Staleness
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** The unit file as it was submitted. */
+  file: string
+  /** The SHA-1 of the options of the unit file, as in fleet. */
+  hash: string
+  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+  desired: DesiredState
+  /** When the file was submitted. In Unix milliseconds. */
+  submittedMs: number
+  /** The unit is a template, such as `web@.service`. */
+  isTemplate: boolean
+  /** The unit runs on every machine that may run it. */
+  isGlobal: boolean
+  /** Null if this node cannot read the file. */
+  summary: UnitSummary | null
+  /** Why the file would be refused if it were submitted now. The unit keeps the rules of the release that accepted it. Older nodes omit this field. */
+  problems?: readonly {
+    line: number
+    reason: string
+  }[]
+  states: readonly UnitRow[]
 }
 
 /** The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a machine last reported counts only while the machine is alive, and only for the current placement. */
@@ -3195,16 +3195,34 @@ export interface UnitSummary {
 }
 
 /** The states of all units. */
-export interface UnitsAnswer {
+export interface UnitsResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   units: readonly UnitRow[]
 }
 
+/** A machine in an upgrade. */
+export interface UpgradeMachine {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  role: 'leader' | 'voter' | 'standby' | 'worker'
+  status: 'ready' | 'off' | 'lost'
+  /** The version that the machine runs now. */
+  version: string
+  /** The machine runs the new release. */
+  isUpgraded: boolean
+  /** It is this machine's turn. */
+  isCurrent: boolean
+  /** Why the reboot of this machine is left to an operator. */
+  skipReason?: string
+}
+
 /** The progress of an upgrade. */
-export interface UpgradeAnswer {
+export interface UpgradeResponse {
   /** The last upgrade; null if there was none. */
   upgrade: {
     /** The release that all machines get. */
@@ -3238,29 +3256,11 @@ export interface UpgradeAnswer {
   machines: readonly UpgradeMachine[]
 }
 
-/** A machine in an upgrade. */
-export interface UpgradeMachine {
-  /** The id of the machine: 32 hex digits. */
-  id: string
-  /** The name of the machine. */
-  name: string
-  role: 'leader' | 'voter' | 'standby' | 'worker'
-  status: 'ready' | 'off' | 'lost'
-  /** The version that the machine runs now. */
-  version: string
-  /** The machine runs the new release. */
-  isUpgraded: boolean
-  /** It is this machine's turn. */
-  isCurrent: boolean
-  /** Why the reboot of this machine is left to an operator. */
-  skipReason?: string
-}
-
 /** The resources that units use. */
-export interface UsageAnswer {
+export interface UsageResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   units: readonly UsageRow[]
   /** The names of the machines that did not answer. */
@@ -3338,14 +3338,14 @@ export interface UserRow {
 }
 
 /** All users. */
-export interface UsersAnswer {
+export interface UsersResponse {
   users: readonly UserRow[]
   /** The names of the machines that did not answer. */
   silentMachines: readonly string[]
 }
 
 /** The release of this node. */
-export interface VersionAnswer {
+export interface VersionResponse {
   /** The release of Jangada. */
   version: string
   /** The id of the cluster. */
@@ -3378,25 +3378,25 @@ export interface VolumeRow {
   sinceMs: number
 }
 
-/** All named volumes. */
-export interface VolumesAnswer {
-  /** The revision of the store at which the data was read. */
-  revision: number
-  /** False when the answer is current; otherwise its age. */
-  stale: Staleness
-  volumes: readonly VolumeRow[]
-}
-
 /** The records were removed. The data stays on its machine. */
 export interface VolumesForgotten {
   volumes: readonly VolumeRow[]
 }
 
-/** Which machines may run a unit, and why. */
-export interface WhyAnswer {
+/** All named volumes. */
+export interface VolumesResponse {
   /** The revision of the store at which the data was read. */
   revision: number
-  /** False when the answer is current; otherwise its age. */
+  /** False when the response is current; otherwise its age. */
+  stale: Staleness
+  volumes: readonly VolumeRow[]
+}
+
+/** Which machines may run a unit, and why. */
+export interface WhyResponse {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the response is current; otherwise its age. */
   stale: Staleness
   /** The name of the unit, such as `web@1.service`. */
   unit: string
@@ -3442,7 +3442,7 @@ export interface OperationRequest {
 
 /** A method for each operation. The arguments are the parameters of the path, the body, and the query. */
 export abstract class Operations {
-  protected abstract requestJson<Answer>(request: OperationRequest): Promise<Answer>
+  protected abstract requestJson<Body>(request: OperationRequest): Promise<Body>
   protected abstract requestStream(request: OperationRequest): Promise<AsyncIterable<Uint8Array>>
 
   /** Reads one key, or a list. */
@@ -3469,7 +3469,7 @@ export abstract class Operations {
        */
       keysOnly?: boolean
       /**
-       * The largest number of keys in the answer.
+       * The largest number of keys in the response.
        * @min 1
        * @max 1000
        * @default 1000
@@ -3484,7 +3484,7 @@ export abstract class Operations {
       /** The last key of the previous page. */
       after?: string
     }>,
-  ): Promise<KvGetAnswer | KvListAnswer> {
+  ): Promise<KvGetResponse | KvListResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/kv`, query })
   }
 
@@ -3503,7 +3503,7 @@ export abstract class Operations {
       /** The id of a lease. The key is deleted when the lease ends. */
       lease?: string
     }>,
-  ): Promise<KvPutAnswer> {
+  ): Promise<KvPutResponse> {
     return this.requestJson({ method: 'PUT', path: `/v1/kv`, body, query })
   }
 
@@ -3519,7 +3519,7 @@ export abstract class Operations {
       /** Selects the keys before this key. */
       end?: string
     }>,
-  ): Promise<KvDeleteAnswer> {
+  ): Promise<KvDeleteResponse> {
     return this.requestJson({ method: 'DELETE', path: `/v1/kv`, query })
   }
 
@@ -3530,7 +3530,7 @@ export abstract class Operations {
       /** How values are written. The default is text where possible. */
       encoding?: KvEncoding
     }>,
-  ): Promise<KvCasAnswer> {
+  ): Promise<KvCasResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/kv/cas`,
@@ -3540,7 +3540,7 @@ export abstract class Operations {
   }
 
   /** Deletes the history below a revision. */
-  compactHistory(body: Loose<CompactHistoryRequest>): Promise<KvCompactAnswer> {
+  compactHistory(body: Loose<CompactHistoryRequest>): Promise<KvCompactResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/kv/compact`, body })
   }
 
@@ -3551,7 +3551,7 @@ export abstract class Operations {
       /** How values are written. The default is text where possible. */
       encoding?: KvEncoding
     }>,
-  ): Promise<KvTxnAnswer> {
+  ): Promise<KvTxnResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/kv/txn`,
@@ -3569,7 +3569,7 @@ export abstract class Operations {
        */
       after?: string
     }>,
-  ): Promise<KvLeasesAnswer> {
+  ): Promise<KvLeasesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/kv/leases`, query })
   }
 
@@ -3619,12 +3619,12 @@ export abstract class Operations {
   }
 
   /** Shows the quota and how much of it is used. */
-  getQuota(): Promise<KvQuotaAnswer> {
+  getQuota(): Promise<KvQuotaResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/kv/quota` })
   }
 
   /** Sets the quota. */
-  setQuota(body: Loose<SetQuotaRequest>): Promise<KvQuotaAnswer> {
+  setQuota(body: Loose<SetQuotaRequest>): Promise<KvQuotaResponse> {
     return this.requestJson({ method: 'PUT', path: `/v1/kv/quota`, body })
   }
 
@@ -3634,17 +3634,17 @@ export abstract class Operations {
   }
 
   /** Lists machines. */
-  listMachines(): Promise<MachinesAnswer> {
+  listMachines(): Promise<MachinesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/machines` })
   }
 
   /** Lists the machines that wait for admission. */
-  listPendingMachines(): Promise<PendingMachinesAnswer> {
+  listPendingMachines(): Promise<PendingMachinesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/machines/pending` })
   }
 
   /** Admits a machine. */
-  admitMachine(id: string, body?: Loose<AdmitMachineRequest>): Promise<AdmissionAnswer> {
+  admitMachine(id: string, body?: Loose<AdmitMachineRequest>): Promise<AdmissionResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/machines/${encodeURIComponent(id)}/admit`,
@@ -3653,7 +3653,10 @@ export abstract class Operations {
   }
 
   /** Changes a machine's labels; null removes one. */
-  changeMachineLabels(id: string, body: Loose<ChangeMachineLabelsRequest>): Promise<LabelsAnswer> {
+  changeMachineLabels(
+    id: string,
+    body: Loose<ChangeMachineLabelsRequest>,
+  ): Promise<LabelsResponse> {
     return this.requestJson({
       method: 'PATCH',
       path: `/v1/machines/${encodeURIComponent(id)}`,
@@ -3662,7 +3665,7 @@ export abstract class Operations {
   }
 
   /** Connects this node to another machine by address. */
-  connectToMachine(body: Loose<ConnectToMachineRequest>): Promise<ConnectAnswer> {
+  connectToMachine(body: Loose<ConnectToMachineRequest>): Promise<ConnectResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/connect`, body })
   }
 
@@ -3675,12 +3678,12 @@ export abstract class Operations {
        */
       machine?: string
     }>,
-  ): Promise<BootsAnswer> {
+  ): Promise<BootsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/boots`, query })
   }
 
   /** Switches a machine on by Wake-on-LAN, from a node on its link, or cancels its power-off. */
-  powerOnMachine(id: string): Promise<PowerOnAnswer> {
+  powerOnMachine(id: string): Promise<PowerOnResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/machines/${encodeURIComponent(id)}/power-on`,
@@ -3688,7 +3691,7 @@ export abstract class Operations {
   }
 
   /** Moves the units of a machine and switches it off, or declares a lost machine off. */
-  powerOffMachine(id: string, body?: Loose<PowerOffMachineRequest>): Promise<PowerOffAnswer> {
+  powerOffMachine(id: string, body?: Loose<PowerOffMachineRequest>): Promise<PowerOffResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/machines/${encodeURIComponent(id)}/power-off`,
@@ -3697,7 +3700,7 @@ export abstract class Operations {
   }
 
   /** Moves the units of a machine elsewhere. */
-  drainMachine(id: string, body?: Loose<DrainMachineRequest>): Promise<DrainAnswer> {
+  drainMachine(id: string, body?: Loose<DrainMachineRequest>): Promise<DrainResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/machines/${encodeURIComponent(id)}/drain`,
@@ -3706,7 +3709,7 @@ export abstract class Operations {
   }
 
   /** Lets a machine take units again. */
-  undrainMachine(id: string): Promise<DrainAnswer> {
+  undrainMachine(id: string): Promise<DrainResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/machines/${encodeURIComponent(id)}/undrain`,
@@ -3714,7 +3717,7 @@ export abstract class Operations {
   }
 
   /** Removes a machine; repeat the request until isDone is true. */
-  removeMachine(id: string, body?: Loose<RemoveMachineRequest>): Promise<LeaveAnswer> {
+  removeMachine(id: string, body?: Loose<RemoveMachineRequest>): Promise<LeaveResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/machines/${encodeURIComponent(id)}/leave`,
@@ -3726,19 +3729,19 @@ export abstract class Operations {
   planRebalance(
     query?: Loose<{
       /**
-       * The largest number of moves in the answer.
+       * The largest number of moves in the response.
        * @min 1
        * @max 1000
        * @default 100
        */
       max?: number
     }>,
-  ): Promise<RebalanceAnswer> {
+  ): Promise<RebalanceResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/rebalance`, query })
   }
 
   /** Moves a unit to another machine; its container stops once the replacement runs. */
-  moveUnit(name: string): Promise<MoveAnswer> {
+  moveUnit(name: string): Promise<MoveResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/units/${encodeURIComponent(name)}/move`,
@@ -3751,7 +3754,7 @@ export abstract class Operations {
       /** Only this machine: its name or id. */
       machine?: string
     }>,
-  ): Promise<UsageAnswer> {
+  ): Promise<UsageResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/usage`, query })
   }
 
@@ -3766,7 +3769,7 @@ export abstract class Operations {
        */
       rangeSeconds?: number
     }>,
-  ): Promise<MetricsHistoryAnswer> {
+  ): Promise<MetricsHistoryResponse> {
     return this.requestJson({
       method: 'GET',
       path: `/v1/metrics/history`,
@@ -3786,7 +3789,7 @@ export abstract class Operations {
        */
       rangeSeconds?: number
     }>,
-  ): Promise<MetricsHistoryAnswer> {
+  ): Promise<MetricsHistoryResponse> {
     return this.requestJson({
       method: 'GET',
       path: `/v1/machines/${encodeURIComponent(machine)}/metrics/history`,
@@ -3806,7 +3809,7 @@ export abstract class Operations {
        */
       rangeSeconds?: number
     }>,
-  ): Promise<MetricsHistoryAnswer> {
+  ): Promise<MetricsHistoryResponse> {
     return this.requestJson({
       method: 'GET',
       path: `/v1/units/${encodeURIComponent(name)}/metrics/history`,
@@ -3815,7 +3818,7 @@ export abstract class Operations {
   }
 
   /** The latest use of processors and memory on every ready machine. */
-  listMachineLoads(): Promise<MachineLoadsAnswer> {
+  listMachineLoads(): Promise<MachineLoadsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/metrics/loads` })
   }
 
@@ -3828,17 +3831,17 @@ export abstract class Operations {
   }
 
   /** Lists units with their machines and states. */
-  listUnits(): Promise<UnitsAnswer> {
+  listUnits(): Promise<UnitsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/units` })
   }
 
   /** Lists unit files. */
-  listUnitFiles(): Promise<UnitFilesAnswer> {
+  listUnitFiles(): Promise<UnitFilesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/unit-files` })
   }
 
   /** A unit with its file. */
-  getUnit(name: string): Promise<UnitAnswer> {
+  getUnit(name: string): Promise<UnitResponse> {
     return this.requestJson({
       method: 'GET',
       path: `/v1/units/${encodeURIComponent(name)}`,
@@ -3846,7 +3849,7 @@ export abstract class Operations {
   }
 
   /** Submits a unit file, or changes the desired state of the unit. */
-  submitUnit(name: string, body?: Loose<SubmitUnitRequest>): Promise<UnitChangeAnswer> {
+  submitUnit(name: string, body?: Loose<SubmitUnitRequest>): Promise<UnitChangeResponse> {
     return this.requestJson({
       method: 'PUT',
       path: `/v1/units/${encodeURIComponent(name)}`,
@@ -3855,7 +3858,7 @@ export abstract class Operations {
   }
 
   /** Destroys a unit. */
-  destroyUnit(name: string): Promise<UnitChangeAnswer> {
+  destroyUnit(name: string): Promise<UnitChangeResponse> {
     return this.requestJson({
       method: 'DELETE',
       path: `/v1/units/${encodeURIComponent(name)}`,
@@ -3863,7 +3866,7 @@ export abstract class Operations {
   }
 
   /** Why a unit may or may not run on each machine. */
-  explainUnit(name: string): Promise<WhyAnswer> {
+  explainUnit(name: string): Promise<WhyResponse> {
     return this.requestJson({
       method: 'GET',
       path: `/v1/units/${encodeURIComponent(name)}/why`,
@@ -3871,7 +3874,7 @@ export abstract class Operations {
   }
 
   /** Changes the desired state of a unit. */
-  setUnitState(name: string, body: Loose<SetUnitStateRequest>): Promise<UnitChangeAnswer> {
+  setUnitState(name: string, body: Loose<SetUnitStateRequest>): Promise<UnitChangeResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/units/${encodeURIComponent(name)}/state`,
@@ -3880,7 +3883,7 @@ export abstract class Operations {
   }
 
   /** What unit files would change; nothing is written. */
-  planUnits(body: Loose<PlanUnitsRequest>): Promise<PlanAnswer> {
+  planUnits(body: Loose<PlanUnitsRequest>): Promise<PlanResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/plan`, body })
   }
 
@@ -3890,7 +3893,7 @@ export abstract class Operations {
       /** Only this project. */
       name?: string
     }>,
-  ): Promise<ProjectsAnswer> {
+  ): Promise<ProjectsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/projects`, query })
   }
 
@@ -3904,7 +3907,7 @@ export abstract class Operations {
        */
       number?: number
     }>,
-  ): Promise<RevisionAnswer> {
+  ): Promise<RevisionResponse> {
     return this.requestJson({
       method: 'GET',
       path: `/v1/projects/${encodeURIComponent(name)}/revision`,
@@ -3913,7 +3916,7 @@ export abstract class Operations {
   }
 
   /** Creates a project, or changes all its units at once. */
-  deployProject(name: string, body: Loose<DeployProjectRequest>): Promise<DeploymentAnswer> {
+  deployProject(name: string, body: Loose<DeployProjectRequest>): Promise<DeploymentResponse> {
     return this.requestJson({
       method: 'PUT',
       path: `/v1/projects/${encodeURIComponent(name)}`,
@@ -3922,7 +3925,7 @@ export abstract class Operations {
   }
 
   /** Destroys the units of a project, and deletes its revisions and secrets. */
-  deleteProject(name: string): Promise<DeploymentAnswer> {
+  deleteProject(name: string): Promise<DeploymentResponse> {
     return this.requestJson({
       method: 'DELETE',
       path: `/v1/projects/${encodeURIComponent(name)}`,
@@ -3976,12 +3979,12 @@ export abstract class Operations {
   }
 
   /** Lists the jobs with their progress. */
-  listJobs(): Promise<JobsAnswer> {
+  listJobs(): Promise<JobsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/jobs` })
   }
 
   /** A job with its progress, its settings and its history. */
-  getJob(name: string): Promise<JobAnswer> {
+  getJob(name: string): Promise<JobResponse> {
     return this.requestJson({
       method: 'GET',
       path: `/v1/jobs/${encodeURIComponent(name)}`,
@@ -4069,7 +4072,7 @@ export abstract class Operations {
       /** Only this autoscaler. */
       name?: string
     }>,
-  ): Promise<AutoscalersAnswer> {
+  ): Promise<AutoscalersResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/autoscalers`, query })
   }
 
@@ -4100,7 +4103,7 @@ export abstract class Operations {
   }
 
   /** Lists the schedules with their next and last runs. */
-  listSchedules(): Promise<SchedulesAnswer> {
+  listSchedules(): Promise<SchedulesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/schedules` })
   }
 
@@ -4211,7 +4214,7 @@ export abstract class Operations {
   }
 
   /** Lists tokens, without their secrets. */
-  listTokens(): Promise<TokensAnswer> {
+  listTokens(): Promise<TokensResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/tokens` })
   }
 
@@ -4229,7 +4232,7 @@ export abstract class Operations {
   }
 
   /** Lists users and their permissions. */
-  listUsers(): Promise<UsersAnswer> {
+  listUsers(): Promise<UsersResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/users` })
   }
 
@@ -4247,17 +4250,17 @@ export abstract class Operations {
   }
 
   /** Renews a machine's certificate. */
-  renewMachineCertificate(body: Loose<RenewMachineCertificateRequest>): Promise<RenewalAnswer> {
+  renewMachineCertificate(body: Loose<RenewMachineCertificateRequest>): Promise<RenewalResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/renew`, body })
   }
 
   /** The node that answers. */
-  getNode(): Promise<NodeAnswer> {
+  getNode(): Promise<NodeResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/node` })
   }
 
   /** The version of this node, and the main settings of its cluster. */
-  getVersion(): Promise<VersionAnswer> {
+  getVersion(): Promise<VersionResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/version` })
   }
 
@@ -4289,7 +4292,7 @@ export abstract class Operations {
        */
       limit?: number
     }>,
-  ): Promise<EventsAnswer> {
+  ): Promise<EventsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/events`, query })
   }
 
@@ -4324,12 +4327,12 @@ export abstract class Operations {
   }
 
   /** Lists the alerts that fire. */
-  listAlerts(): Promise<AlertsAnswer> {
+  listAlerts(): Promise<AlertsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/alerts` })
   }
 
   /** Lists the receivers of alerts, with the state of their deliveries. */
-  listReceivers(): Promise<ReceiversAnswer> {
+  listReceivers(): Promise<ReceiversResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/receivers` })
   }
 
@@ -4389,12 +4392,12 @@ export abstract class Operations {
        */
       limit?: number
     }>,
-  ): Promise<AuditAnswer> {
+  ): Promise<AuditResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/audit`, query })
   }
 
   /** Lists the system images, and the machines that have them. */
-  listImages(): Promise<ImagesAnswer> {
+  listImages(): Promise<ImagesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/images` })
   }
 
@@ -4438,7 +4441,7 @@ export abstract class Operations {
       /** Lists the machines for the next binary upgrade, even if the last upgrade was an image upgrade. */
       plan?: 'binary'
     }>,
-  ): Promise<UpgradeAnswer> {
+  ): Promise<UpgradeResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/upgrade`, query })
   }
 
@@ -4462,7 +4465,7 @@ export abstract class Operations {
        */
       interval?: number
     }>,
-  ): Promise<UpgradeAnswer> {
+  ): Promise<UpgradeResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/upgrade`,
@@ -4485,7 +4488,7 @@ export abstract class Operations {
        */
       root: string
     }>,
-  ): Promise<ImagePlanAnswer> {
+  ): Promise<ImagePlanResponse> {
     return this.requestJson({
       method: 'GET',
       path: `/v1/upgrade/image`,
@@ -4512,7 +4515,7 @@ export abstract class Operations {
        */
       interval?: number
     }>,
-  ): Promise<UpgradeAnswer> {
+  ): Promise<UpgradeResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/upgrade/image`,
@@ -4522,27 +4525,27 @@ export abstract class Operations {
   }
 
   /** Pauses the upgrade after the current machine. */
-  pauseUpgrade(): Promise<UpgradeAnswer> {
+  pauseUpgrade(): Promise<UpgradeResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/upgrade/pause` })
   }
 
   /** Continues an upgrade that was paused or has failed. */
-  resumeUpgrade(): Promise<UpgradeAnswer> {
+  resumeUpgrade(): Promise<UpgradeResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/upgrade/resume` })
   }
 
   /** Lets the cluster use features that the earlier release does not know. */
-  acceptUpgrade(): Promise<UpgradeAnswer> {
+  acceptUpgrade(): Promise<UpgradeResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/upgrade/accept` })
   }
 
   /** Returns all machines to the release from before the upgrade. */
-  revertUpgrade(): Promise<UpgradeAnswer> {
+  revertUpgrade(): Promise<UpgradeResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/upgrade/back` })
   }
 
   /** Lists the members of the Raft group. */
-  listMembers(): Promise<MembersAnswer> {
+  listMembers(): Promise<MembersResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/members` })
   }
 
@@ -4550,7 +4553,7 @@ export abstract class Operations {
   setRolePreference(
     machine: string,
     body: Loose<SetRolePreferenceRequest>,
-  ): Promise<PreferenceAnswer> {
+  ): Promise<PreferenceResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/members/${encodeURIComponent(machine)}/preference`,
@@ -4559,7 +4562,7 @@ export abstract class Operations {
   }
 
   /** Transfers leadership to a voter. */
-  transferLeadership(body: Loose<TransferLeadershipRequest>): Promise<LeaderAnswer> {
+  transferLeadership(body: Loose<TransferLeadershipRequest>): Promise<LeaderResponse> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/leader/transfer`,
@@ -4568,47 +4571,47 @@ export abstract class Operations {
   }
 
   /** The state of the quorum. */
-  getQuorum(): Promise<QuorumAnswer> {
+  getQuorum(): Promise<QuorumResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/quorum` })
   }
 
   /** Sets the number of voters, and which machines may vote. */
-  changeQuorum(body?: Loose<ChangeQuorumRequest>): Promise<QuorumAnswer> {
+  changeQuorum(body?: Loose<ChangeQuorumRequest>): Promise<QuorumResponse> {
     return this.requestJson({ method: 'PATCH', path: `/v1/quorum`, body })
   }
 
   /** Lists the settings of the cluster. */
-  listSettings(): Promise<SettingsAnswer> {
+  listSettings(): Promise<SettingsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/settings` })
   }
 
   /** Changes settings of the cluster. */
-  changeSettings(body: Loose<ChangeSettingsRequest>): Promise<SettingsAnswer> {
+  changeSettings(body: Loose<ChangeSettingsRequest>): Promise<SettingsResponse> {
     return this.requestJson({ method: 'PATCH', path: `/v1/settings`, body })
   }
 
   /** Lists the subnets with their DHCP settings. */
-  listSubnets(): Promise<SubnetsAnswer> {
+  listSubnets(): Promise<SubnetsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/subnets` })
   }
 
   /** Changes DHCP settings of a subnet. */
-  changeSubnet(body: Loose<ChangeSubnetRequest>): Promise<SubnetsAnswer> {
+  changeSubnet(body: Loose<ChangeSubnetRequest>): Promise<SubnetsResponse> {
     return this.requestJson({ method: 'PATCH', path: `/v1/subnets`, body })
   }
 
   /** Lists the boot profiles. */
-  listProfiles(): Promise<ProfilesAnswer> {
+  listProfiles(): Promise<ProfilesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/profiles` })
   }
 
   /** Creates, changes or deletes a boot profile. */
-  changeProfile(body: Loose<ChangeProfileRequest>): Promise<ProfilesAnswer> {
+  changeProfile(body: Loose<ChangeProfileRequest>): Promise<ProfilesResponse> {
     return this.requestJson({ method: 'PATCH', path: `/v1/profiles`, body })
   }
 
   /** The boot profile of a machine, and why it applies. */
-  getMachineProfile(id: string): Promise<MachineProfileAnswer> {
+  getMachineProfile(id: string): Promise<MachineProfileResponse> {
     return this.requestJson({
       method: 'GET',
       path: `/v1/machines/${encodeURIComponent(id)}/profile`,
@@ -4616,12 +4619,12 @@ export abstract class Operations {
   }
 
   /** Lists the addresses that DHCP has given to machines. */
-  listDhcpLeases(): Promise<LeasesAnswer> {
+  listDhcpLeases(): Promise<LeasesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/leases` })
   }
 
   /** Reserves an address for a network card. */
-  reserveDhcpLease(lease: string, body?: Loose<ReserveDhcpLeaseRequest>): Promise<LeasesAnswer> {
+  reserveDhcpLease(lease: string, body?: Loose<ReserveDhcpLeaseRequest>): Promise<LeasesResponse> {
     return this.requestJson({
       method: 'PUT',
       path: `/v1/leases/${encodeURIComponent(lease)}`,
@@ -4638,7 +4641,7 @@ export abstract class Operations {
   }
 
   /** Lists named volumes. */
-  listVolumes(): Promise<VolumesAnswer> {
+  listVolumes(): Promise<VolumesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/volumes` })
   }
 
@@ -4658,7 +4661,7 @@ export abstract class Operations {
   }
 
   /** Lists the registries with credentials. */
-  listRegistries(): Promise<RegistriesAnswer> {
+  listRegistries(): Promise<RegistriesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/registries` })
   }
 
@@ -4680,7 +4683,7 @@ export abstract class Operations {
   }
 
   /** Lists secrets without their values, and the units that use them. */
-  listSecrets(): Promise<SecretsAnswer> {
+  listSecrets(): Promise<SecretsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/secrets` })
   }
 
@@ -4712,7 +4715,7 @@ export abstract class Operations {
   }
 
   /** The CA of the cluster, and the machines with its certificates. */
-  getCa(): Promise<CaAnswer> {
+  getCa(): Promise<CaResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/ca` })
   }
 
@@ -4722,7 +4725,7 @@ export abstract class Operations {
   }
 
   /** Whether this node has a quorum. */
-  getHealth(): Promise<HealthAnswer> {
+  getHealth(): Promise<HealthResponse> {
     return this.requestJson({ method: 'GET', path: `/health` })
   }
 

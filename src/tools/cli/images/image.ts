@@ -1,4 +1,4 @@
-import type { ImageNodeRow, ImageRow } from '../../../node/api/answers.ts'
+import type { ImageNodeRow, ImageRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup } from '../command.ts'
 import { sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -35,11 +35,11 @@ const ls = defineCommand({
   describe: 'List the system images, and the nodes that have them',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const answer = await openNode(args).listImages()
-    if (args.json) printJson(args.environment, answer)
+    const response = await openNode(args).listImages()
+    if (args.json) printJson(args.environment, response)
     else {
       const emptyMessage = 'no system image\nnext: jangada image import FILE --sha256 HASH'
-      printTable(args, columns, answer.images, emptyMessage)
+      printTable(args, columns, response.images, emptyMessage)
     }
   },
 })

@@ -1,5 +1,5 @@
 import { isJangadaError } from '../../../base/errors.ts'
-import type { ImageRow } from '../../../node/api/answers.ts'
+import type { ImageRow } from '../../../node/api/response-schemas.ts'
 import { stateDirectoryOption } from '../cluster/machine-options.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { chooseNode } from '../connection.ts'

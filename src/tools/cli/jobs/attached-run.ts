@@ -4,7 +4,7 @@
  */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { instanceName, startFailurePrefix } from '../../../base/jobs.ts'
-import type { UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { GlobalArguments } from '../command.ts'
 import { interruptedCode, noMachineCode } from '../environment.ts'
 import type { JobResult, JobSummary } from '../generated/api.ts'

@@ -1,7 +1,7 @@
 /** `job ls`, `job status` and `job interruptions`. */
 import { defineCommand } from '../command.ts'
 import { agoText, durationText, sizeText } from '../format.ts'
-import type { JobAnswer, JobInterruption, JobSummary } from '../generated/api.ts'
+import type { JobResponse, JobInterruption, JobSummary } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, formatColumns, printJson, printTable } from '../output.ts'
@@ -29,10 +29,10 @@ export const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).listJobs()
+    const response = await openNode(args).listJobs()
     const empty = 'the cluster has no jobs. To start one: jangada job start FILE'
-    if (json) printJson(environment, answer)
-    else printTable(args, jobColumns(environment.wallMs()), answer.jobs, empty)
+    if (json) printJson(environment, response)
+    else printTable(args, jobColumns(environment.wallMs()), response.jobs, empty)
   },
 })
 
@@ -43,16 +43,16 @@ export const status = defineCommand({
   handler: async (args) => {
     const { environment, json } = args
     const node = openNode(args)
-    const answer = await node.getJob(args.job)
-    const { job } = answer
+    const response = await node.getJob(args.job)
+    const { job } = response
     const failures = await readFailures(node, job)
-    if (json) return printJson(environment, { ...answer, failures })
+    if (json) return printJson(environment, { ...response, failures })
     const reason = job.message === '' ? '' : `, because ${job.message}`
     const stall = job.isBlocked ? [] : await explainStall(node, job)
     const problems = [...stall, ...failureLines(job, failures)]
     environment.printLines([
       [`${job.name}: `, { text: stateText(job), colour: stateColour(job) }, reason],
-      ...formatColumns(factsOf(answer, environment.wallMs())).map((line) => `  ${line}`),
+      ...formatColumns(factsOf(response, environment.wallMs())).map((line) => `  ${line}`),
       ...(problems.length === 0 ? [] : ['', ...problems]),
       '',
       nextStep(job),
@@ -60,7 +60,7 @@ export const status = defineCommand({
   },
 })
 
-function factsOf({ job, settings, columns }: JobAnswer, nowMs: number): string[][] {
+function factsOf({ job, settings, columns }: JobResponse, nowMs: number): string[][] {
   const { name, round, schedule, startedMs, endedMs, retries, interruptions } = job
   const origin = `${schedule ? ` by the schedule ${schedule}` : ''}${round > 1 ? ` (round ${round})` : ''}`
   const facts = {
@@ -77,7 +77,7 @@ function factsOf({ job, settings, columns }: JobAnswer, nowMs: number): string[]
   return Object.entries(facts).flatMap(([title, fact]) => (fact ? [[`${title}:`, `${fact}`]] : []))
 }
 
-function optionsText(settings: JobAnswer['settings']): string {
+function optionsText(settings: JobResponse['settings']): string {
   const { batch, parallel, ratePerSecond, attempts, failuresAllowed, timeoutMs, deadlineMs } =
     settings
   const options = {
@@ -107,8 +107,9 @@ export const interruptions = defineCommand({
   describe: 'List the instances that lost their machine and ran again',
   builder: (yargs) => yargs.positional('job', jobPositional).options(tableOptions),
   handler: async (args) => {
-    const answer = await openNode(args).listJobInterruptions(args.job)
-    if (args.json) printJson(args.environment, answer)
-    else printTable(args, interruptionColumns, answer.interruptions, 'no instance was interrupted')
+    const response = await openNode(args).listJobInterruptions(args.job)
+    if (args.json) printJson(args.environment, response)
+    else
+      printTable(args, interruptionColumns, response.interruptions, 'no instance was interrupted')
   },
 })

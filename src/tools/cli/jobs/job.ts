@@ -60,9 +60,9 @@ const rm = defineCommand({
   describe: 'Stop a job, and remove it with its results',
   builder: (yargs) => yargs.positional('job', jobPositional),
   handler: async (args) => {
-    const answer = await openNode(args).removeJob(args.job)
-    if (args.json) printJson(args.environment, answer)
-    else args.environment.printLines(`Removed the job ${answer.job.name}\n`)
+    const response = await openNode(args).removeJob(args.job)
+    if (args.json) printJson(args.environment, response)
+    else args.environment.printLines(`Removed the job ${response.job.name}\n`)
   },
 })
 

@@ -2,7 +2,7 @@
 import { JangadaError } from '../../../base/errors.ts'
 import { jobLimits } from '../../../base/jobs.ts'
 import { lineBatches } from '../../../base/text-lines.ts'
-import type { JobResult, JobResultLine } from '../../../node/api/jobs/answers.ts'
+import type { JobResult, JobResultLine } from '../../../node/api/jobs/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 
 /** JSON at most doubles the size of a row's files. The rest is room for their escaped names. */

@@ -39,10 +39,10 @@ const create = defineCommand({
     const settings = { timeZone: args['time-zone'], missed, graceMs, overlap, keep, replace }
     const given = Object.entries(settings).filter(([, value]) => value !== undefined)
     const body = { cron, job: await readNewJob(args, file), ...Object.fromEntries(given) }
-    const answer = await openNode(args).putSchedule(args.name ?? file.name, body)
-    if (args.json) return printJson(environment, answer)
-    printWarnings(environment, answer.warnings)
-    environment.printLines([stateText(answer.schedule, environment.wallMs())])
+    const response = await openNode(args).putSchedule(args.name ?? file.name, body)
+    if (args.json) return printJson(environment, response)
+    printWarnings(environment, response.warnings)
+    environment.printLines([stateText(response.schedule, environment.wallMs())])
   },
 })
 
@@ -82,11 +82,11 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).listSchedules()
+    const response = await openNode(args).listSchedules()
     const empty =
       'the cluster has no schedules. To create one: jangada job schedule create FILE --cron @daily'
-    if (json) printJson(environment, answer)
-    else printTable(args, columns(environment.wallMs()), answer.schedules, empty)
+    if (json) printJson(environment, response)
+    else printTable(args, columns(environment.wallMs()), response.schedules, empty)
   },
 })
 
@@ -107,9 +107,9 @@ const change = (
       }),
     handler: async (args) => {
       const { environment, json } = args
-      const answer = await openNode(args)[operation](args.schedule)
-      if (json) printJson(environment, answer)
-      else environment.printLines([resultText(answer.schedule, environment.wallMs())])
+      const response = await openNode(args)[operation](args.schedule)
+      if (json) printJson(environment, response)
+      else environment.printLines([resultText(response.schedule, environment.wallMs())])
     },
   })
 

@@ -12,7 +12,7 @@ import { ProgressLine, progressText, stateColour } from './progress.ts'
 /** The short pause applies while a job may end at any moment. */
 const pollMs = { short: 100, usual: 500 }
 /** A machine that has lost power closes no connection. */
-const answerMsMax = 15_000
+const responseMsMax = 15_000
 /** The longest outage to wait for: enough for a reboot of the node's machine. */
 const outageMsMax = 300_000
 /** The first and the longest pause before a job without progress is examined. */
@@ -22,10 +22,10 @@ const outageCodes = new Set(['JGD_UNREACHABLE', 'JGD_NO_QUORUM', 'JGD_OVERLOADED
 export const isOutage = (error: unknown): boolean =>
   isJangadaError(error) && outageCodes.has(error.code)
 
-/** A client for a few short requests. It gives up after `answerMsMax`, and does not warn about stale answers. */
+/** A client for a few short requests. It gives up after `responseMsMax`, and does not warn about stale responses. */
 export function openNodeWithTimeout(args: GlobalArguments): NodeClient {
   const { environment } = args
-  const signal = AbortSignal.any([environment.signal, environment.timeout(answerMsMax)])
+  const signal = AbortSignal.any([environment.signal, environment.timeout(responseMsMax)])
   return openNode({ ...args, environment: { ...environment, signal, stderr: () => undefined } })
 }
 
@@ -37,7 +37,7 @@ export interface JobUpdate {
 
 /**
  * Yields the state of the job again and again, until it has ended or the user interrupts. Throws JGD_NOT_FOUND when the
- * job is removed, and JGD_NO_QUORUM or the node's error after `outageMsMax` without a current answer. With
+ * job is removed, and JGD_NO_QUORUM or the node's error after `outageMsMax` without a current response. With
  * `warnsOfOutage`, the first outage is printed on standard error.
  */
 export async function* followJob(
@@ -53,7 +53,7 @@ export async function* followJob(
     const yieldedMs = monotonicMs()
     yield update
     // The caller may have been attached to the container for hours.
-    if (monotonicMs() - yieldedMs > answerMsMax) answeredMs = busySinceMs = monotonicMs()
+    if (monotonicMs() - yieldedMs > responseMsMax) answeredMs = busySinceMs = monotonicMs()
     if (update.job.state !== 'running') return
     const isNearEnd = (update.job.leftMs ?? monotonicMs() - busySinceMs) < 3000
     await sleep(isNearEnd && update.outage === '' ? pollMs.short : pollMs.usual)

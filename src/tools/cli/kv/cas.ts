@@ -30,16 +30,16 @@ export const cas = defineCommand({
   handler: async (args) => {
     const { environment, key, json, setExitCode } = args
     const body = requestBody({ ...args, value: valueOf(args) })
-    const answer = await openNode(args).compareAndSwapKey(body)
-    if (json) printJson(environment, answer)
-    else if (answer.succeeded) environment.printLines(`revision ${answer.revision}\n`)
+    const response = await openNode(args).compareAndSwapKey(body)
+    if (json) printJson(environment, response)
+    else if (response.succeeded) environment.printLines(`revision ${response.revision}\n`)
     else {
-      const { item } = answer
+      const { item } = response
       const current =
         item === null ? 'does not exist' : `is ${valueText(item)} (revision ${item.modRevision})`
       environment.stderr(`jangada: not written: ${key} ${current}\n`)
     }
-    if (!answer.succeeded) setExitCode(1)
+    if (!response.succeeded) setExitCode(1)
   },
 })
 

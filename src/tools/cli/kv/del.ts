@@ -21,8 +21,8 @@ export const del = defineCommand({
       .epilogue('It is not an error if the key does not exist.'),
   handler: async (args) => {
     const { environment, key, prefix, json } = args
-    const answer = await openNode(args).deleteKeys(prefix ? { prefix: key } : { key })
-    if (json) printJson(environment, answer)
-    else environment.printLines(`${answer.deleted} deleted\n`)
+    const response = await openNode(args).deleteKeys(prefix ? { prefix: key } : { key })
+    if (json) printJson(environment, response)
+    else environment.printLines(`${response.deleted} deleted\n`)
   },
 })

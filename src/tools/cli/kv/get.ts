@@ -3,7 +3,7 @@ import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { bytesOf, readOptions, readQuery, warnLocalRead, withStaleReadHint } from './values.ts'
-import type { KvGetAnswer } from '../../../node/api/kv/answers.ts'
+import type { KvGetResponse } from '../../../node/api/kv/response-schemas.ts'
 
 export const get = defineCommand({
   command: 'get <key>',
@@ -22,14 +22,14 @@ export const get = defineCommand({
       ),
   handler: async (args) => {
     const { environment, key, json, setExitCode } = args
-    const answer = await openNode(args)
+    const response = await openNode(args)
       .readKeys({ key, ...readQuery(args) })
       .catch((error: unknown) => {
         throw withStaleReadHint(error, args)
       })
-    warnLocalRead(environment, answer)
-    const { item } = answer as KvGetAnswer
-    if (json) printJson(environment, answer)
+    warnLocalRead(environment, response)
+    const { item } = response as KvGetResponse
+    if (json) printJson(environment, response)
     else if (item === null) {
       const hint = 'jangada kv ls'
       throw new JangadaError('JGD_NOT_FOUND', `the key ${key} does not exist`, { hint })

@@ -1,4 +1,4 @@
-import type { KvLeasesAnswer } from '../../../node/api/kv/answers.ts'
+import type { KvLeasesResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { duration, durationMs, tableOptions } from '../options.ts'
@@ -8,7 +8,7 @@ const ttlMsMin = 1000
 
 const leaseId = { type: 'string', demandOption: true, describe: 'The id of the lease' } as const
 
-type LeaseRow = KvLeasesAnswer['leases'][number]
+type LeaseRow = KvLeasesResponse['leases'][number]
 
 const columns: readonly Column<LeaseRow>[] = [
   { name: 'lease', cell: ({ id }) => id },
@@ -56,8 +56,8 @@ const keepalive = defineCommand({
     const { environment, id, every: intervalMs, json } = args
     const node = openNode(args)
     for (;;) {
-      const answer = await node.renewKvLease(id)
-      environment.printLines(json ? `${JSON.stringify(answer)}\n` : `lease ${id} renewed\n`)
+      const response = await node.renewKvLease(id)
+      environment.printLines(json ? `${JSON.stringify(response)}\n` : `lease ${id} renewed\n`)
       if (intervalMs === undefined) return
       await environment.sleep(intervalMs)
       if (environment.signal.aborted) return
@@ -71,8 +71,8 @@ const revoke = defineCommand({
   builder: (yargs) => yargs.positional('id', leaseId),
   handler: async (args) => {
     const { environment, id, json } = args
-    const answer = await openNode(args).revokeKvLease(id)
-    if (json) printJson(environment, answer)
+    const response = await openNode(args).revokeKvLease(id)
+    if (json) printJson(environment, response)
     else environment.printLines(`lease ${id} revoked and its keys deleted\n`)
   },
 })

@@ -1,4 +1,4 @@
-import type { KvItem, KvListAnswer } from '../../../node/api/kv/answers.ts'
+import type { KvItem, KvListResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { tableOptions, wholeNumber } from '../options.ts'
@@ -50,12 +50,12 @@ export const ls = defineCommand({
   handler: async (args) => {
     const { environment, full, fields, json } = args
     const withValues = full || json || fields?.includes('value') === true
-    const answer = await readPages(openNode(args), args, withValues).catch((error: unknown) => {
+    const response = await readPages(openNode(args), args, withValues).catch((error: unknown) => {
       throw withStaleReadHint(error, args)
     })
-    warnLocalRead(environment, answer)
-    if (json) printJson(environment, answer)
-    else printTable(args, columns, answer.items)
+    warnLocalRead(environment, response)
+    if (json) printJson(environment, response)
+    else printTable(args, columns, response.items)
   },
 })
 
@@ -64,14 +64,14 @@ async function readPages(
   node: NodeClient,
   args: ReadArguments & { readonly prefix: string; readonly limit: number | undefined },
   withValues: boolean,
-): Promise<KvListAnswer> {
+): Promise<KvListResponse> {
   const { prefix, limit = Infinity } = args
   const items: KvItem[] = []
   let query = { prefix, ...readQuery(args), keysOnly: !withValues }
   for (;;) {
     const after = items.at(-1)?.key
     const pageLimit = Math.min(pageSize, limit - items.length)
-    const page = (await node.readKeys({ ...query, after, limit: pageLimit })) as KvListAnswer
+    const page = (await node.readKeys({ ...query, after, limit: pageLimit })) as KvListResponse
     items.push(...page.items)
     const isLast = !page.more || page.items.length === 0 || items.length >= limit
     if (isLast) return { ...page, items }

@@ -1,4 +1,4 @@
-import type { KvPutAnswer } from '../../../node/api/kv/answers.ts'
+import type { KvPutResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { text } from '../options.ts'
@@ -24,9 +24,9 @@ export const put = defineCommand({
       ),
   handler: async (args) => {
     const { environment, key, file, lease, base64, json } = args
-    const answer = await write(args, { key, value: valueOf(args), file, lease, base64 })
-    if (json) printJson(environment, answer)
-    else environment.printLines(`revision ${answer.revision}\n`)
+    const response = await write(args, { key, value: valueOf(args), file, lease, base64 })
+    if (json) printJson(environment, response)
+    else environment.printLines(`revision ${response.revision}\n`)
   },
 })
 
@@ -41,7 +41,7 @@ interface Write {
 async function write(
   args: GlobalArguments,
   { key, value, file, lease, base64 }: Write,
-): Promise<KvPutAnswer> {
+): Promise<KvPutResponse> {
   if ((value === undefined) === (file === undefined)) {
     throw usageError('give either a value or --file', 'jangada kv put --help')
   }

@@ -1,4 +1,4 @@
-import type { KvQuotaAnswer } from '../../../node/api/kv/answers.ts'
+import type { KvQuotaResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -30,10 +30,10 @@ export const quota = defineCommand({
   handler: async (args) => {
     const { environment, size: quotaBytes, json } = args
     const node = openNode(args)
-    const answer =
+    const response =
       quotaBytes === undefined ? await node.getQuota() : await node.setQuota({ quotaBytes })
-    if (json) printJson(environment, answer)
-    else environment.printLines(quotaLines(answer, environment.wallMs()))
+    if (json) printJson(environment, response)
+    else environment.printLines(quotaLines(response, environment.wallMs()))
   },
 })
 
@@ -44,8 +44,8 @@ function bytesOf(size: string): number {
   return Number(match?.[1]) * unit
 }
 
-function quotaLines(answer: KvQuotaAnswer, nowMs: number): string[] {
-  const { usedBytes, quotaBytes, reserveBytes, fullSinceMs } = answer
+function quotaLines(response: KvQuotaResponse, nowMs: number): string[] {
+  const { usedBytes, quotaBytes, reserveBytes, fullSinceMs } = response
   const rows = [
     ['used', sizeText(usedBytes)],
     ['quota', sizeText(quotaBytes)],

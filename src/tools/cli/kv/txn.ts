@@ -1,4 +1,4 @@
-import type { KvTxnAnswer } from '../../../node/api/kv/answers.ts'
+import type { KvTxnResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
@@ -30,10 +30,10 @@ export const txn = defineCommand({
     const { environment, file, json, setExitCode } = args
     const text = await environment.readFile(file === '-' ? '/dev/stdin' : file)
     if (text === undefined) throw usageError(`the file ${file} does not exist`)
-    const answer = await openNode(args).runTransaction(parseJson(file, text))
-    if (json) printJson(environment, answer)
-    else environment.printLines(resultLines(answer))
-    if (!answer.succeeded) setExitCode(1)
+    const response = await openNode(args).runTransaction(parseJson(file, text))
+    if (json) printJson(environment, response)
+    else environment.printLines(resultLines(response))
+    if (!response.succeeded) setExitCode(1)
   },
 })
 
@@ -49,7 +49,7 @@ function parseJson(file: string, text: string): RunTransactionRequest {
   throw usageError(`${file} does not contain a JSON object`, 'jangada kv txn --help')
 }
 
-function resultLines({ succeeded, revision, results }: KvTxnAnswer): string[] {
+function resultLines({ succeeded, revision, results }: KvTxnResponse): string[] {
   const lines = results.flatMap((result) => {
     switch (result.op) {
       case 'put':

@@ -2,7 +2,7 @@
 import type { InferredOptionTypes } from 'yargs'
 import { fromBase64, utf8 } from '../../../base/bytes.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import type { KvItem, KvRead } from '../../../node/api/kv/answers.ts'
+import type { KvItem, KvRead } from '../../../node/api/kv/response-schemas.ts'
 import { usageError, wordsAfterDashes } from '../command.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import { text, wholeNumber } from '../options.ts'

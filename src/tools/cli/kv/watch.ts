@@ -1,5 +1,5 @@
 import { type ErrorBody, isJangadaError, JangadaError } from '../../../base/errors.ts'
-import type { KvChange, KvEvent, KvProgress } from '../../../node/api/kv/answers.ts'
+import type { KvChange, KvEvent, KvProgress } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand, type GlobalArguments } from '../command.ts'
 import { openNode, type QueryOf } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'

@@ -39,15 +39,15 @@ export const admit = defineCommand({
   handler: async (args) => {
     const { environment, machine, key: keyHash, voter, disk, 'erase-disk': eraseId, json } = args
     const { yes: isConfirmed = false } = args
-    const answer = await openNode(args).admitMachine(machine, {
+    const response = await openNode(args).admitMachine(machine, {
       ...(keyHash === undefined ? {} : { keyHash }),
       ...(voter === undefined ? {} : { roleCeiling: voter ? 'voter' : 'worker' }),
       ...(eraseId === undefined ? (disk ? { disk: {} } : {}) : { disk: { eraseId, isConfirmed } }),
     })
-    if (json) printJson(environment, answer)
+    if (json) printJson(environment, response)
     else {
-      const role = answer.mayVote ? ', and may vote' : ''
-      environment.printLines(`Machine ${answer.name} (${answer.id}) admitted${role}\n`)
+      const role = response.mayVote ? ', and may vote' : ''
+      environment.printLines(`Machine ${response.name} (${response.id}) admitted${role}\n`)
     }
   },
 })

@@ -1,4 +1,4 @@
-import type { BootRow, BootsAnswer } from '../../../node/api/answers.ts'
+import type { BootRow, BootsResponse } from '../../../node/api/response-schemas.ts'
 import type { GlobalArguments } from '../command.ts'
 import { defineCommand } from '../command.ts'
 import { countText, durationText } from '../format.ts'
@@ -54,23 +54,23 @@ export const boots = defineCommand({
   handler: async (args) => {
     const { environment, machine, json, follow } = args
     const node = openNode(args)
-    const answer = await readBoots(node, machine)
-    const [onlyBoot] = answer.boots
-    if (json) printJson(environment, answer)
+    const response = await readBoots(node, machine)
+    const [onlyBoot] = response.boots
+    if (json) printJson(environment, response)
     else if (machine !== undefined && onlyBoot !== undefined) printBoot(args, onlyBoot)
     else {
-      printTable(args, columns(environment.wallMs()), answer.boots, emptyMessage)
-      printProblems(args, answer.boots)
+      printTable(args, columns(environment.wallMs()), response.boots, emptyMessage)
+      printProblems(args, response.boots)
     }
-    if (answer.silentNodes.length > 0) {
-      environment.stderr(`no answer from ${answer.silentNodes.join(', ')}\n`)
+    if (response.silentNodes.length > 0) {
+      environment.stderr(`no response from ${response.silentNodes.join(', ')}\n`)
       args.setExitCode(1)
     }
-    if (follow) await followBoots(args, node, machine, answer)
+    if (follow) await followBoots(args, node, machine, response)
   },
 })
 
-export const readBoots = (node: NodeClient, machine: string | undefined): Promise<BootsAnswer> =>
+export const readBoots = (node: NodeClient, machine: string | undefined): Promise<BootsResponse> =>
   node.listBoots({ machine })
 
 /** Many machines often have the same problem, so each problem is printed once. */
@@ -126,7 +126,7 @@ async function followBoots(
   { environment, json }: GlobalArguments,
   node: NodeClient,
   machine: string | undefined,
-  first: BootsAnswer,
+  first: BootsResponse,
 ): Promise<void> {
   const lineOf = (boot: BootRow): string =>
     `${nameOf(boot)} ${boot.stage}${boot.problem === null ? '' : `: ${boot.problem.cause}`}`

@@ -19,8 +19,8 @@ export const connect = defineCommand({
       ),
   handler: async (args) => {
     const { environment, address, json } = args
-    const answer = await openNode(args).connectToMachine({ address })
-    if (json) printJson(environment, answer)
-    else environment.printLines(`connected to machine ${answer.machine} at ${address}\n`)
+    const response = await openNode(args).connectToMachine({ address })
+    if (json) printJson(environment, response)
+    else environment.printLines(`connected to machine ${response.machine} at ${address}\n`)
   },
 })

@@ -6,7 +6,7 @@ import {
   staysForResultText,
   staysToFinishText,
 } from '../../../base/reasons-text.ts'
-import type { MachineDetails, UnitRow, WhyAnswer } from '../../../node/api/answers.ts'
+import type { MachineDetails, UnitRow, WhyResponse } from '../../../node/api/response-schemas.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import { countText, durationText } from '../format.ts'
 import type { NodeClient } from '../node-client.ts'
@@ -150,7 +150,7 @@ async function reasonUnitStays(
   }
 }
 
-function otherMachinesText(others: WhyAnswer['machines']): string {
+function otherMachinesText(others: WhyResponse['machines']): string {
   const next = others.find(({ verdict }) => verdict !== 'refused')
   if (next !== undefined) return `it waits until its replacement runs on ${next.name}`
   return others.length === 0 ? 'there is no other machine' : reasonsByMachine(others)

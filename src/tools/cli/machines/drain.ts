@@ -49,8 +49,8 @@ export const undrain = defineCommand({
       .epilogue('Units that have moved stay on their new machines.'),
   handler: async (args) => {
     const { environment, machine, json } = args
-    const answer = await openNode(args).undrainMachine(machine)
-    if (json) printJson(environment, answer)
-    else environment.printLines(`${answer.name} gets units again\n`)
+    const response = await openNode(args).undrainMachine(machine)
+    if (json) printJson(environment, response)
+    else environment.printLines(`${response.name} gets units again\n`)
   },
 })

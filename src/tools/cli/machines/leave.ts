@@ -1,7 +1,7 @@
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { confirmOffCommand, machineArgument } from '../../../base/machine-argument.ts'
-import type { VolumeRow } from '../../../node/api/answers.ts'
-import type { LeaveAnswer } from '../../../node/api/operation-answers.ts'
+import type { VolumeRow } from '../../../node/api/response-schemas.ts'
+import type { LeaveResponse } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { chooseNode } from '../connection.ts'
 import { countText } from '../format.ts'
@@ -69,25 +69,25 @@ export const leave = defineCommand({
     }
     // Read the volumes before the machine leaves: it may be the node that answers these requests.
     const { volumes } = await node.listVolumes()
-    const answer = await removeMachine(args, node, machine, {
+    const response = await removeMachine(args, node, machine, {
       force,
       ...(args['confirm-off'] === true && { isOff: true }),
     })
-    if (json) printJson(environment, answer)
-    else if (answer.isDone) {
+    if (json) printJson(environment, response)
+    else if (response.isDone) {
       environment.printLines([
-        `${answer.name} has left the cluster`,
-        ...volumesLines(volumes, answer),
-        ...unreportedStopsLines(answer),
-        `next, on ${answer.name}: systemctl disable --now jangada`,
+        `${response.name} has left the cluster`,
+        ...volumesLines(volumes, response),
+        ...unreportedStopsLines(response),
+        `next, on ${response.name}: systemctl disable --now jangada`,
       ])
     }
-    if (!answer.isDone) setExitCode(1)
+    if (!response.isDone) setExitCode(1)
   },
 })
 
 /** Names the volumes on the machine that has left. Units that use these volumes cannot run anywhere else. */
-function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveAnswer): string[] {
+function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveResponse): string[] {
   const names = volumes.filter(({ machine }) => machine === id).map((volume) => volume.name)
   if (names.length === 0) return []
   const listed = names.slice(0, volumesMax).join(', ')
@@ -98,7 +98,7 @@ function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveAnswer):
   ]
 }
 
-function unreportedStopsLines({ id, name, units }: LeaveAnswer): string[] {
+function unreportedStopsLines({ id, name, units }: LeaveResponse): string[] {
   if (units === 0) return []
   return [
     `${name} has not reported the stop of ${countText(units, 'unit')} with Fencing=stop`,
@@ -134,23 +134,24 @@ async function removeMachine(
   node: NodeClient,
   machine: string,
   request: { readonly force: boolean; readonly isOff?: boolean },
-): Promise<LeaveAnswer> {
-  let answer = await node.removeMachine(machine, request)
+): Promise<LeaveResponse> {
+  let response = await node.removeMachine(machine, request)
   let failures = 0
-  for (let lastProgress = ''; !answer.isDone;) {
-    const progress = progressText(answer)
-    if (!json && progress !== lastProgress) environment.printLines(`${answer.name}: ${progress}\n`)
+  for (let lastProgress = ''; !response.isDone;) {
+    const progress = progressText(response)
+    if (!json && progress !== lastProgress)
+      environment.printLines(`${response.name}: ${progress}\n`)
     lastProgress = progress
     if (environment.signal.aborted) {
       environment.stderr([
-        `interrupted; ${answer.name} still leaves the cluster`,
+        `interrupted; ${response.name} still leaves the cluster`,
         'next: jangada machines',
       ])
-      return answer
+      return response
     }
     await environment.sleep(pollMs)
     try {
-      answer = await node.removeMachine(answer.id, request)
+      response = await node.removeMachine(response.id, request)
       failures = 0
     } catch (error) {
       failures += 1
@@ -159,10 +160,10 @@ async function removeMachine(
       }
     }
   }
-  return answer
+  return response
 }
 
-const progressText = ({ units, isMember }: LeaveAnswer): string =>
+const progressText = ({ units, isMember }: LeaveResponse): string =>
   units > 0
     ? `${countText(units, 'unit')} to stop`
     : isMember

@@ -2,7 +2,7 @@ import type {
   MachineConditionRow,
   MachineDetails,
   PendingMachine,
-} from '../../../node/api/answers.ts'
+} from '../../../node/api/response-schemas.ts'
 import type { Colour } from '../colour.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, idText, metadataText, sizeText } from '../format.ts'
@@ -109,21 +109,21 @@ export const machines = defineCommand({
     const { environment, pending, json } = args
     const node = openNode(args)
     if (pending) {
-      const answer = await node.listPendingMachines()
-      if (json) printJson(environment, answer)
+      const response = await node.listPendingMachines()
+      if (json) printJson(environment, response)
       else {
         const table = pendingColumns(environment.wallMs())
         printTable(
           args,
           table,
-          answer.machines,
+          response.machines,
           'no machine waits for admission\nnext: jangada boots shows machines that boot',
         )
       }
       return
     }
-    const answer = await node.listMachines()
-    if (json) printJson(environment, answer)
-    else printTable(args, columns, answer.machines)
+    const response = await node.listMachines()
+    if (json) printJson(environment, response)
+    else printTable(args, columns, response.machines)
   },
 })

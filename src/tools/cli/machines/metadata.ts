@@ -30,10 +30,13 @@ export const metadata = defineCommand({
       const value = label.slice(equals + 1)
       return [label.slice(0, equals), value === '' ? null : value]
     })
-    const answer = await openNode(args).changeMachineLabels(machine, {
+    const response = await openNode(args).changeMachineLabels(machine, {
       metadata: Object.fromEntries(changes),
     })
-    if (json) printJson(environment, answer)
-    else environment.printLines(`${answer.name}: ${metadataText(answer.metadata) || 'no labels'}\n`)
+    if (json) printJson(environment, response)
+    else
+      environment.printLines(
+        `${response.name}: ${metadataText(response.metadata) || 'no labels'}\n`,
+      )
   },
 })

@@ -33,17 +33,17 @@ export const off = defineCommand({
   handler: async (args) => {
     const { environment, machine, force, block, json, setExitCode } = args
     const node = openNode(args)
-    const answer = await node.powerOffMachine(machine, { ...(force && { force }) })
+    const response = await node.powerOffMachine(machine, { ...(force && { force }) })
     const print = (line: string): void => {
       if (!json) environment.printLines(`${line}\n`)
     }
     const isOff =
-      answer.power.state === 'off' ||
-      (block && (await waitUntilOff(args, node, answer.machine, print)))
-    if (isOff) print(`${answer.name} is off`)
+      response.power.state === 'off' ||
+      (block && (await waitUntilOff(args, node, response.machine, print)))
+    if (isOff) print(`${response.name} is off`)
     else if (block) setExitCode(1)
-    else print(`${answer.name} is being switched off`)
-    if (json) printJson(environment, { ...answer, isOff })
+    else print(`${response.name} is being switched off`)
+    if (json) printJson(environment, { ...response, isOff })
   },
 })
 

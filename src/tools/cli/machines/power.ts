@@ -1,5 +1,5 @@
 import { isJangadaError } from '../../../base/errors.ts'
-import type { PowerOnAnswer } from '../../../node/api/answers.ts'
+import type { PowerOnResponse } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments } from '../command.ts'
 import { durationText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -40,15 +40,15 @@ const on = defineCommand({
   handler: async (args) => {
     const { environment, machine, block, json, setExitCode } = args
     const node = openNode(args)
-    const answer = await node.powerOnMachine(machine)
-    const { name, isReady, sender, links } = answer
+    const response = await node.powerOnMachine(machine)
+    const { name, isReady, sender, links } = response
     const print = (line: string): void => {
       if (!json) environment.printLines(`${line}\n`)
     }
     if (isReady) print(`${name} is on and ready`)
     else print(`${sender} has sent Wake-on-LAN packets to ${name} on ${links.join(', ')}`)
-    const hasStartedBooting = isReady || (block && (await waitForBoot(args, node, answer, print)))
-    if (json) printJson(environment, { ...answer, hasStartedBooting })
+    const hasStartedBooting = isReady || (block && (await waitForBoot(args, node, response, print)))
+    if (json) printJson(environment, { ...response, hasStartedBooting })
     if (block && !hasStartedBooting) setExitCode(1)
   },
 })
@@ -60,15 +60,15 @@ async function waitForBoot(
     timeout = defaultTimeoutMs,
   }: GlobalArguments & { readonly timeout?: number | undefined },
   node: NodeClient,
-  answer: PowerOnAnswer,
+  response: PowerOnResponse,
   print: (line: string) => void,
 ): Promise<boolean> {
-  const { name } = answer
+  const { name } = response
   const startedMs = environment.monotonicMs()
   const passedMs = (): number => environment.monotonicMs() - startedMs
   print('waiting until it boots. Ctrl-C stops waiting')
   while (passedMs() < timeout && !environment.signal.aborted) {
-    if (await hasBegunToBoot(node, answer)) {
+    if (await hasBegunToBoot(node, response)) {
       print(
         `${name} started booting after ${durationText(passedMs())}. To follow it: jangada boots --follow`,
       )
@@ -87,7 +87,7 @@ async function waitForBoot(
 /** A machine that boots from its own disk is detected only when it registers. */
 async function hasBegunToBoot(
   node: NodeClient,
-  { machine, name, sentMs }: PowerOnAnswer,
+  { machine, name, sentMs }: PowerOnResponse,
 ): Promise<boolean> {
   const { boots } = await node.listBoots({ machine: machine ?? name }).catch((error: unknown) => {
     if (isJangadaError(error, 'JGD_NOT_FOUND')) return { boots: [] }

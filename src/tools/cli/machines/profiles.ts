@@ -1,8 +1,8 @@
 import type {
-  MachineProfileAnswer,
+  MachineProfileResponse,
   ProfileRow,
-  ProfilesAnswer,
-} from '../../../node/api/operation-answers.ts'
+  ProfilesResponse,
+} from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { completes, tableOptions, text } from '../options.ts'
@@ -31,11 +31,11 @@ const columns: readonly Column<ProfileRow>[] = [
 
 const print = (
   args: TableArguments & Pick<GlobalArguments, 'json'>,
-  answer: ProfilesAnswer,
+  response: ProfilesResponse,
 ): void => {
   const emptyMessage = 'no profiles: all machines boot in the same way'
-  if (args.json) printJson(args.environment, answer)
-  else printTable(args, columns, answer.profiles, emptyMessage)
+  if (args.json) printJson(args.environment, response)
+  else printTable(args, columns, response.profiles, emptyMessage)
 }
 
 const ls = defineCommand({
@@ -56,7 +56,7 @@ const change = (
   name: string,
   settings: Readonly<Record<string, string>>,
   cloudConfig?: string,
-): Promise<ProfilesAnswer> =>
+): Promise<ProfilesResponse> =>
   openNode(args).changeProfile({
     name,
     settings,
@@ -128,8 +128,12 @@ const unset = defineCommand({
   handler: async (args) => {
     const { profile, json, environment } = args
     const names = args.settings.length > 0 ? args.settings : await settingsOf(args, profile)
-    const answer = await change(args, profile, Object.fromEntries(names.map((name) => [name, ''])))
-    if (json || answer.profiles.length > 0) print(args, answer)
+    const response = await change(
+      args,
+      profile,
+      Object.fromEntries(names.map((name) => [name, ''])),
+    )
+    if (json || response.profiles.length > 0) print(args, response)
     else environment.printLines(`Profile ${profile} deleted\n`)
   },
 })
@@ -152,14 +156,14 @@ const show = defineCommand({
     }),
   handler: async (args) => {
     const { environment, machine, json } = args
-    const answer = await openNode(args).getMachineProfile(machine)
-    if (json) printJson(environment, answer)
-    else environment.printLines(profileLines(answer))
+    const response = await openNode(args).getMachineProfile(machine)
+    if (json) printJson(environment, response)
+    else environment.printLines(profileLines(response))
   },
 })
 
-function profileLines(answer: MachineProfileAnswer): readonly string[] {
-  const { machine, profile, matches, others, needsSerial, settings } = answer
+function profileLines(response: MachineProfileResponse): readonly string[] {
+  const { machine, profile, matches, others, needsSerial, settings } = response
   const why = matches.length === 0 ? 'no other profile selects it' : `it has ${matches.join(', ')}`
   const rows = settings.map(({ name, value, from }) => [name, value, from ?? '(built in)'])
   return [

@@ -1,5 +1,5 @@
 import { isJangadaError } from '../../../base/errors.ts'
-import type { RebalanceAnswer } from '../../../node/api/operation-answers.ts'
+import type { RebalanceResponse } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, type GlobalArguments } from '../command.ts'
 import { countText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -11,7 +11,7 @@ const pollMs = 250
 const movesMax = 1000
 const parallelMovesMax = 100
 
-type Move = RebalanceAnswer['moves'][number]
+type Move = RebalanceResponse['moves'][number]
 
 const columns: readonly Column<Move>[] = [
   { name: 'unit', cell: ({ unit }) => unit },
@@ -46,15 +46,15 @@ export const rebalance = defineCommand({
   handler: async (args) => {
     const { environment, apply, max, json, setExitCode } = args
     const node = openNode(args)
-    const answer = await node.planRebalance({ max })
+    const response = await node.planRebalance({ max })
     if (!apply) {
-      if (json) printJson(environment, answer)
-      else printMoves(args, answer.moves)
+      if (json) printJson(environment, response)
+      else printMoves(args, response.moves)
       return
     }
-    const moved = await moveUnits(args, node, answer.moves, args['at-once'])
+    const moved = await moveUnits(args, node, response.moves, args['at-once'])
     if (json) printJson(environment, { moved })
-    if (moved.length < answer.moves.length) setExitCode(1)
+    if (moved.length < response.moves.length) setExitCode(1)
   },
 })
 

@@ -1,4 +1,4 @@
-import type { UsageRow } from '../../../node/api/operation-answers.ts'
+import type { UsageRow } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -41,15 +41,15 @@ export const top = defineCommand({
       ),
   handler: async (args) => {
     const { environment, machine, json, setExitCode } = args
-    const answer = await openNode(args).getUsage({ machine })
+    const response = await openNode(args).getUsage({ machine })
     if (json) {
-      printJson(environment, answer)
+      printJson(environment, response)
       return
     }
-    const rows = answer.units.toSorted((a, b) => b.used.memoryBytes - a.used.memoryBytes)
+    const rows = response.units.toSorted((a, b) => b.used.memoryBytes - a.used.memoryBytes)
     printTable(args, columns, rows)
-    if (answer.silentMachines.length > 0) {
-      environment.stderr(`no answer from ${answer.silentMachines.join(', ')}\n`)
+    if (response.silentMachines.length > 0) {
+      environment.stderr(`no response from ${response.silentMachines.join(', ')}\n`)
       setExitCode(1)
     }
   },

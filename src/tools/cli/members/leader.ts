@@ -14,9 +14,9 @@ const transfer = defineCommand({
     yargs.positional('machine', machinePositional).example('$0 leader transfer n2', ''),
   handler: async (args) => {
     const { environment, machine, json } = args
-    const answer = await openNode(args).transferLeadership({ machine })
-    if (json) printJson(environment, answer)
-    else environment.printLines(leaderText(answer.name, answer.memberId))
+    const response = await openNode(args).transferLeadership({ machine })
+    if (json) printJson(environment, response)
+    else environment.printLines(leaderText(response.name, response.memberId))
   },
 })
 

@@ -1,4 +1,4 @@
-import type { MemberDetails } from '../../../node/api/answers.ts'
+import type { MemberDetails } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { idText } from '../format.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
@@ -87,8 +87,8 @@ export const members = defineCommand({
           'voters. The cluster chooses the voters by itself; "jangada quorum" sets their number.',
       ),
   handler: async (args) => {
-    const answer = await openNode(args).listMembers()
-    if (args.json) printJson(args.environment, answer)
-    else printTable(args, columns, answer.members)
+    const response = await openNode(args).listMembers()
+    if (args.json) printJson(args.environment, response)
+    else printTable(args, columns, response.members)
   },
 })

@@ -1,4 +1,4 @@
-import type { QuorumRow } from '../../../node/api/answers.ts'
+import type { QuorumRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, wholeNumber } from '../options.ts'
@@ -53,19 +53,19 @@ export const quorum = defineCommand({
       )
     }
     const node = openNode(args)
-    const answer =
+    const response =
       voters === undefined && diskless === undefined
         ? await node.getQuorum()
         : await node.changeQuorum({ voters, diskless })
-    if (json) printJson(environment, answer)
+    if (json) printJson(environment, response)
     else {
-      environment.printLines(`${answer.summary}\n`)
-      if (answer.pendingChange !== '') environment.printLines(`${answer.pendingChange}\n`)
-      else if (answer.voters !== answer.targetVoters) {
-        environment.printLines(`the requested number of voters is ${answer.targetVoters}\n`)
+      environment.printLines(`${response.summary}\n`)
+      if (response.pendingChange !== '') environment.printLines(`${response.pendingChange}\n`)
+      else if (response.voters !== response.targetVoters) {
+        environment.printLines(`the requested number of voters is ${response.targetVoters}\n`)
       }
-      if (full) printTable(args, columns, answer.members)
+      if (full) printTable(args, columns, response.members)
     }
-    if (answer.failureTolerance === null || answer.failureTolerance < 0) setExitCode(1)
+    if (response.failureTolerance === null || response.failureTolerance < 0) setExitCode(1)
   },
 })

@@ -1,13 +1,13 @@
 /** Shared by `members promote`, `members demote` and `members pin`. */
 import { assertNever } from '../../../base/assert.ts'
-import type { PreferenceAnswer } from '../../../node/api/answers.ts'
+import type { PreferenceResponse } from '../../../node/api/response-schemas.ts'
 import type { GlobalArguments } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 
 interface RoleRequest {
   /** With `as-is`, the machine keeps its current role. With `auto`, the cluster chooses. */
-  readonly preference: PreferenceAnswer['preference'] | 'as-is'
+  readonly preference: PreferenceResponse['preference'] | 'as-is'
   readonly force?: boolean | undefined
 }
 
@@ -16,12 +16,12 @@ export async function requestRole(
   machine: string,
   { preference, force = false }: RoleRequest,
 ): Promise<void> {
-  const answer = await openNode(args).setRolePreference(machine, { preference, force })
-  if (args.json) printJson(args.environment, answer)
-  else args.environment.printLines(`${answer.name} ${roleText(answer)}\n`)
+  const response = await openNode(args).setRolePreference(machine, { preference, force })
+  if (args.json) printJson(args.environment, response)
+  else args.environment.printLines(`${response.name} ${roleText(response)}\n`)
 }
 
-function roleText({ preference, role }: PreferenceAnswer): string {
+function roleText({ preference, role }: PreferenceResponse): string {
   switch (preference) {
     case 'auto':
       return 'has no fixed role; the cluster chooses'

@@ -1,6 +1,6 @@
 /** Describes whether the traffic of the overlay is encrypted. */
 import type { PlainReason } from '../../../base/overlay.ts'
-import type { MachineRow } from '../../../node/api/answers.ts'
+import type { MachineRow } from '../../../node/api/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 
 type Machine = Pick<MachineRow, 'name' | 'overlay'>

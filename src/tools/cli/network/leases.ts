@@ -1,4 +1,4 @@
-import type { LeaseRow } from '../../../node/api/operation-answers.ts'
+import type { LeaseRow } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, idText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -32,12 +32,12 @@ const ls = defineCommand({
       ),
   handler: async (args) => {
     const { environment, json } = args
-    const answer = await openNode(args).listDhcpLeases()
-    if (json) printJson(environment, answer)
+    const response = await openNode(args).listDhcpLeases()
+    if (json) printJson(environment, response)
     else {
       const emptyMessage =
         'DHCP has given no address to a machine yet\nnext: jangada subnets shows where it answers'
-      printTable(args, columns(environment.wallMs()), answer.leases, emptyMessage)
+      printTable(args, columns(environment.wallMs()), response.leases, emptyMessage)
     }
   },
 })
@@ -69,10 +69,10 @@ const reserve = defineCommand({
   handler: async (args) => {
     const { environment, json, lease, address } = args
     const body = address === undefined ? {} : { address }
-    const answer = await openNode(args).reserveDhcpLease(lease, body)
-    if (json) printJson(environment, answer)
+    const response = await openNode(args).reserveDhcpLease(lease, body)
+    if (json) printJson(environment, response)
     else {
-      const lines = answer.leases.map((row) => `${row.address} is reserved for ${row.mac}`)
+      const lines = response.leases.map((row) => `${row.address} is reserved for ${row.mac}`)
       environment.printLines(lines)
     }
   },
@@ -91,9 +91,10 @@ const free = defineCommand({
       .epilogue('A machine of the cluster that is ready keeps its address.'),
   handler: async (args) => {
     const { environment, json, lease } = args
-    const answer = await openNode(args).freeDhcpLease(lease)
-    if (json) printJson(environment, answer)
-    else environment.printLines(answer.freed.map((address) => `The lease of ${address} has ended`))
+    const response = await openNode(args).freeDhcpLease(lease)
+    if (json) printJson(environment, response)
+    else
+      environment.printLines(response.freed.map((address) => `The lease of ${address} has ended`))
   },
 })
 

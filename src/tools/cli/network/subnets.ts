@@ -1,4 +1,4 @@
-import type { SubnetRow, SubnetsAnswer } from '../../../node/api/operation-answers.ts'
+import type { SubnetRow, SubnetsResponse } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
@@ -32,12 +32,12 @@ const columns: readonly Column<SubnetRow>[] = [
 
 const print = (
   args: TableArguments & Pick<GlobalArguments, 'json'>,
-  answer: SubnetsAnswer,
+  response: SubnetsResponse,
 ): void => {
   const emptyMessage =
     'no node serves DHCP, and no subnet has settings\nnext: jangada up --link LINK'
-  if (args.json) printJson(args.environment, answer)
-  else printTable(args, columns, answer.subnets, emptyMessage)
+  if (args.json) printJson(args.environment, response)
+  else printTable(args, columns, response.subnets, emptyMessage)
 }
 
 const ls = defineCommand({
@@ -63,7 +63,7 @@ const change = (
   args: GlobalArguments,
   subnet: string,
   settings: Readonly<Record<string, string>>,
-): Promise<SubnetsAnswer> => openNode(args).changeSubnet({ subnet, settings })
+): Promise<SubnetsResponse> => openNode(args).changeSubnet({ subnet, settings })
 
 const set = defineCommand({
   command: 'set <subnet> <settings..>',
@@ -93,9 +93,9 @@ const set = defineCommand({
       }
       return [text.slice(0, equals), text.slice(equals + 1)]
     })
-    const answer = await change(args, args.subnet, Object.fromEntries(settings))
-    print(args, answer)
-    const targets = answer.subnets.flatMap(({ relayTargets }) => relayTargets)
+    const response = await change(args, args.subnet, Object.fromEntries(settings))
+    print(args, response)
+    const targets = response.subnets.flatMap(({ relayTargets }) => relayTargets)
     if (!args.json && targets.length > 0 && settings.some(([name]) => name === 'relay')) {
       const next = `let the router forward DHCP requests to ${targets.join(' or ')}`
       args.environment.stderr([`next: ${next} ("ip helper-address")`])

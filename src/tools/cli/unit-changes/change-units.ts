@@ -1,7 +1,7 @@
 /** Requests changes of units, and prints their results. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import type { UnitRow, UnitChangeAnswer } from '../../../node/api/answers.ts'
+import type { UnitRow, UnitChangeResponse } from '../../../node/api/response-schemas.ts'
 import { noMachineCode } from '../environment.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'
@@ -17,7 +17,7 @@ import { waitForUnits } from './wait-for-units.ts'
 const globalUnitsMax = 20
 
 export interface ChangedUnits {
-  readonly done: readonly UnitChangeAnswer[]
+  readonly done: readonly UnitChangeResponse[]
   readonly failed: readonly { readonly name: string; readonly error: JangadaError }[]
 }
 
@@ -27,9 +27,9 @@ export interface ChangedUnits {
  */
 export async function changeEach<T extends { readonly name: string }>(
   units: readonly T[],
-  change: (unit: T) => Promise<UnitChangeAnswer>,
+  change: (unit: T) => Promise<UnitChangeResponse>,
 ): Promise<ChangedUnits> {
-  const done: UnitChangeAnswer[] = []
+  const done: UnitChangeResponse[] = []
   const failed: { name: string; error: JangadaError }[] = []
   for (const unit of units) {
     try {
@@ -46,8 +46,8 @@ export async function changeEach<T extends { readonly name: string }>(
 export const requestState = (
   node: NodeClient,
   name: string,
-  desired: UnitChangeAnswer['desired'],
-): Promise<UnitChangeAnswer> => node.setUnitState(name, { desired })
+  desired: UnitChangeResponse['desired'],
+): Promise<UnitChangeResponse> => node.setUnitState(name, { desired })
 
 /**
  * Submits unit files and requests `desired` for each unit. A template that is submitted together with its
@@ -59,7 +59,7 @@ export async function submitUnits(
   {
     desired,
     replace = false,
-  }: { desired?: UnitChangeAnswer['desired']; replace?: boolean | undefined },
+  }: { desired?: UnitChangeResponse['desired']; replace?: boolean | undefined },
 ): Promise<ChangedUnits> {
   const isOnlyUnit = units.length === 1
   const changed = await changeEach(units, async (unit) => {

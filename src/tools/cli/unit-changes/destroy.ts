@@ -1,4 +1,4 @@
-import type { UnitChangeAnswer } from '../../../node/api/answers.ts'
+import type { UnitChangeResponse } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
@@ -32,7 +32,7 @@ export const destroy = defineCommand({
       names.map((name) => ({ name })),
       ({ name }) => node.destroyUnit(name),
     )
-    const isAwaited = ({ isTemplate, isGlobal }: UnitChangeAnswer): boolean =>
+    const isAwaited = ({ isTemplate, isGlobal }: UnitChangeResponse): boolean =>
       block && !isTemplate && !isGlobal
     for (const unit of changed.done) {
       if (!json && !isAwaited(unit)) environment.printLines(`Unit ${unit.name} destroyed\n`)

@@ -2,10 +2,10 @@
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { parseOptions, unitHash } from '../../../core/units/options.ts'
-import type { UnitAnswer } from '../../../node/api/answers.ts'
+import type { UnitResponse } from '../../../node/api/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 
-const ranks: Readonly<Record<UnitAnswer['desired'], number>> = {
+const ranks: Readonly<Record<UnitResponse['desired'], number>> = {
   inactive: 0,
   loaded: 1,
   launched: 2,
@@ -40,7 +40,7 @@ export async function requireReplaceable(
   )
 }
 
-async function findUnit(node: NodeClient, name: string): Promise<UnitAnswer | undefined> {
+async function findUnit(node: NodeClient, name: string): Promise<UnitResponse | undefined> {
   try {
     return await node.getUnit(name)
   } catch (error) {

@@ -2,7 +2,7 @@
  * Restarts a running or ended unit: requests a stop, waits until the agent confirms it, and launches the unit again.
  */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import type { UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { CliEnvironment } from '../environment.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import type { Line } from '../output-filter.ts'

@@ -2,7 +2,7 @@
  * Prints the state of units that are slow to start or stop while a command waits for them. On a terminal it
  * prints nothing, because `UnitStates` shows each change there.
  */
-import type { UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import { unitStateText } from '../units/unit-row.ts'
 

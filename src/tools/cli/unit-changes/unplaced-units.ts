@@ -4,7 +4,7 @@
  */
 import { isJangadaError } from '../../../base/errors.ts'
 import { reasonsByMachine } from '../../../base/reasons-text.ts'
-import type { UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'
 import { remedyLines } from '../units/remedies.ts'

@@ -1,5 +1,5 @@
 /** Waits until units have reached a state, and prints what happens meanwhile. */
-import type { UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'
 import { unitStateText } from '../units/unit-row.ts'

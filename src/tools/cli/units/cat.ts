@@ -1,4 +1,4 @@
-import type { UnitAnswer } from '../../../node/api/answers.ts'
+import type { UnitResponse } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
@@ -14,7 +14,7 @@ export const cat = defineCommand({
   handler: async (args) => {
     const { environment, units: words, json } = args
     const node = openNode(args)
-    const units: UnitAnswer[] = []
+    const units: UnitResponse[] = []
     for (const name of await resolveUnits(node, words, { templates: true })) {
       units.push(await node.getUnit(name))
     }

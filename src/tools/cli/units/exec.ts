@@ -86,12 +86,12 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
   const input = inputFrames(environment, request, accepted.promise, commandEnded.signal)
   let restoreTerminal = (): void => undefined
   try {
-    const answer = await openNode(args).execInUnit(unit, input, { machine })
+    const response = await openNode(args).execInUnit(unit, input, { machine })
     let hasStarted = false
     const output = json
       ? new CollectedOutput()
       : new ForwardedOutput(hasTerminal ? environment.unfiltered : environment)
-    for await (const frame of decodeExec(answer)) {
+    for await (const frame of decodeExec(response)) {
       if (!hasStarted) {
         hasStarted = true
         // Enter raw mode only now. In raw mode, Ctrl-C could not interrupt the wait for the command to start.

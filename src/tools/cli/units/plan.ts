@@ -1,4 +1,4 @@
-import type { PlanRow } from '../../../node/api/answers.ts'
+import type { PlanRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -39,16 +39,16 @@ export const plan = defineCommand({
     const node = openNode(args)
     const words = await resolvePatterns(node, environment, args.units)
     const units = await readUnitArguments(environment, words)
-    const answer = await node.planUnits({
+    const response = await node.planUnits({
       units: units.map(({ name, file }) => ({ name, ...(file === undefined ? {} : { file }) })),
       ...(replace && { replace }),
     })
-    if (json) printJson(environment, answer)
-    else printTable(args, columns, answer.rows, 'no changes')
+    if (json) printJson(environment, response)
+    else printTable(args, columns, response.rows, 'no changes')
     // The response also lists units that are not on the command line and would have to wait. These do not
     // affect the exit code. Only units named on the command line can be refused.
     const names = new Set(units.map(({ name }) => name))
-    const isBlocked = answer.rows.some(
+    const isBlocked = response.rows.some(
       ({ unit, change }) => change === 'refused' || (change === 'wait' && names.has(unit)),
     )
     if (isBlocked) setExitCode(1)

@@ -1,4 +1,4 @@
-import type { UnitFileRow } from '../../../node/api/answers.ts'
+import type { UnitFileRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -36,9 +36,9 @@ export const unitFiles = defineCommand({
         'DSTATE is the desired state of a unit, STATE is its current state, and TARGET is its machine.',
       ),
   handler: async (args) => {
-    const answer = await openNode(args).listUnitFiles()
-    if (args.json) return printJson(args.environment, answer)
-    const rows = withoutJobInstances(args, answer.unitFiles)
+    const response = await openNode(args).listUnitFiles()
+    if (args.json) return printJson(args.environment, response)
+    const rows = withoutJobInstances(args, response.unitFiles)
     printTable(args, columns, rows, 'no unit files\nnext: jangada submit FILE')
   },
 })

@@ -2,7 +2,7 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import type { Needs } from '../../../base/resources.ts'
 import { subStateText } from '../../../base/sub-state.ts'
-import type { UnitAnswer, UnitRow } from '../../../node/api/answers.ts'
+import type { UnitResponse, UnitRow } from '../../../node/api/response-schemas.ts'
 import type { GlobalArguments } from '../command.ts'
 import { agoText, countText, machineText, sizeText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -18,7 +18,7 @@ export async function printUnitStatus(
 ): Promise<void> {
   const { environment, json } = args
   const node = openNode(args)
-  const units: UnitAnswer[] = []
+  const units: UnitResponse[] = []
   for (const name of await resolveUnits(node, words, { templates: true })) {
     units.push(await node.getUnit(name))
   }
@@ -40,7 +40,7 @@ export async function printUnitStatus(
 
 const line = (label: string, value: string): string => `${label.padStart(10)}: ${value}`
 
-function unitLines(unit: UnitAnswer): string[] {
+function unitLines(unit: UnitResponse): string[] {
   const { name, hash, desired, summary, isTemplate, isGlobal } = unit
   const description =
     summary === null || summary.description === '' ? '' : ` - ${summary.description}`
@@ -58,7 +58,7 @@ function unitLines(unit: UnitAnswer): string[] {
   ]
 }
 
-function problemLines({ summary, problems = [] }: UnitAnswer): string[] {
+function problemLines({ summary, problems = [] }: UnitResponse): string[] {
   const [first] = problems
   if (first === undefined) return []
   const effect =

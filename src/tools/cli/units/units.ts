@@ -1,5 +1,5 @@
 import { subStateText } from '../../../base/sub-state.ts'
-import type { UnitRow } from '../../../node/api/answers.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -54,12 +54,12 @@ export const units = defineCommand({
           '"jangada unit-files" also lists the inactive units.',
       ),
   handler: async (args) => {
-    const answer = await openNode(args).listUnits()
-    const listed = answer.units.filter(
+    const response = await openNode(args).listUnits()
+    const listed = response.units.filter(
       ({ desired, machine }) => desired !== 'inactive' || machine !== null,
     )
     if (args.json) {
-      printJson(args.environment, { ...answer, units: listed })
+      printJson(args.environment, { ...response, units: listed })
       return
     }
     const fields = args.fields ?? (args.versions ? versionFields : undefined)

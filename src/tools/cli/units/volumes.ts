@@ -1,4 +1,4 @@
-import type { VolumeRow } from '../../../node/api/answers.ts'
+import type { VolumeRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, idText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -35,8 +35,8 @@ const forget = defineCommand({
       ),
   handler: async (args) => {
     const { environment, volume, machine, json } = args
-    const answer = await openNode(args).forgetVolume(volume, { machine })
-    if (json) printJson(environment, answer)
+    const response = await openNode(args).forgetVolume(volume, { machine })
+    if (json) printJson(environment, response)
     else environment.printLines(`Volume ${volume} forgotten\n`)
   },
 })
@@ -53,8 +53,8 @@ export const volumes = defineCommand({
           'lost, the unit waits. Network volumes (NFS) belong to no machine and are not listed.',
       ),
   handler: async (args) => {
-    const answer = await openNode(args).listVolumes()
-    if (args.json) printJson(args.environment, answer)
-    else printTable(args, columns(args.environment.wallMs()), answer.volumes, 'no named volumes')
+    const response = await openNode(args).listVolumes()
+    if (args.json) printJson(args.environment, response)
+    else printTable(args, columns(args.environment.wallMs()), response.volumes, 'no named volumes')
   },
 })

@@ -1,4 +1,4 @@
-import type { WhyAnswer } from '../../../node/api/answers.ts'
+import type { WhyResponse } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -7,7 +7,7 @@ import { type Column, printJson, printTable } from '../output.ts'
 import { remedyLines } from './remedies.ts'
 import { resolveUnits, unitsPositional } from './unit-names.ts'
 
-type Row = WhyAnswer['machines'][number]
+type Row = WhyResponse['machines'][number]
 
 const columns: readonly Column<Row>[] = [
   { name: 'machine', cell: ({ id, address }, full) => machineText(id, address, { full }) },
@@ -32,15 +32,15 @@ export const why = defineCommand({
     const { environment } = args
     const node = openNode(args)
     const names = await resolveUnits(node, args.units)
-    const answers: WhyAnswer[] = []
-    for (const name of names) answers.push(await node.explainUnit(name))
+    const responses: WhyResponse[] = []
+    for (const name of names) responses.push(await node.explainUnit(name))
     if (args.json) {
-      printJson(environment, answers.length === 1 ? answers[0] : { units: answers })
+      printJson(environment, responses.length === 1 ? responses[0] : { units: responses })
       return
     }
-    for (const [at, { desired, machines }] of answers.entries()) {
+    for (const [at, { desired, machines }] of responses.entries()) {
       const name = names[at] ?? ''
-      if (answers.length > 1) environment.printLines([...(at === 0 ? [] : ['']), name])
+      if (responses.length > 1) environment.printLines([...(at === 0 ? [] : ['']), name])
       if (desired === 'inactive') {
         environment.stderr([
           `${name} is inactive, so it has no machine`,

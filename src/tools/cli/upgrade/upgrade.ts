@@ -1,20 +1,23 @@
 import { assertNever } from '../../../base/assert.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type ImageManifest, rootImageOf } from '../../../base/image-manifest.ts'
-import type { ImagePlanAnswer, UpgradeAnswer } from '../../../node/api/operation-answers.ts'
+import type {
+  ImagePlanResponse,
+  UpgradeResponse,
+} from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { countText, durationText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { duration, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 
-type MachineRow = UpgradeAnswer['machines'][number]
+type MachineRow = UpgradeResponse['machines'][number]
 
 const pollMs = 500
 /** Longer than the node on this machine needs to restart, even if it rolls back to the previous binary. */
 const silentMsMax = 90_000
 
-const columnsFor = ({ upgrade }: UpgradeAnswer): readonly Column<MachineRow>[] => [
+const columnsFor = ({ upgrade }: UpgradeResponse): readonly Column<MachineRow>[] => [
   { name: 'machine', cell: ({ name }) => name },
   { name: 'role', cell: ({ role }) => role },
   { name: 'version', cell: ({ version }) => version },
@@ -24,7 +27,7 @@ const columnsFor = ({ upgrade }: UpgradeAnswer): readonly Column<MachineRow>[] =
 
 function describeState(
   { isUpgraded, isCurrent, status, skipReason }: MachineRow,
-  upgrade: UpgradeAnswer['upgrade'],
+  upgrade: UpgradeResponse['upgrade'],
 ): string {
   if (isUpgraded) return 'upgraded'
   if (skipReason !== undefined) return `not rebooted: ${skipReason}`
@@ -85,11 +88,11 @@ const start = defineCommand({
       return
     }
     const { bytes, chunks } = await environment.openFile(file)
-    const answer =
+    const response =
       image === undefined
         ? await node.startUpgrade(chunks, { sha256, interval, size: bytes })
         : await node.startImageUpgrade(chunks, { sha256, interval, name: image.name })
-    await follow(args, node, answer, args.block)
+    await follow(args, node, response, args.block)
   },
 })
 
@@ -170,7 +173,7 @@ async function showBinaryPlan(
   ])
 }
 
-type PlanRow = ImagePlanAnswer['machines'][number]
+type PlanRow = ImagePlanResponse['machines'][number]
 
 /** The maximum number of unit names that the plan shows per machine. */
 const namedUnitsMax = 3
@@ -226,9 +229,9 @@ const status = defineCommand({
   describe: 'Show the progress of the upgrade',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const answer = await openNode(args).getUpgrade()
-    printStatus(args, answer)
-    if (answer.upgrade?.state === 'failed') args.setExitCode(1)
+    const response = await openNode(args).getUpgrade()
+    printStatus(args, response)
+    if (response.upgrade?.state === 'failed') args.setExitCode(1)
   },
 })
 
@@ -251,22 +254,22 @@ const defineChange = (name: keyof typeof operationsByCommand, describe: string, 
     },
   })
 
-function printStatus(args: GlobalArguments & TableArguments, answer: UpgradeAnswer): void {
+function printStatus(args: GlobalArguments & TableArguments, response: UpgradeResponse): void {
   const { environment, json } = args
   if (json) {
-    printJson(environment, answer)
+    printJson(environment, response)
     return
   }
-  const { upgrade, machines } = answer
+  const { upgrade, machines } = response
   if (upgrade === null) {
     environment.stderr(['no upgrade yet', 'next: jangada upgrade FILE --sha256 HASH'])
     return
   }
-  printTable(args, columnsFor(answer), machines)
+  printTable(args, columnsFor(response), machines)
   environment.printLines(describeUpgrade(upgrade, environment.wallMs()))
 }
 
-type Upgrade = NonNullable<UpgradeAnswer['upgrade']>
+type Upgrade = NonNullable<UpgradeResponse['upgrade']>
 
 function describeUpgrade(upgrade: Upgrade, nowMs: number): readonly string[] {
   const { image, from, to, state, reason } = upgrade
@@ -300,25 +303,25 @@ function describeWayBack({ from, to, backUntilMs = 0 }: Upgrade, nowMs: number):
 async function follow(
   args: GlobalArguments & TableArguments,
   node: NodeClient,
-  first: UpgradeAnswer,
+  first: UpgradeResponse,
   block: boolean,
 ): Promise<void> {
   const { environment, json, setExitCode } = args
   const { monotonicMs, sleep, signal, stderr } = environment
-  let answer = first
+  let response = first
   let answeredMs = monotonicMs()
   let printed = ''
   const print = (): void => {
-    const shown = JSON.stringify(answer)
-    if (shown !== printed) printStatus(args, answer)
+    const shown = JSON.stringify(response)
+    if (shown !== printed) printStatus(args, response)
     printed = shown
   }
-  while (answer.upgrade?.state === 'running' && !signal.aborted) {
+  while (response.upgrade?.state === 'running' && !signal.aborted) {
     if (!block) break
     if (json !== true) print()
     await sleep(pollMs)
     try {
-      answer = await node.getUpgrade()
+      response = await node.getUpgrade()
       answeredMs = monotonicMs()
     } catch (error) {
       const isSilent = monotonicMs() - answeredMs >= silentMsMax
@@ -328,7 +331,7 @@ async function follow(
   }
   if (signal.aborted) stderr('interrupted; the upgrade continues\nnext: jangada upgrade status\n')
   else print()
-  if (answer.upgrade?.state === 'failed') setExitCode(1)
+  if (response.upgrade?.state === 'failed') setExitCode(1)
 }
 
 export const upgrade = defineGroup(

@@ -2,7 +2,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
-import type { MachineRow, StatusReport } from '../../../node/api/answers.ts'
+import type { MachineRow, StatusReport } from '../../../node/api/response-schemas.ts'
 import { digestOfFile } from '../../../platform/digest.ts'
 import { serialLog } from '../blank.ts'
 import { busyboxImage } from '../images.ts'
@@ -24,7 +24,7 @@ export async function importImage(rack: Rack, host: string): Promise<void> {
 /** Switches the blank machine on. Resolves with its row in the cluster status once it is ready. */
 export async function bootBlank(steps: Steps, rack: Rack, blank: string): Promise<MachineRow> {
   const [bootHost = ''] = hostNames(rack)
-  const known = new Set(readyMachines(await waitForAnswer(rack, bootHost)))
+  const known = new Set(readyMachines(await waitForResponse(rack, bootHost)))
   await rack.blankUp(blank)
   const log = new BootLog(steps, rack, blank)
   let progress: readonly string[] = []
@@ -42,7 +42,7 @@ export async function bootBlank(steps: Steps, rack: Rack, blank: string): Promis
 }
 
 /** The status of a node that may be too busy to answer the first request. */
-const waitForAnswer = (rack: Rack, host: string): Promise<StatusReport> =>
+const waitForResponse = (rack: Rack, host: string): Promise<StatusReport> =>
   until(rack.clock, { what: `${host} answers`, timeoutMs: stallMs, pollMs }, () =>
     statusOf(rack, host),
   )

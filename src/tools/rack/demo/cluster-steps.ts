@@ -2,7 +2,7 @@
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import path from 'node:path'
-import type { StatusReport } from '../../../node/api/answers.ts'
+import type { StatusReport } from '../../../node/api/response-schemas.ts'
 import { emulationArguments } from '../blank.ts'
 import { bringUpCluster } from '../cluster.ts'
 import { containerStart } from '../engine.ts'
@@ -101,12 +101,12 @@ export function waitForSameStatus(rack: Rack, names: readonly string[]): Promise
   }
   return until(rack.clock, wait, async () => {
     const reports = await statusOverNetwork(rack, names)
-    const answers = reports.map(({ cluster, leader, members, machines, units }) =>
+    const responses = reports.map(({ cluster, leader, members, machines, units }) =>
       JSON.stringify({ cluster, leader, members, machines, units }),
     )
-    last = answers.join('\n')
+    last = responses.join('\n')
     const isFresh = reports.every(({ stale, leader }) => stale === false && leader !== null)
-    return isFresh && new Set(answers).size === 1 ? reports : undefined
+    return isFresh && new Set(responses).size === 1 ? reports : undefined
   })
 }
 

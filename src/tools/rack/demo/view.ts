@@ -1,5 +1,5 @@
 /** Observes the cluster from outside: through its engines, its sockets and the network. */
-import type { StatusReport } from '../../../node/api/answers.ts'
+import type { StatusReport } from '../../../node/api/response-schemas.ts'
 import { listUnitContainers } from '../engine.ts'
 import { inNetwork } from '../network.ts'
 import { runOrThrow } from '../processes.ts'

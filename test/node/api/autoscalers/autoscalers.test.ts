@@ -8,7 +8,7 @@ import { restorePermissions } from '../../../../src/node/api/permissions.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit, readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
-import { type Answer, makeNode, type Node, unitFile } from '../fixture.ts'
+import { type TestResponse, makeNode, type Node, unitFile } from '../fixture.ts'
 
 const web = '/v1/autoscalers/web@.service'
 const template = '/v1/units/web@.service'
@@ -39,7 +39,7 @@ async function scale({ context, store }: Node, count: number, name = 'web@.servi
   return decideAndCommit(store, () => target.decideCount(restorePermissions(permissions), count))
 }
 
-const messageOf = ({ value }: Answer): string => value.error?.message ?? 'accepted'
+const messageOf = ({ value }: TestResponse): string => value.error?.message ?? 'accepted'
 
 t.test('an unprivileged token cannot scale a privileged template, now or later', async (t) => {
   const node = await nodeWithTemplate()

@@ -1,7 +1,7 @@
 /** Every change and every refusal is recorded, whatever the route. */
 import t from 'tap'
-import type { AuditAnswer } from '../../../../src/node/api/operation-answers.ts'
-import type { TokensAnswer } from '../../../../src/node/api/answers.ts'
+import type { AuditResponse } from '../../../../src/node/api/operation-response-schemas.ts'
+import type { TokensResponse } from '../../../../src/node/api/response-schemas.ts'
 import { enrolPath } from '../../../../src/node/enrol/messages.ts'
 import { ids, machine, makeNode, type Node, unitFile } from '../fixture.ts'
 
@@ -13,8 +13,8 @@ async function makeAuditedNode(): Promise<Node> {
   return node
 }
 
-const auditOf = async (node: Node, query = ''): Promise<AuditAnswer['entries']> =>
-  ((await node.ask('GET', `/v1/audit${query}`)).value as AuditAnswer).entries
+const auditOf = async (node: Node, query = ''): Promise<AuditResponse['entries']> =>
+  ((await node.ask('GET', `/v1/audit${query}`)).value as AuditResponse).entries
 
 async function newToken(node: Node, scope: string): Promise<{ id: string; bearer: string }> {
   const { value } = await node.ask('POST', '/v1/tokens', { role: scope })
@@ -79,7 +79,7 @@ t.test('the list of tokens shows when each token was last used', async (t) => {
   const unused = await newToken(node, 'read')
   const fromMs = Date.now()
   await node.ask('GET', '/v1/units', undefined, { listener: 'tls', bearer: used.bearer })
-  const { tokens } = (await node.ask('GET', '/v1/tokens')).value as TokensAnswer
+  const { tokens } = (await node.ask('GET', '/v1/tokens')).value as TokensResponse
   const usedMs = (id: string) => tokens.find((token) => token.id === id)?.lastUsedMs
   t.ok(Number(usedMs(used.id)) >= fromMs)
   t.equal(usedMs(unused.id), null)

@@ -6,7 +6,7 @@ import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { type ApiCall, callApi } from '../../../support/call-api.ts'
 import { makeNode } from '../fixture.ts'
 
-async function answerWith(
+async function respondWith(
   saveSnapshot: ApiContext['saveSnapshot'],
   client: ApiCall['client'] = {},
 ) {
@@ -16,7 +16,7 @@ async function answerWith(
 
 t.test('a snapshot is streamed as it is made, and ends when the client disconnects', async (t) => {
   let isClosed = false
-  const { status, chunks = [] } = await answerWith(async function* () {
+  const { status, chunks = [] } = await respondWith(async function* () {
     try {
       yield utf8('a')
       yield utf8('b')
@@ -36,11 +36,11 @@ t.test('a snapshot is streamed as it is made, and ends when the client disconnec
 })
 
 t.test('an error before the first byte is returned with its error code', async (t) => {
-  const refused = await answerWith(async function* () {
+  const refused = await respondWith(async function* () {
     yield await Promise.reject(new JangadaError('JGD_NO_QUORUM', 'there is no leader'))
   })
   t.match(refused, { status: 503, value: { error: { code: 'JGD_NO_QUORUM' } } })
-  const none = await answerWith(undefined)
+  const none = await respondWith(undefined)
   t.match(none, { status: 404, value: { error: { code: 'JGD_NOT_FOUND' } } })
 })
 
@@ -50,10 +50,10 @@ t.test('a snapshot needs an admin token', async (t) => {
     saves += 1
     yield utf8('a')
   }
-  const withoutToken = await answerWith(save, { listener: 'tls' })
+  const withoutToken = await respondWith(save, { listener: 'tls' })
   t.match(withoutToken, { status: 401, value: { error: { code: 'JGD_UNAUTHENTICATED' } } })
   t.equal(
-    (await answerWith(save, { listener: 'plain' })).status,
+    (await respondWith(save, { listener: 'plain' })).status,
     404,
     'it is not served on the plain listener',
   )

@@ -3,7 +3,7 @@ import t from 'tap'
 import { machines, members, users } from '../../../../src/core/records/keyspace.ts'
 import { ApiForwarder } from '../../../../src/node/api/forward.ts'
 import {
-  type Answer,
+  type TestResponse,
   type AskOptions,
   crypto,
   entropy,
@@ -14,14 +14,14 @@ import {
   unitFile,
 } from '../fixture.ts'
 
-const codeOf = ({ value }: Answer): string => value?.error?.code
+const codeOf = ({ value }: TestResponse): string => value?.error?.code
 
 /** Adds a user, and returns the client options for requests with the user's certificate. */
 async function addUser(
   { ask }: Node,
   name: string,
   permissions: Readonly<Record<string, unknown>> = {},
-): Promise<{ added: Answer; as: AskOptions }> {
+): Promise<{ added: TestResponse; as: AskOptions }> {
   const key = await crypto.generateKey()
   const csrPem = await crypto.createCsr(key, name)
   const added = await ask('POST', '/v1/users', { name, csrPem, ...permissions })
@@ -58,7 +58,7 @@ t.test('a replaced certificate is rejected immediately, and so is an expired one
   const { as } = await addUser(node, 'alice')
   const { added } = await addUser(node, 'alice')
   t.match(added.value.error, { code: 'JGD_CONFLICT', hint: /user add alice --replace/ })
-  const list = (client: AskOptions): Promise<Answer> =>
+  const list = (client: AskOptions): Promise<TestResponse> =>
     node.ask('GET', '/v1/units', undefined, client)
   t.equal((await list(as)).status, 200)
   const { as: asAgain } = await addUser(node, 'alice', { replace: true })

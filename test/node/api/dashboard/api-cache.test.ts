@@ -10,10 +10,10 @@ const example = route({
   url,
   access: 'monitor',
   schema: { summary: 'An example', hide: true, querystring: Type.Object({}) },
-  handler: async () => 'an answer',
+  handler: async () => 'a response',
 })
 
-/** Returns a function that asks a minute later than before, and resolves with whether the answer is urgent. */
+/** Returns a function that asks a minute later than before, and resolves with whether the response is urgent. */
 function asker(): (freshMs: number, dependsOn?: number) => Promise<boolean> {
   let nowMs = 0
   let answered = Promise.withResolvers<boolean>()
@@ -27,10 +27,10 @@ function asker(): (freshMs: number, dependsOn?: number) => Promise<boolean> {
   }
 }
 
-t.test('only the routine refresh of a long-lived answer waits for the next tick', async (t) => {
+t.test('only the routine refresh of a long-lived response waits for the next tick', async (t) => {
   const ask = asker()
-  t.ok(await ask(5000), 'the first answer is urgent')
+  t.ok(await ask(5000), 'the first response is urgent')
   t.notOk(await ask(5000), 'its routine refresh is not')
   t.ok(await ask(5000, 1), 'a refresh after a change is urgent')
-  t.ok(await ask(500, 1), 'the refresh of a short-lived answer is urgent')
+  t.ok(await ask(500, 1), 'the refresh of a short-lived response is urgent')
 })

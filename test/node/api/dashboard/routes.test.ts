@@ -33,9 +33,9 @@ async function clusterFor(t: Test): Promise<Node> {
 }
 
 async function open(node: Node, url: string, client: AskOptions) {
-  const answer = await node.ask('GET', url, undefined, client)
-  const json = /type="application\/json">(.*)<\/script>/.exec(answer.text)?.[1] ?? 'null'
-  return { ...answer, screen: JSON.parse(json) as Screen }
+  const response = await node.ask('GET', url, undefined, client)
+  const json = /type="application\/json">(.*)<\/script>/.exec(response.text)?.[1] ?? 'null'
+  return { ...response, screen: JSON.parse(json) as Screen }
 }
 
 /** The texts of `secrets` that any page shows to this client. */
@@ -52,7 +52,7 @@ async function shownOf(
 t.test('each scope sees what the API gives to it', async (t) => {
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']
-  secrets.push('Olinda', 'Recife', 'no answer within', 'person:3', 'Next run')
+  secrets.push('Olinda', 'Recife', 'no response within', 'person:3', 'Next run')
   t.same(await shownOf(node, anyone, secrets), [])
   t.same(await shownOf(node, withToken(await tokenOf(node, 'monitor')), secrets), [
     '/var/lib/docker',

@@ -1,6 +1,6 @@
 /**
  * A node whose store has a cluster of any size, with something to show on every page. No leader or agent runs, so
- * the test writes their records, and invents the answers of other machines.
+ * the test writes their records, and invents the responses of other machines.
  */
 import { Readable } from 'node:stream'
 import { machineId, type MachineId, memberId } from '../../../../src/base/ids.ts'
@@ -44,7 +44,7 @@ export async function sampleMachines(options: SampleOptions): Promise<Node> {
   const { machines, perRack, stopSignal } = options
   const node = await makeNode({
     dashboard: { loadRenderer, stopSignal },
-    ...inventedAnswers(machines),
+    ...inventedResponses(machines),
     ...options.context,
   })
   const sinceMs = clock.wallMs() - 3 * minuteMs
@@ -236,7 +236,7 @@ async function putFailures(
     ...({ row, status: 'failed', exitCode: 1, message: 'exit code 1', attempt: 2 } as const),
     values: { NAME: ['rui', 'bia', 'caio'][at] ?? '', CITY: 'Recife' },
     ...{ machine: idOf(3 + at), machineName: `n${3 + at}`, startedMs: 1, finishedMs: 2, files: [] },
-    output: 'signed in\nno answer within 30 s\n',
+    output: 'signed in\nno response within 30 s\n',
   }))
   const bytes = encodeResults(results)
   const digest = await context.blobs!.receive(Readable.from([bytes]))
@@ -313,7 +313,7 @@ function addProblems({ store }: Node, failure: string): void {
 /** A number from 0 to 1 that looks random. */
 const noise = (at: number): number => (Math.sin(at * 12.9898) * 43_758.5453 + 1e5) % 1
 
-function inventedAnswers(machines: number): Partial<ApiContext> {
+function inventedResponses(machines: number): Partial<ApiContext> {
   const wave = (size: number): number[] =>
     Array.from(
       { length: 90 },

@@ -8,7 +8,7 @@ import { commonDnsName } from '../../../../src/core/trust/certificate.ts'
 import { createEtcdApi } from '../../../../src/node/api/etcd/etcd.ts'
 import type { EtcdApi, EtcdClient, EtcdMode } from '../../../../src/node/api/etcd/exchange.ts'
 import { EtcdListener } from '../../../../src/platform/etcd-listener.ts'
-import { type Answer, ids, makeNode, type Node, silentLog } from '../fixture.ts'
+import { type TestResponse, ids, makeNode, type Node, silentLog } from '../fixture.ts'
 
 export interface ListeningNode extends Node {
   readonly etcd: EtcdApi
@@ -60,7 +60,7 @@ export async function post(
   path: string,
   request: unknown,
   client = localClient,
-): Promise<Answer['value']> {
+): Promise<TestResponse['value']> {
   const body = utf8(JSON.stringify(request))
   const { signal } = new AbortController()
   const sent = { method: 'POST', path: `/v3/${path}`, query: '', contentType: '', body }

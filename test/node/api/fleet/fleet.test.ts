@@ -24,7 +24,7 @@ const option = (section: string, name: string, value: string) => ({ section, nam
 const execStart = option('Service', 'ExecStart', '/usr/bin/docker run busybox sleep 60')
 const unknownId = '9'.repeat(32)
 
-interface Answer {
+interface TestResponse {
   readonly status: number
   readonly text: string
   readonly type: string | undefined
@@ -37,18 +37,18 @@ function callFleet(node: Node) {
     path: string,
     body?: unknown,
     askOptions: AskOptions = asJson,
-  ): Promise<Answer> => {
+  ): Promise<TestResponse> => {
     const { status, text, headers } = await node.ask(method, `/fleet/v1${path}`, body, askOptions)
     return { status, text, type: headers['content-type'] as string | undefined }
   }
 }
 
-const refusalWith = (code: number, message: string): Answer => ({
+const refusalWith = (code: number, message: string): TestResponse => ({
   status: code,
   text: JSON.stringify({ error: { code, message } }),
   type: 'application/json',
 })
-const emptyAnswer = (status: number): Answer => ({ status, text: '', type: undefined })
+const emptyResponse = (status: number): TestResponse => ({ status, text: '', type: undefined })
 
 t.test('a unit is created, changed, replaced and destroyed', async (t) => {
   const node = await makeNode()
@@ -57,17 +57,17 @@ t.test('a unit is created, changed, replaced and destroyed', async (t) => {
   t.same(await fleet('GET', '/units'), { status: 200, text: '{}', type: 'application/json' })
 
   const body = { desiredState: 'launched', options: [execStart] }
-  t.same(await fleet('PUT', '/units/web.service', body), emptyAnswer(201))
-  t.same(await fleet('PUT', '/units/web.service', { desiredState: 'loaded' }), emptyAnswer(204))
+  t.same(await fleet('PUT', '/units/web.service', body), emptyResponse(201))
+  t.same(await fleet('PUT', '/units/web.service', { desiredState: 'loaded' }), emptyResponse(204))
   t.same(
     await fleet('PUT', '/units/web.service', { ...body, name: 'web.service' }),
-    emptyAnswer(204),
+    emptyResponse(204),
   )
 
   const options = [execStart, option('X-Fleet', 'Conflicts', 'web*'), option('Unit', 'After', '')]
   t.same(
     await fleet('PUT', '/units/web.service', { options }),
-    emptyAnswer(201),
+    emptyResponse(201),
     'different content',
   )
   t.equal(
@@ -78,7 +78,7 @@ t.test('a unit is created, changed, replaced and destroyed', async (t) => {
     'as fleet writes it, without empty values',
   )
 
-  t.same(await fleet('DELETE', '/units/web.service'), emptyAnswer(204))
+  t.same(await fleet('DELETE', '/units/web.service'), emptyResponse(204))
   const notFound = refusalWith(404, 'unit does not exist')
   t.same(await fleet('DELETE', '/units/web.service'), notFound)
   t.same(await fleet('GET', '/units/web.service'), notFound)
@@ -105,17 +105,18 @@ t.test('both APIs hash a file in fleet format exactly as written', async (t) => 
     t.match((await node.ask('GET', '/v1/units/web.service')).value, { hash: sha1, file })
     t.match(JSON.parse((await callFleet(node)('GET', '/units/web.service')).text), { options })
     // The status is 204, not 201, because these options match the unit's current content.
-    const secondAnswer = await callFleet(node)('PUT', '/units/web.service', {
+    const secondResponse = await callFleet(node)('PUT', '/units/web.service', {
       options,
       desiredState: 'loaded',
     })
-    t.same(secondAnswer, emptyAnswer(204))
+    t.same(secondResponse, emptyResponse(204))
   }
 })
 
 t.test('invalid requests get the same status and message as in fleet', async (t) => {
   const fleet = callFleet(await makeNode())
-  const put = (name: string, body: unknown): Promise<Answer> => fleet('PUT', `/units/${name}`, body)
+  const put = (name: string, body: unknown): Promise<TestResponse> =>
+    fleet('PUT', `/units/${name}`, body)
   await put('here.service', { options: [execStart] })
 
   const noOptions = refusalWith(409, 'unit does not exist and options field empty')
@@ -361,7 +362,7 @@ t.test('machines are listed, and their labels are patched', async (t) => {
       op('add', ids.n3, 'rack', { value: '7' }),
       op('add', ids.n3, 'rack', '8'),
     ),
-    emptyAnswer(204),
+    emptyResponse(204),
   )
   const [n2, n3] = JSON.parse(await list()).machines
   t.same(
@@ -393,7 +394,7 @@ t.test('machines are listed, and their labels are patched', async (t) => {
     headers: { 'content-type': 'application/x-www-form-urlencoded' },
     upload: upload(),
   }
-  t.same(await fleet('PATCH', '/machines', undefined, form), emptyAnswer(204))
+  t.same(await fleet('PATCH', '/machines', undefined, form), emptyResponse(204))
   t.same(JSON.parse(await list()).machines[1].metadata, { rack: '8', shelf: 'hëll' })
 })
 
@@ -405,7 +406,7 @@ t.test('labels set for an unknown machine are applied when it joins', async (t) 
     { op: 'add', path: `${path}/zone`, value: 'b' },
     { op: 'remove', path: `${path}/disk` },
   ]
-  t.same(await fleet('PATCH', '/machines', ops), emptyAnswer(204))
+  t.same(await fleet('PATCH', '/machines', ops), emptyResponse(204))
   const context = { machineId: unknownId as typeof ids.n1, store: node.store, clock, entropy }
   const facts = {
     name: 'late',
@@ -424,8 +425,8 @@ t.test('labels set for an unknown machine are applied when it joins', async (t) 
   t.match(machines, [{ id: unknownId, metadata: { rack: '1', zone: 'b' } }])
   t.notOk('disk' in machines[0].metadata)
   t.equal(await register(context, () => ({ ...facts, bootId: 'again' })), 'written')
-  const secondAnswer = JSON.parse((await fleet('GET', '/machines')).text)
-  t.match(secondAnswer.machines, [{ metadata: { rack: '1', zone: 'b' } }], 'and keeps them')
+  const secondResponse = JSON.parse((await fleet('GET', '/machines')).text)
+  t.match(secondResponse.machines, [{ metadata: { rack: '1', zone: 'b' } }], 'and keeps them')
 })
 
 t.test('the discovery document names every method and entity of the API', async (t) => {

@@ -104,9 +104,9 @@ t.test('invalid requests get the same message as in fleet', async (t) => {
     const fleet = rules.map(([name, value]) => ({ section: 'X-Fleet', name, value }))
     const { options } = JSON.parse(unit) as { readonly options: readonly object[] }
     const body = JSON.stringify({ options: [...options, ...fleet] })
-    const answer = await ask('PUT', '/fleet/v1/units/web.service', body, 'application/json')
-    t.equal(answer.status, 400, answer.body)
-    return (JSON.parse(answer.body) as { error: { message: string } }).error.message
+    const response = await ask('PUT', '/fleet/v1/units/web.service', body, 'application/json')
+    t.equal(response.status, 400, response.body)
+    return (JSON.parse(response.body) as { error: { message: string } }).error.message
   }
   const [id, of, conflicts, replaces, global] = [
     ['X-ConditionMachineID', ids.n1],
@@ -168,8 +168,8 @@ t.test('an invalid page token gets the error of the decoder that fleet uses', as
     ['ZQABAA==', 'token limit must be 100'],
     ['ZAAAAA==', 'token page must be greater than zero'],
   ] as const) {
-    const answer = await ask('GET', `/fleet/v1/state?nextPageToken=${encodeURIComponent(token)}`)
-    t.match(answer, { status: 400, body: `"message":"${message}"` })
+    const response = await ask('GET', `/fleet/v1/state?nextPageToken=${encodeURIComponent(token)}`)
+    t.match(response, { status: 400, body: `"message":"${message}"` })
   }
 })
 

@@ -4,7 +4,7 @@ import { jobInterruptions } from '../../../../src/core/records/keyspace.ts'
 import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
 import { findUnitProblem, firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
 import {
-  type Answer,
+  type TestResponse,
   type AskOptions,
   clock,
   ids,
@@ -16,14 +16,14 @@ import { changeStatus, makeJobsNode, recordOf, storeResults, tokenOf } from './f
 
 const file = unitFile()
 const range = (last: number) => ({ kind: 'range', first: 1, last })
-const codeOf = ({ value }: Answer): string => value?.error?.code
-const linesOf = ({ text }: Answer) =>
+const codeOf = ({ value }: TestResponse): string => value?.error?.code
+const linesOf = ({ text }: TestResponse) =>
   text
     .trimEnd()
     .split('\n')
     .map((line) => JSON.parse(line))
 
-function upload({ ask }: Node, text: string, options: AskOptions = {}): Promise<Answer> {
+function upload({ ask }: Node, text: string, options: AskOptions = {}): Promise<TestResponse> {
   async function* chunks(): AsyncGenerator<Uint8Array> {
     const bytes = utf8(text)
     for (let at = 0; at < bytes.length; at += 4099) yield bytes.subarray(at, at + 4099)
@@ -72,8 +72,8 @@ t.test('a file that cannot be a job is refused with its name and line', async (t
     [`${file}${`#${'é'.repeat(999)}\n`.repeat(70)}`, /the file of a job can have 128 KiB/],
   ]
   for (const [text, message] of refusals) {
-    const answer = await ask('PUT', '/v1/jobs/load', { file: text, fileName: 'my.service' })
-    t.match(answer.value.error, { message })
+    const response = await ask('PUT', '/v1/jobs/load', { file: text, fileName: 'my.service' })
+    t.match(response.value.error, { message })
   }
   const absent = { kind: 'blocks', columns: ['A'], blocks: [{ digest: 'a'.repeat(64), rows: 1 }] }
   t.match((await ask('PUT', '/v1/jobs/load', { file, table: absent })).text, 'upload the table')
@@ -141,8 +141,8 @@ t.test(
       yield utf8('["A"]\n')
       for (; sentBlocks < 20; sentBlocks += 1) yield utf8(`["${sentBlocks}"]\n`.repeat(1000))
     }
-    const answer = await ask('POST', '/v1/job-tables', undefined, { upload: chunks() })
-    t.same([codeOf(answer), sentBlocks], ['JGD_TOO_MANY', 20])
+    const response = await ask('POST', '/v1/job-tables', undefined, { upload: chunks() })
+    t.same([codeOf(response), sentBlocks], ['JGD_TOO_MANY', 20])
   },
 )
 
@@ -191,8 +191,8 @@ t.test('a member that lags finds a job that has just started', async (t) => {
   let hasCaughtUp = false
   store.range = async (request, consistency) => {
     hasCaughtUp ||= consistency !== 'local'
-    const answer = await read(request, consistency)
-    return hasCaughtUp ? answer : { ...answer, items: [] }
+    const response = await read(request, consistency)
+    return hasCaughtUp ? response : { ...response, items: [] }
   }
   t.equal((await ask('GET', '/v1/jobs/load')).status, 200)
   t.ok(hasCaughtUp)
@@ -256,7 +256,7 @@ t.test("a later row cannot give a limited token another team's secret", async (t
   await node.ask('PUT', '/v1/secrets/own', { value: 'x', allowed: ['web-*'] })
   await node.ask('PUT', '/v1/secrets/shared', { value: 'x' })
   const token = await tokenOf(node, { scope: 'deploy', units: ['web-*'] })
-  const start = async (rows: string): Promise<Answer> => {
+  const start = async (rows: string): Promise<TestResponse> => {
     const table = (await upload(node, `["KEY"]\n${rows}`, token)).value
     const body = { file: unitFile('--secret ${KEY} busybox'), table }
     return node.ask('PUT', '/v1/jobs/web-load', body, token)

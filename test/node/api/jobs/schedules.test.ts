@@ -1,10 +1,10 @@
 import t from 'tap'
 import type { TokenRecord } from '../../../../src/core/records/schemas.ts'
-import { type Answer, unitFile } from '../fixture.ts'
+import { type TestResponse, unitFile } from '../fixture.ts'
 import { makeJobsNode, tokenOf } from './fixture.ts'
 
 const body = { cron: '0 3 * * *', job: { file: unitFile() } }
-const messageOf = ({ value }: Answer): string => value?.error?.message
+const messageOf = ({ value }: TestResponse): string => value?.error?.message
 
 t.test('a schedule that could not work is refused', async (t) => {
   const { ask } = await makeJobsNode()

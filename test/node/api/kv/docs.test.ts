@@ -63,14 +63,14 @@ t.test('each documented exchange, in order, gets the documented response', async
     const [, method = '', target = '', sent = '', status = '', documented = ''] =
       /^(\S+) (\S+)\n([\s\S]*?)^(\d{3})\n([\s\S]*)$/m.exec(block.replaceAll('LEASE', lease)) ?? []
     const body: unknown = sent === '' ? undefined : JSON.parse(sent)
-    const answer = await ask(method, target, body)
-    t.equal(answer.status, Number(status), `${method} ${target}`)
+    const response = await ask(method, target, body)
+    t.equal(response.status, Number(status), `${method} ${target}`)
     if (target === '/v1/kv/leases' && method === 'POST') {
-      t.match(answer.value.id, /^[0-9a-f]{24}$/)
-      lease = answer.value.id as string
+      t.match(response.value.id, /^[0-9a-f]{24}$/)
+      lease = response.value.id as string
     }
     const expected: unknown = JSON.parse(documented.replaceAll('LEASE', lease))
-    t.ok(matches(expected, answer.value), `${documented} for ${answer.text}`)
+    t.ok(matches(expected, response.value), `${documented} for ${response.text}`)
   }
 })
 

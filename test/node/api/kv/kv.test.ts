@@ -4,10 +4,17 @@ import { utf8 } from '../../../../src/base/bytes.ts'
 import { quotaAlarm } from '../../../../src/core/records/keyspace.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { unknownOutcomeError } from '../../../../src/node/replica/errors.ts'
-import { type AskOptions, ids, machine, makeNode, type Answer, type Node } from '../fixture.ts'
+import {
+  type AskOptions,
+  ids,
+  machine,
+  makeNode,
+  type TestResponse,
+  type Node,
+} from '../fixture.ts'
 
-const codeOf = ({ value }: Answer): string => value?.error?.code
-const put = (node: Node, key: string, value: string): Promise<Answer> =>
+const codeOf = ({ value }: TestResponse): string => value?.error?.code
+const put = (node: Node, key: string, value: string): Promise<TestResponse> =>
   node.ask('PUT', `/v1/kv?key=${encodeURIComponent(key)}`, { value })
 
 async function tokenOf(node: Node, scope: 'read' | 'deploy'): Promise<AskOptions> {
@@ -72,7 +79,8 @@ t.test('lists are ordered, paged at one revision, and leave out system keys', as
   const node = await makeNode()
   const { ask } = node
   for (const key of ['/a', 'k/3', 'k/1', '/z', 'k/2', 'k0']) await put(node, key, key)
-  const keysOf = ({ value }: Answer): string[] => value.items.map(({ key }: { key: string }) => key)
+  const keysOf = ({ value }: TestResponse): string[] =>
+    value.items.map(({ key }: { key: string }) => key)
   t.same(keysOf(await ask('GET', '/v1/kv?prefix=k/')), ['k/1', 'k/2', 'k/3'])
   t.same(keysOf(await ask('GET', '/v1/kv?from=k/2&end=k0')), ['k/2', 'k/3'])
   const all = ['/a', '/z', 'k/1', 'k/2', 'k/3', 'k0']
@@ -107,7 +115,7 @@ t.test('system keys cannot be written through this API, and only admins read the
     ask('POST', '/v1/kv/txn', { else: [{ op: 'put', key: '/jangada/x', value: '' }] }),
     ask('POST', '/v1/kv/txn', { then: [{ op: 'get', prefix: '' }] }),
   ]
-  for (const answer of await Promise.all(writes)) t.equal(codeOf(answer), 'JGD_KEY_RESERVED')
+  for (const response of await Promise.all(writes)) t.equal(codeOf(response), 'JGD_KEY_RESERVED')
   t.equal(store.store.revision, before, 'nothing was changed')
   t.equal((await put(node, '/jangada', 'a neighbour')).status, 200)
   t.equal((await put(node, '/jangada0', 'another')).status, 200)

@@ -15,13 +15,13 @@ async function openWatch(
   const disconnect = new AbortController()
   t.teardown(() => disconnect.abort())
   const url = `/v1/kv/watch?${new URLSearchParams(keys).toString()}`
-  const answer = await callApi(node.api, {
+  const response = await callApi(node.api, {
     method: 'GET',
     url,
     client: { disconnectSignal: disconnect.signal },
   })
-  if (answer.chunks === undefined) throw new Error('a watch is a stream')
-  const chunks = answer.chunks[Symbol.asyncIterator]()
+  if (response.chunks === undefined) throw new Error('a watch is a stream')
+  const chunks = response.chunks[Symbol.asyncIterator]()
   await chunks.next()
   return chunks
 }

@@ -10,14 +10,14 @@ t.test('a slow boot node does not skew the timestamps from another boot node', a
   const boot = withStep(undefined, mac, { kind: 'discover', client: 'pxe' }, beganMs)
   let nowMs = beganMs + 5000
   let answerSlowly = (): void => undefined
-  const slowAnswer = new Promise<void>((resolve) => {
+  const slowResponse = new Promise<void>((resolve) => {
     answerSlowly = resolve
   })
   const { ask, store } = await makeNode({
     clock: { ...clock, wallMs: () => nowMs },
     readBoots: async (id) => {
       if (id === ids.n2) return { wallMs: nowMs + 7, boots: [boot] } as BootsOfNode
-      await slowAnswer
+      await slowResponse
       nowMs += 900
       return { wallMs: nowMs, boots: [] }
     },

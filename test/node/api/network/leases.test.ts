@@ -72,7 +72,7 @@ t.test('an operator reserves addresses, and frees them', async (t) => {
     'a machine has one address on each subnet',
   )
 
-  for (const [answer, status, message] of [
+  for (const [response, status, message] of [
     [reserve(newcomer, '10.77.0.150'), 409, /leased to 52:54:00:00:00:21/],
     [reserve(newcomer, '10.77.0.1'), 400, /address of a router/],
     [reserve(newcomer, '10.78.0.1'), 400, /on no subnet/],
@@ -80,7 +80,7 @@ t.test('an operator reserves addresses, and frees them', async (t) => {
     [reserve('x', '10.77.0.20'), 400, /neither a MAC address nor an IP address/],
     [free('10.77.0.77'), 404, /has no lease/],
   ] as const) {
-    t.match(await answer, { status, value: { error: { message } } })
+    t.match(await response, { status, value: { error: { message } } })
   }
 
   t.same((await free(newcomer)).value, { freed: ['10.77.0.21'] })

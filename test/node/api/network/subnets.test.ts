@@ -100,8 +100,8 @@ t.test('settings are refused until every member supports them', async (t) => {
     featureLevel: 4,
   } as const
   node.store.put(keyspace.clusterSettings.put(settings, 'cluster'))
-  const answer = await node.ask('PATCH', '/v1/subnets', { subnet, settings: { dhcp: 'proxy' } })
-  t.match(answer.value, { error: { code: 'JGD_FEATURE_LEVEL' } })
+  const response = await node.ask('PATCH', '/v1/subnets', { subnet, settings: { dhcp: 'proxy' } })
+  t.match(response.value, { error: { code: 'JGD_FEATURE_LEVEL' } })
   const { subnets } = (await node.ask('GET', '/v1/subnets')).value
   t.ok(subnets[0].settings.every(({ isDefault }: { isDefault: boolean }) => isDefault))
 })

@@ -7,13 +7,13 @@ import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { memoryBlobs } from '../../jobs/memory-blobs.ts'
-import { type Answer, makeNode, type Node, unitFile } from '../fixture.ts'
+import { type TestResponse, makeNode, type Node, unitFile } from '../fixture.ts'
 
 type Client = Pick<Node, 'ask'>
 
 const digest = 'a'.repeat(64)
 const withHostMount = unitFile('-v /srv:/data busybox true')
-const codeOf = ({ value }: Answer): string | undefined => value?.error?.code
+const codeOf = ({ value }: TestResponse): string | undefined => value?.error?.code
 const service = (name: string, file = unitFile(), replicas = 1): ServiceRecord => ({
   name,
   file,
@@ -27,7 +27,7 @@ const deploy = (
   basedOn: number,
   services: readonly ServiceRecord[],
   project = 'shop',
-): Promise<Answer> =>
+): Promise<TestResponse> =>
   ask('PUT', `/v1/projects/${project}`, { services, basedOn, start: services.map((s) => s.name) })
 
 const storeSecret = async ({ ask }: Client, value: string, project = 'shop'): Promise<string> =>
@@ -188,7 +188,7 @@ t.test('a limited token cannot use the secret of a project with a similar name',
 
 t.test('a limited token cannot use a network or group of a project', async (t) => {
   const { ask } = await clientWith(await makeNode(), 'deploy', { units: ['web*'] })
-  const submit = (name: string, file: string): Promise<Answer> =>
+  const submit = (name: string, file: string): Promise<TestResponse> =>
     ask('PUT', `/v1/units/${name}`, { file })
   for (const file of [
     unitFile('--network shop_default busybox'),
@@ -250,7 +250,7 @@ t.test(
     async function* upload(): AsyncGenerator<Uint8Array> {
       for (; sentChunks < 20; sentChunks += 1) yield utf8('a')
     }
-    const answer = await ask('PUT', `/v1/blobs/${digest}`, undefined, { upload: upload() })
-    t.same([codeOf(answer), sentChunks], ['JGD_DISK_FULL', 20])
+    const response = await ask('PUT', `/v1/blobs/${digest}`, undefined, { upload: upload() })
+    t.same([codeOf(response), sentChunks], ['JGD_DISK_FULL', 20])
   },
 )

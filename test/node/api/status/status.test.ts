@@ -2,7 +2,7 @@ import t from 'tap'
 import { memberId, term } from '../../../../src/base/ids.ts'
 import { fromUtf8, utf8 } from '../../../../src/base/bytes.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
-import type { StatusReport } from '../../../../src/node/api/answers.ts'
+import type { StatusReport } from '../../../../src/node/api/response-schemas.ts'
 import { createApi } from '../../../../src/node/api/api.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { pagePaths } from '../../../../src/node/api/dashboard/views.ts'
@@ -186,7 +186,7 @@ t.test('all requests share one rendering of the status until something changes',
   t.type(first, Uint8Array)
   const more = await Promise.all(Array.from({ length: 100 }, () => read('*/*')))
   t.ok(
-    more.every((answer) => answer === first),
+    more.every((response) => response === first),
     'the same bytes',
   )
   node.store.put(machine(ids.n3, 'n3'))

@@ -1,7 +1,7 @@
 /** How a unit is listed while it is being stopped and may still be running. */
 import t from 'tap'
 import { leavingUnits, placements, states } from '../../../../src/core/records/keyspace.ts'
-import type { UnitRow } from '../../../../src/node/api/answers.ts'
+import type { UnitRow } from '../../../../src/node/api/response-schemas.ts'
 import { ids, machine, makeNode, type Node, placement, state, unitFile } from '../fixture.ts'
 
 const needs = { memoryBytes: 1, nanoCpus: 0, ports: [] }

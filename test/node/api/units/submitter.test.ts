@@ -4,14 +4,14 @@ import { units } from '../../../../src/core/records/keyspace.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
 import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
-import { type Answer, unitFile } from '../fixture.ts'
+import { type TestResponse, unitFile } from '../fixture.ts'
 import { makeJobsNode, recordOf, tokenOf } from '../jobs/fixture.ts'
 
 /** Only instance 7 is privileged: it would take the port of the API. */
 const file = unitFile('-p %i381:80 busybox')
 const template = '/v1/units/web@.service'
 const refusal = /the submitter of .* may not submit privileged units/
-const messageOf = ({ value }: Answer): string => value.error?.message ?? 'accepted'
+const messageOf = ({ value }: TestResponse): string => value.error?.message ?? 'accepted'
 
 async function withTemplate(permissions: object = {}, text = file) {
   const node = await makeJobsNode()
@@ -116,14 +116,14 @@ async function withProject() {
   let basedOn = 0
   const deploy = async (given: object[], sender = {}): Promise<string> => {
     const services = given.map((each) => ({ name: 'web', replicas: 1, ports: [], ...each }))
-    const answer = await node.ask(
+    const response = await node.ask(
       'PUT',
       '/v1/projects/shop',
       { services, start: [], basedOn },
       sender,
     )
-    basedOn = answer.value.number ?? basedOn
-    return messageOf(answer)
+    basedOn = response.value.number ?? basedOn
+    return messageOf(response)
   }
   return { node, token, deploy }
 }

@@ -10,7 +10,11 @@ import { JangadaError } from '../../../../src/base/errors.ts'
 import { machineId, revision, type Revision } from '../../../../src/base/ids.ts'
 import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
 import type { CrashRecord, UnitRecord } from '../../../../src/core/records/schemas.ts'
-import type { PlanRow, UnitsAnswer, WhyAnswer } from '../../../../src/node/api/answers.ts'
+import type {
+  PlanRow,
+  UnitsResponse,
+  WhyResponse,
+} from '../../../../src/node/api/response-schemas.ts'
 import { clock, ids, machine, makeNode, placement, state, unitFile } from '../fixture.ts'
 
 t.test('a unit is submitted, changed, started and destroyed', async (t) => {
@@ -196,7 +200,7 @@ t.test('templates are stored and never run; their instances use their text', asy
   t.same(requests, ['linearizable', 'local', 'local'], 'only the first read asks the leader')
   t.match(created, { status: 201, value: { name: 'hello@3.service', desired: 'launched' } })
   t.equal((await ask('GET', '/v1/units/hello@3.service')).value.file, file)
-  const rows: UnitsAnswer = (await ask('GET', '/v1/units')).value
+  const rows: UnitsResponse = (await ask('GET', '/v1/units')).value
   t.same(
     rows.units.map(({ name }) => name),
     ['hello@3.service'],
@@ -223,12 +227,14 @@ t.test('a client that writes through a follower can read its write there', async
   }
   store.range = async (request, consistency) => {
     if (consistency === 'linearizable') unknownRevision = 0
-    const answer = await range(request, consistency)
-    return unknownRevision > 0 ? { ...answer, items: [], revision: shown(answer.revision) } : answer
+    const response = await range(request, consistency)
+    return unknownRevision > 0
+      ? { ...response, items: [], revision: shown(response.revision) }
+      : response
   }
   const file = unitFile('busybox true')
   t.match(await ask('PUT', '/v1/units/new.service', { file, desired: 'launched' }), { status: 201 })
-  const { units }: UnitsAnswer = (await ask('GET', '/v1/units')).value
+  const { units }: UnitsResponse = (await ask('GET', '/v1/units')).value
   t.same(
     units.map(({ name }) => name),
     ['new.service'],
@@ -251,7 +257,7 @@ t.test('why explains the placement of a unit, machine by machine', async (t) => 
   )
   const file = unitFile('busybox true', '[X-Fleet]\nMachineMetadata=disk=ssd\n')
   await node.ask('PUT', '/v1/units/fast.service', { file, desired: 'launched' })
-  const unplaced: WhyAnswer = (await node.ask('GET', '/v1/units/fast.service/why')).value
+  const unplaced: WhyResponse = (await node.ask('GET', '/v1/units/fast.service/why')).value
   t.equal(unplaced.isPlaced, false)
   t.match(unplaced.machines, [
     { name: 'n1', verdict: 'possible', reason: /first choice/ },
@@ -263,7 +269,7 @@ t.test('why explains the placement of a unit, machine by machine', async (t) => 
     { name: 'n3', verdict: 'refused', reason: 'the machine is lost' },
   ])
   node.store.put(placement('fast.service', ids.n1))
-  const placed: WhyAnswer = (await node.ask('GET', '/v1/units/fast.service/why')).value
+  const placed: WhyResponse = (await node.ask('GET', '/v1/units/fast.service/why')).value
   t.match(placed, {
     isPlaced: true,
     machines: [{ name: 'n2' }, { name: 'n1', verdict: 'placed' }, {}],
@@ -303,7 +309,7 @@ t.test('the last states of a lost machine are not shown as current', async (t) =
   t.comment('placed elsewhere, then the old machine returns with its copy still running')
   node.store.put({ kind: 'delete', key: placements.key(ids.n1, 'a.service') })
   node.store.put(placement('a.service', ids.n2), machine(ids.n1, 'n1'))
-  const both: UnitsAnswer = (await node.ask('GET', '/v1/units')).value
+  const both: UnitsResponse = (await node.ask('GET', '/v1/units')).value
   t.same(
     both.units.map((row) => [row.machineName, row.active]),
     [

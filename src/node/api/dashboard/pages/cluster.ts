@@ -1,6 +1,6 @@
 /** The first page: the state of the whole cluster. */
 import { failureDomainLabel } from '../../../../core/voters/domain.ts'
-import type { AlertRow, AlertsAnswer } from '../../alerts/answers.ts'
+import type { AlertRow, AlertsResponse } from '../../alerts/response-schemas.ts'
 import { publicAlertRow } from '../../alerts/rows.ts'
 import { memberRows } from '../../rows.ts'
 import { countHealths, machineHealthOf } from '../health.ts'
@@ -67,7 +67,7 @@ function detailsOf(source: PageSource): NonNullable<ClusterPage['details']> {
 
 function alertsOf(source: PageSource): Paged<AlertItem> {
   const question = { url: '/v1/alerts', freshMs: 30_000, dependsOn: source.live.alerts.revision }
-  const { alerts = [] } = source.ask<AlertsAnswer>(question).value ?? {}
+  const { alerts = [] } = source.ask<AlertsResponse>(question).value ?? {}
   const convert = (alert: AlertRow): AlertItem => {
     const { severity, summary, description, sinceMs } =
       source.scope === 'public' ? publicAlertRow(alert) : alert

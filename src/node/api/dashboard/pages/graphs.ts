@@ -18,8 +18,8 @@ const graphs: readonly (readonly [string, Graph['unit'], Readonly<Record<string,
   ['Disk', 'bytes/s', { read: 'diskReadBytesPerSecond', write: 'diskWriteBytesPerSecond' }],
 ]
 
-/** The graphs of an answer keep their identity, so that comparing two views skips them. */
-const graphsByAnswer = new WeakMap<History, readonly Graph[]>()
+/** The graphs of a response keep their identity, so that comparing two views skips them. */
+const graphsByResponse = new WeakMap<History, readonly Graph[]>()
 
 /** Undefined without a history, or without the permission to read it. */
 export function graphsOf(
@@ -35,8 +35,8 @@ export function graphsOf(
     freshMs: metricsFreshMs,
   })
   if (history === undefined) return undefined
-  const built = graphsByAnswer.get(history) ?? buildGraphs(history)
-  graphsByAnswer.set(history, built)
+  const built = graphsByResponse.get(history) ?? buildGraphs(history)
+  graphsByResponse.set(history, built)
   return built
 }
 

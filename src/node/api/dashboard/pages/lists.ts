@@ -1,7 +1,12 @@
 /** The pages that show one list: events, boots, volumes, keys and settings. */
-import type { BootRow, BootsAnswer, PendingMachine, VolumesAnswer } from '../../answers.ts'
-import type { KvGetAnswer, KvItem, KvListAnswer } from '../../kv/answers.ts'
-import type { SettingsAnswer } from '../../operation-answers.ts'
+import type {
+  BootRow,
+  BootsResponse,
+  PendingMachine,
+  VolumesResponse,
+} from '../../response-schemas.ts'
+import type { KvGetResponse, KvItem, KvListResponse } from '../../kv/response-schemas.ts'
+import type { SettingsResponse } from '../../operation-response-schemas.ts'
 import { problemsFirst } from '../health.ts'
 import type { BootItem, Health, KeyItem, KeysPage, Page } from '../views.ts'
 import { askOrThrow, eventItem, eventsFor, loadingNotice, matches, pageOf } from './source.ts'
@@ -42,14 +47,14 @@ const bootItem = (boot: BootRow): BootItem => ({
 })
 
 export function bootsPage(source: PageSource): Page {
-  const { value: answer } = askOrThrow<BootsAnswer>(source, { url: '/v1/boots', freshMs: 1000 })
-  if (answer === undefined) return loadingNotice
+  const { value: response } = askOrThrow<BootsResponse>(source, { url: '/v1/boots', freshMs: 1000 })
+  if (response === undefined) return loadingNotice
   const { value: pending } = source.ask<{ machines: readonly PendingMachine[] }>({
     url: '/v1/machines/pending',
     freshMs: 30_000,
     dependsOn: source.live.admissions.revision,
   })
-  const boots = problemsFirst(answer.boots.toReversed(), bootHealth)
+  const boots = problemsFirst(response.boots.toReversed(), bootHealth)
   return {
     kind: 'boots',
     pending:
@@ -59,21 +64,21 @@ export function bootsPage(source: PageSource): Page {
         return { id, name, address, macs, keyHash, requestedMs, isReplacement, mayVote }
       }),
     boots: pageOf(boots, source.query.page, bootItem),
-    silentNodes: answer.silentNodes,
+    silentNodes: response.silentNodes,
   }
 }
 
 export function volumesPage(source: PageSource): Page {
   const { query, live } = source
-  const { value: answer } = askOrThrow<VolumesAnswer>(source, {
+  const { value: response } = askOrThrow<VolumesResponse>(source, {
     url: '/v1/volumes',
     freshMs: 30_000,
     dependsOn: `${live.volumes.revision} ${live.units.version} ${live.machinesRevision}`,
   })
-  if (answer === undefined) return loadingNotice
+  if (response === undefined) return loadingNotice
   const healthOf = ({ status }: { status: string }): Health =>
     status === 'ready' ? 'good' : status === 'off' ? 'off' : 'bad'
-  const listed = answer.volumes.filter((volume) =>
+  const listed = response.volumes.filter((volume) =>
     matches(query, healthOf(volume), () => [volume.name, volume.machineName ?? '']),
   )
   return {
@@ -100,7 +105,7 @@ const keyItem = ({ key, version, modRevision, lease }: KvItem): KeyItem => ({
 /** Lists the keys of users. The API refuses the keys of the system, whatever the viewer's scope is. */
 export function keysPage(source: PageSource): Page {
   const { filter: prefix = '', after, name } = source.query
-  const { value: list } = askOrThrow<KvListAnswer>(source, {
+  const { value: list } = askOrThrow<KvListResponse>(source, {
     url: '/v1/kv',
     query: {
       ...{ prefix, consistency: 'local', keysOnly: 'true', limit: String(keysPerPage) },
@@ -120,7 +125,7 @@ export function keysPage(source: PageSource): Page {
 
 function selectedKey(source: PageSource, { key, modRevision }: KvItem): KeysPage['selected'] {
   const { item } =
-    source.ask<KvGetAnswer>({
+    source.ask<KvGetResponse>({
       url: '/v1/kv',
       query: { key, consistency: 'local' },
       freshMs: 30_000,
@@ -137,10 +142,10 @@ function selectedKey(source: PageSource, { key, modRevision }: KvItem): KeysPage
 }
 
 export function settingsPage(source: PageSource): Page {
-  const { value: answer } = askOrThrow<SettingsAnswer>(source, {
+  const { value: response } = askOrThrow<SettingsResponse>(source, {
     url: '/v1/settings',
     freshMs: 30_000,
     dependsOn: source.live.settings.revision,
   })
-  return answer === undefined ? loadingNotice : { kind: 'settings', settings: answer.settings }
+  return response === undefined ? loadingNotice : { kind: 'settings', settings: response.settings }
 }

@@ -2,7 +2,7 @@
 import { JangadaError } from '../../../../base/errors.ts'
 import type { MachineRecord } from '../../../../core/records/schemas.ts'
 import type { MachineLoads } from '../../../metrics/messages.ts'
-import type { QuorumAnswer, QuorumRow } from '../../answers.ts'
+import type { QuorumResponse, QuorumRow } from '../../response-schemas.ts'
 import { memberRows } from '../../rows.ts'
 import { healthOf, machineHealthOf, problemsFirst } from '../health.ts'
 import { byName } from '../names.ts'
@@ -12,15 +12,15 @@ import { jobsOnMachine } from './jobs.ts'
 import { instancesOf, latestEvents, matches, pageOf, type PageSource } from './source.ts'
 
 type Loads = ReadonlyMap<string, MachineLoads['machines'][number]>
-const loadsByAnswer = new WeakMap<MachineLoads, Loads>()
+const loadsByResponse = new WeakMap<MachineLoads, Loads>()
 
 function loadsOf(source: PageSource): Loads {
   const question = { url: '/v1/metrics/loads', freshMs: metricsFreshMs }
   const { value } = source.ask<MachineLoads>(question)
   if (value === undefined) return new Map()
   const loads =
-    loadsByAnswer.get(value) ?? new Map(value.machines.map((load) => [load.machine, load]))
-  loadsByAnswer.set(value, loads)
+    loadsByResponse.get(value) ?? new Map(value.machines.map((load) => [load.machine, load]))
+  loadsByResponse.set(value, loads)
   return loads
 }
 
@@ -120,7 +120,7 @@ export function machinePage(source: PageSource): MachinePage {
 export function membersPage(source: PageSource): MembersPage {
   const { overview, member, scope } = source
   const { value: quorum } =
-    scope === 'public' ? {} : source.ask<QuorumAnswer>({ url: '/v1/quorum', freshMs: 2000 })
+    scope === 'public' ? {} : source.ask<QuorumResponse>({ url: '/v1/quorum', freshMs: 2000 })
   const roles = rolesOf(source)
   return {
     kind: 'members',

@@ -2,10 +2,10 @@
 import { authorText } from '../../../../base/author.ts'
 import { JangadaError } from '../../../../base/errors.ts'
 import type { MemberView } from '../../../replica/store-access.ts'
-import type { PublicEvent, UnitRow } from '../../answers.ts'
+import type { PublicEvent, UnitRow } from '../../response-schemas.ts'
 import { publicEventRow } from '../../rows.ts'
 import { eventsInStatus } from '../../status/status.ts'
-import type { Answer, Question } from '../api-cache.ts'
+import type { CachedResponse, Question } from '../api-cache.ts'
 import { healthOf, stateTextOf } from '../health.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import type { Overview } from '../overview.ts'
@@ -23,7 +23,7 @@ export interface PageSource {
   /** On the wall clock, in whole seconds, so that the time alone changes a view only once a second. */
   readonly nowMs: number
   /** Asks the API with the viewer's permissions; see `ApiCache`. */
-  ask<T>(question: Question): Answer<T>
+  ask<T>(question: Question): CachedResponse<T>
 }
 
 const itemsPerPage = 100
@@ -56,16 +56,19 @@ export const noticeOf = ({ status, message, hint = '' }: JangadaError): NoticePa
   hint,
 })
 
-/** The answer for a page that has nothing else to show. Throws the API's error. */
-export function askOrThrow<T>(source: PageSource, question: Question): Pick<Answer<T>, 'value'> {
-  const { error, ...answer } = source.ask<T>(question)
+/** The response for a page that has nothing else to show. Throws the API's error. */
+export function askOrThrow<T>(
+  source: PageSource,
+  question: Question,
+): Pick<CachedResponse<T>, 'value'> {
+  const { error, ...response } = source.ask<T>(question)
   if (error?.code === 'JGD_FORBIDDEN' && source.scope === 'public') {
     throw new JangadaError('JGD_FORBIDDEN', 'this page is not public', {
       hint: 'sign in to see it',
     })
   }
   if (error !== undefined) throw error
-  return answer
+  return response
 }
 
 /** Returns the page `wanted` of `all`. A number beyond the end gives the last page. */

@@ -4,8 +4,8 @@ import { unitsOfService } from '../../../../base/projects.ts'
 import { allowsOneReplica } from '../../../../core/compose/replicas.ts'
 import { projectUnitsMax } from '../../../../core/records/project-schemas.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
-import type { UnitRow, WhyAnswer } from '../../answers.ts'
-import type { RevisionAnswer } from '../../projects/answers.ts'
+import type { UnitRow, WhyResponse } from '../../response-schemas.ts'
+import type { RevisionResponse } from '../../projects/response-schemas.ts'
 import { isTemplate } from '../../rows.ts'
 import { countHealths, healthOf, problemsFirst, stateTextOf, worstOf } from '../health.ts'
 import { serviceOf } from '../names.ts'
@@ -114,23 +114,23 @@ function targetsOf({ units }: Service): UnitPage['targets'] {
 }
 
 export function whyOf(source: PageSource, { name, machine, sub }: UnitRow): UnitPage['why'] {
-  const { value } = source.ask<WhyAnswer>({
+  const { value } = source.ask<WhyResponse>({
     url: '/v1/units/:name/why',
     params: { name },
     freshMs: 30_000,
     dependsOn: `${machine} ${sub} ${source.live.machinesRevision}`,
   })
   if (value === undefined) return undefined
-  const reasons = reasonsByAnswer.get(value) ?? groupReasons(value)
-  reasonsByAnswer.set(value, reasons)
+  const reasons = reasonsByResponse.get(value) ?? groupReasons(value)
+  reasonsByResponse.set(value, reasons)
   return { unit: name, reasons }
 }
 
-const reasonsByAnswer = new WeakMap<WhyAnswer, readonly PlacementReason[]>()
+const reasonsByResponse = new WeakMap<WhyResponse, readonly PlacementReason[]>()
 
 /** The machines that may run the unit form one group, whatever their rank is. Rare refusals share the last group. */
-function groupReasons({ machines, isPlaced, unit }: WhyAnswer): PlacementReason[] {
-  type Machines = WhyAnswer['machines']
+function groupReasons({ machines, isPlaced, unit }: WhyResponse): PlacementReason[] {
+  type Machines = WhyResponse['machines']
   const withVerdict = (wanted: string): Machines =>
     machines.filter(({ verdict }) => verdict === wanted)
   const groupOfMachines = (group: Machines, reason = group[0]?.reason ?? ''): PlacementReason[] =>
@@ -159,7 +159,7 @@ function groupReasons({ machines, isPlaced, unit }: WhyAnswer): PlacementReason[
 function projectOf(source: PageSource, name: string): ProjectService | undefined {
   for (const { name: project, revisions } of source.live.projects.values) {
     if (!name.startsWith(`${project}-`)) continue
-    const { value: current } = source.ask<RevisionAnswer>({
+    const { value: current } = source.ask<RevisionResponse>({
       url: '/v1/projects/:name/revision',
       params: { name: project },
       freshMs: 30_000,

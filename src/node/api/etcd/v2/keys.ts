@@ -24,7 +24,7 @@ export class Keys {
     this.#waits = new Waits(context)
   }
 
-  async answer(http: AuthorizedRequest, method: KeysRequest['method']): Promise<HttpResponse> {
+  async respond(http: AuthorizedRequest, method: KeysRequest['method']): Promise<HttpResponse> {
     try {
       const request = parseKeysRequest(http, method)
       // The term is read first, so that a failure of this call cannot hide a committed write.
@@ -40,12 +40,12 @@ export class Keys {
     }
   }
 
-  async #run(request: KeysRequest, { caller, signal }: AuthorizedRequest): Promise<Answer> {
+  async #run(request: KeysRequest, { caller, signal }: AuthorizedRequest): Promise<KeysResponse> {
     const context = this.#context
     const { method, path, wait, quorum } = request
     if (isInFleetView(path)) return this.#list(await readFleetView(context, request, caller))
     if (method !== 'GET' && method !== 'HEAD') {
-      return answerOf(await this.#writer.change(request, signal), request)
+      return responseOf(await this.#writer.change(request, signal), request)
     }
     const tree = await Tree.latest(timeSlicedReader(context), quorum ? 'linearizable' : 'local')
     const { revision } = tree
@@ -58,18 +58,21 @@ export class Keys {
     return this.#list({ top, contents, revision })
   }
 
-  async #list(listing: Listing): Promise<Answer> {
+  async #list(listing: Listing): Promise<KeysResponse> {
     const { clock } = this.#context
     const body = await new TimeSlices(clock).runToEnd(listYielding(listing, clock.wallMs()))
     return { status: 200, revision: listing.revision, body }
   }
 }
 
-interface Answer extends Pick<HttpResponse, 'status' | 'body'> {
+interface KeysResponse extends Pick<HttpResponse, 'status' | 'body'> {
   readonly revision: Revision
 }
 
-function answerOf({ event, revision }: Outcome, { method, noValueOnSuccess }: KeysRequest): Answer {
+function responseOf(
+  { event, revision }: Outcome,
+  { method, noValueOnSuccess }: KeysRequest,
+): KeysResponse {
   const { action, prevNode } = event
   const isCreated = action === 'create' || (action === 'set' && prevNode === undefined)
   const shown: V2Event = noValueOnSuccess && method !== 'DELETE' ? { action } : event

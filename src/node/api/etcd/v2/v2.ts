@@ -34,7 +34,7 @@ export function createV2(
     const isUnder = (url: string): boolean => path === url || path.startsWith(`${url}/`)
     if (isUnder(keysUrl)) {
       const keysMethod = keysMethods.find((each) => each === method)
-      return keysMethod ? keys.answer(request, keysMethod) : methodNotAllowed(keysMethods)
+      return keysMethod ? keys.respond(request, keysMethod) : methodNotAllowed(keysMethods)
     }
     const [, reason] = unsupported.find(([url]) => isUnder(url)) ?? []
     if (reason !== undefined) return json(403, { message: reason })

@@ -5,7 +5,7 @@
 import * as Type from 'typebox'
 import { upgradeSchema } from '../../core/records/upgrade-schemas.ts'
 import { auditEntrySchema } from '../audit/audit-entry.ts'
-import { enrolAnswerSchema } from '../enrol/messages.ts'
+import { enrolResponseSchema } from '../enrol/messages.ts'
 import {
   amountsSchema,
   drainSchema,
@@ -21,7 +21,7 @@ import {
   silentMachinesField,
   unitNameField,
   volumeRowSchema,
-} from './answers.ts'
+} from './response-schemas.ts'
 import { boolean, component, fieldsOf, integer, list } from './fields.ts'
 import { number, oneOf, string, strings, time } from './fields.ts'
 import { described, nullable, type Shape } from './responses.ts'
@@ -31,8 +31,8 @@ const machineSchema = component('MachineReference', 'The id and the name of a ma
 const setting = { name: string('The name of the setting.'), value: string('Its value, as text.') }
 const isDefaultField = boolean('The setting has its default value.')
 
-export const rebalanceAnswerSchema = component(
-  'RebalanceAnswer',
+export const rebalanceResponseSchema = component(
+  'RebalanceResponse',
   'The units that would be placed better elsewhere.',
   {
     ...listingSchema.properties,
@@ -46,15 +46,15 @@ export const rebalanceAnswerSchema = component(
     ),
   },
 )
-export type RebalanceAnswer = Shape<typeof rebalanceAnswerSchema>
+export type RebalanceResponse = Shape<typeof rebalanceResponseSchema>
 
-export const moveAnswerSchema = component('MoveAnswer', 'A move that has begun.', {
+export const moveResponseSchema = component('MoveResponse', 'A move that has begun.', {
   unit: unitNameField,
   from: machineSchema,
   untilMs: time('If no other machine is found by this time, the unit stays.'),
   forMs: number('`untilMs` as a duration from now, for clients with clock skew.'),
 })
-export type MoveAnswer = Shape<typeof moveAnswerSchema>
+export type MoveResponse = Shape<typeof moveResponseSchema>
 
 const auditRowSchema = component('AuditRow', 'An entry of the audit log.', {
   ...fieldsOf(auditEntrySchema, {
@@ -73,11 +73,11 @@ const auditRowSchema = component('AuditRow', 'An entry of the audit log.', {
 })
 export type AuditRow = Shape<typeof auditRowSchema>
 
-export const auditAnswerSchema = component('AuditAnswer', 'The audit logs of all machines.', {
+export const auditResponseSchema = component('AuditResponse', 'The audit logs of all machines.', {
   entries: list(auditRowSchema, 'The newest comes last.'),
   silentMachines: silentMachinesField,
 })
-export type AuditAnswer = Shape<typeof auditAnswerSchema>
+export type AuditResponse = Shape<typeof auditResponseSchema>
 
 const usageRowSchema = component('UsageRow', 'The resources of a unit on one machine.', {
   unit: unitNameField,
@@ -88,58 +88,66 @@ const usageRowSchema = component('UsageRow', 'The resources of a unit on one mac
 })
 export type UsageRow = Shape<typeof usageRowSchema>
 
-export const usageAnswerSchema = component('UsageAnswer', 'The resources that units use.', {
+export const usageResponseSchema = component('UsageResponse', 'The resources that units use.', {
   ...listingSchema.properties,
   units: list(usageRowSchema),
   silentMachines: silentMachinesField,
 })
-export type UsageAnswer = Shape<typeof usageAnswerSchema>
+export type UsageResponse = Shape<typeof usageResponseSchema>
 
-export const admissionAnswerSchema = component('AdmissionAnswer', 'An admitted machine.', {
+export const admissionResponseSchema = component('AdmissionResponse', 'An admitted machine.', {
   ...machine,
   state: oneOf(['pending', 'approved', 'joined', 'refused'], '`joined`: it has its certificate.'),
   sticky: boolean('The approval stays valid when the machine reboots.'),
   mayVote: boolean('The machine may become a voter.'),
 })
 
-export const labelsAnswerSchema = component('LabelsAnswer', 'A machine with its new labels.', {
+export const labelsResponseSchema = component('LabelsResponse', 'A machine with its new labels.', {
   ...machine,
   metadata: labelsField,
 })
 
-export const drainAnswerSchema = component('DrainAnswer', 'A machine, and its drain.', {
+export const drainResponseSchema = component('DrainResponse', 'A machine, and its drain.', {
   ...machine,
   drain: drainSchema,
 })
 
-export const leaveAnswerSchema = component('LeaveAnswer', 'The progress of a leaving machine.', {
-  ...machine,
-  status: machineStatusSchema,
-  units: integer(
-    'The number of units that are still placed there or known to its engine. With isDone, they are units with Fencing=stop that wait for a request with isOff.',
-  ),
-  isMember: boolean('The machine is still a member of the Raft group.'),
-  isDone: boolean('The machine has left, and its key is revoked.'),
-})
-export type LeaveAnswer = Shape<typeof leaveAnswerSchema>
+export const leaveResponseSchema = component(
+  'LeaveResponse',
+  'The progress of a leaving machine.',
+  {
+    ...machine,
+    status: machineStatusSchema,
+    units: integer(
+      'The number of units that are still placed there or known to its engine. With isDone, they are units with Fencing=stop that wait for a request with isOff.',
+    ),
+    isMember: boolean('The machine is still a member of the Raft group.'),
+    isDone: boolean('The machine has left, and its key is revoked.'),
+  },
+)
+export type LeaveResponse = Shape<typeof leaveResponseSchema>
 
-export const leaderAnswerSchema = component('LeaderAnswer', 'The new leader.', {
+export const leaderResponseSchema = component('LeaderResponse', 'The new leader.', {
   machine: machineIdField,
   name: machineNameField,
   memberId: integer('The member id.'),
 })
 
-export const settingsAnswerSchema = component('SettingsAnswer', 'The settings of the cluster.', {
-  settings: list(
-    Type.Object({
-      ...setting,
-      isDefault: isDefaultField,
-      values: string('The accepted values, as text.'),
-      description: string('The purpose of the setting.'),
-    }),
-  ),
-})
-export type SettingsAnswer = Shape<typeof settingsAnswerSchema>
+export const settingsResponseSchema = component(
+  'SettingsResponse',
+  'The settings of the cluster.',
+  {
+    settings: list(
+      Type.Object({
+        ...setting,
+        isDefault: isDefaultField,
+        values: string('The accepted values, as text.'),
+        description: string('The purpose of the setting.'),
+      }),
+    ),
+  },
+)
+export type SettingsResponse = Shape<typeof settingsResponseSchema>
 
 const subnetField = string('For example `10.77.0.0/24`.')
 
@@ -154,10 +162,10 @@ const subnetRowSchema = component('SubnetRow', 'A subnet with its DHCP settings.
 })
 export type SubnetRow = Shape<typeof subnetRowSchema>
 
-export const subnetsAnswerSchema = component('SubnetsAnswer', 'Subnets, ordered by address.', {
+export const subnetsResponseSchema = component('SubnetsResponse', 'Subnets, ordered by address.', {
   subnets: list(subnetRowSchema),
 })
-export type SubnetsAnswer = Shape<typeof subnetsAnswerSchema>
+export type SubnetsResponse = Shape<typeof subnetsResponseSchema>
 
 const profileRowSchema = component('ProfileRow', 'A boot profile with the settings that it has.', {
   name: string('The name of the profile.'),
@@ -165,13 +173,13 @@ const profileRowSchema = component('ProfileRow', 'A boot profile with the settin
 })
 export type ProfileRow = Shape<typeof profileRowSchema>
 
-export const profilesAnswerSchema = component('ProfilesAnswer', 'Boot profiles.', {
+export const profilesResponseSchema = component('ProfilesResponse', 'Boot profiles.', {
   profiles: list(profileRowSchema),
 })
-export type ProfilesAnswer = Shape<typeof profilesAnswerSchema>
+export type ProfilesResponse = Shape<typeof profilesResponseSchema>
 
-export const machineProfileAnswerSchema = component(
-  'MachineProfileAnswer',
+export const machineProfileResponseSchema = component(
+  'MachineProfileResponse',
   'The boot profile of a machine.',
   {
     machine: machineNameField,
@@ -188,7 +196,7 @@ export const machineProfileAnswerSchema = component(
     ),
   },
 )
-export type MachineProfileAnswer = Shape<typeof machineProfileAnswerSchema>
+export type MachineProfileResponse = Shape<typeof machineProfileResponseSchema>
 
 const leaseRowSchema = component('LeaseRow', 'An address that DHCP has given out or reserved.', {
   address: string('The IPv4 address.'),
@@ -207,10 +215,14 @@ const leaseRowSchema = component('LeaseRow', 'An address that DHCP has given out
 })
 export type LeaseRow = Shape<typeof leaseRowSchema>
 
-export const leasesAnswerSchema = component('LeasesAnswer', 'DHCP leases, ordered by address.', {
-  leases: list(leaseRowSchema),
-})
-export type LeasesAnswer = Shape<typeof leasesAnswerSchema>
+export const leasesResponseSchema = component(
+  'LeasesResponse',
+  'DHCP leases, ordered by address.',
+  {
+    leases: list(leaseRowSchema),
+  },
+)
+export type LeasesResponse = Shape<typeof leasesResponseSchema>
 
 const releaseSchema = component(
   'Release',
@@ -233,7 +245,7 @@ const upgradeMachineSchema = component('UpgradeMachine', 'A machine in an upgrad
   skipReason: Type.Optional(string('Why the reboot of this machine is left to an operator.')),
 })
 
-export const upgradeAnswerSchema = component('UpgradeAnswer', 'The progress of an upgrade.', {
+export const upgradeResponseSchema = component('UpgradeResponse', 'The progress of an upgrade.', {
   upgrade: nullable(
     Type.Object({
       to: described(releaseSchema, 'The release that all machines get.'),
@@ -250,34 +262,38 @@ export const upgradeAnswerSchema = component('UpgradeAnswer', 'The progress of a
   ),
   machines: list(upgradeMachineSchema, 'In the order in which they are upgraded.'),
 })
-export type UpgradeAnswer = Shape<typeof upgradeAnswerSchema>
+export type UpgradeResponse = Shape<typeof upgradeResponseSchema>
 
-export const imagePlanAnswerSchema = component('ImagePlanAnswer', 'The plan of an image upgrade.', {
-  machines: list(
-    Type.Object({
-      ...upgradeMachineSchema.properties,
-      unmovableUnits: strings('Units that no other machine may run. The reboot stops them.'),
-    }),
-    'The machines that boot the image, in the order in which they are upgraded.',
-  ),
-})
-export type ImagePlanAnswer = Shape<typeof imagePlanAnswerSchema>
+export const imagePlanResponseSchema = component(
+  'ImagePlanResponse',
+  'The plan of an image upgrade.',
+  {
+    machines: list(
+      Type.Object({
+        ...upgradeMachineSchema.properties,
+        unmovableUnits: strings('Units that no other machine may run. The reboot stops them.'),
+      }),
+      'The machines that boot the image, in the order in which they are upgraded.',
+    ),
+  },
+)
+export type ImagePlanResponse = Shape<typeof imagePlanResponseSchema>
 
 export const leasesFreedSchema = component('LeasesFreed', 'The leases have ended.', {
   freed: strings('Their addresses.'),
 })
 
-export const pendingMachinesAnswerSchema = component(
-  'PendingMachinesAnswer',
+export const pendingMachinesResponseSchema = component(
+  'PendingMachinesResponse',
   'The machines that wait for admission.',
   { machines: list(pendingMachineSchema) },
 )
 
-export const admittedAnswerSchema = component(
+export const admittedResponseSchema = component(
   'MachineAdmitted',
   'The machine has joined.',
-  fieldsOf(enrolAnswerSchema.anyOf[0], {
-    state: 'Tells the two answers apart.',
+  fieldsOf(enrolResponseSchema.anyOf[0], {
+    state: 'Tells the two responses apart.',
     machineId: 'The id of the machine.',
     clusterId: 'The id of the cluster.',
     certificatePem: 'The certificate of the machine.',
@@ -290,32 +306,32 @@ export const admittedAnswerSchema = component(
   }),
 )
 
-export const pendingAnswerSchema = component(
+export const pendingResponseSchema = component(
   'MachinePending',
   'An operator must admit the machine. Repeat the request.',
-  fieldsOf(enrolAnswerSchema.anyOf[1], {
-    state: 'Tells the two answers apart.',
+  fieldsOf(enrolResponseSchema.anyOf[1], {
+    state: 'Tells the two responses apart.',
     machineId: 'The id of the machine.',
     retryAfterMs: 'The shortest time before the next request.',
     wallMs: "The cluster's time, in Unix milliseconds.",
   }),
 )
 
-export const renewalAnswerSchema = component('RenewalAnswer', 'A renewed certificate.', {
+export const renewalResponseSchema = component('RenewalResponse', 'A renewed certificate.', {
   certificatePem: string('The new certificate of the machine.'),
 })
 
-export const imagesAnswerSchema = component('ImagesAnswer', 'All system images.', {
+export const imagesResponseSchema = component('ImagesResponse', 'All system images.', {
   images: list(imageRowSchema),
 })
 
-export const registriesAnswerSchema = component(
-  'RegistriesAnswer',
+export const registriesResponseSchema = component(
+  'RegistriesResponse',
   'The registries with credentials.',
   { registries: list(registryRowSchema) },
 )
 
-export const secretsAnswerSchema = component('SecretsAnswer', 'All secrets.', {
+export const secretsResponseSchema = component('SecretsResponse', 'All secrets.', {
   secrets: list(secretRowSchema),
 })
 

@@ -1,6 +1,11 @@
-/** The answers of fleet's API. As in fleet, a field without a value is left out. */
+/** The responses of fleet's API. As in fleet, a field without a value is left out. */
 import * as Type from 'typebox'
-import { desiredStateSchema, labelsField, machineIdField, unitNameField } from '../answers.ts'
+import {
+  desiredStateSchema,
+  labelsField,
+  machineIdField,
+  unitNameField,
+} from '../response-schemas.ts'
 import { component, integer, list, string } from '../fields.ts'
 import { described, type Shape } from '../responses.ts'
 
@@ -47,6 +52,6 @@ export const unitStatePageSchema = component('FleetUnitStatePage', 'A page of th
   states: Type.Optional(list(unitStateSchema)),
 })
 
-export const errorAnswerSchema = component('FleetErrorAnswer', 'The request has failed.', {
+export const errorResponseSchema = component('FleetErrorResponse', 'The request has failed.', {
   error: Type.Object({ code: integer('The HTTP status.'), message: string('May be empty.') }),
 })

@@ -1,4 +1,4 @@
-/** The answers of `/v1/kv`. */
+/** The responses of `/v1/kv`. */
 import * as Type from 'typebox'
 import { boolean, component, integer, list, number, oneOf, string, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
@@ -31,36 +31,40 @@ const kvReadSchema = Type.Object({
 })
 export type KvRead = Shape<typeof kvReadSchema>
 
-export const kvGetAnswerSchema = component('KvGetAnswer', 'The answer for `key`.', {
+export const kvGetResponseSchema = component('KvGetResponse', 'The response for `key`.', {
   ...kvReadSchema.properties,
   item: nullable(kvItemSchema, { description: 'Null when the key does not exist.' }),
 })
-export type KvGetAnswer = Shape<typeof kvGetAnswerSchema>
+export type KvGetResponse = Shape<typeof kvGetResponseSchema>
 
-export const kvListAnswerSchema = component('KvListAnswer', 'The answer for a prefix or a range.', {
-  ...kvReadSchema.properties,
-  items: list(kvItemSchema, 'Ordered by key.'),
-  more: boolean('Repeat the request with `after` set to the last key, and the same `revision`.'),
-})
-export type KvListAnswer = Shape<typeof kvListAnswerSchema>
+export const kvListResponseSchema = component(
+  'KvListResponse',
+  'The response for a prefix or a range.',
+  {
+    ...kvReadSchema.properties,
+    items: list(kvItemSchema, 'Ordered by key.'),
+    more: boolean('Repeat the request with `after` set to the last key, and the same `revision`.'),
+  },
+)
+export type KvListResponse = Shape<typeof kvListResponseSchema>
 
-export const kvPutAnswerSchema = component('KvPutAnswer', 'The value was written.', {
+export const kvPutResponseSchema = component('KvPutResponse', 'The value was written.', {
   revision: revisionAfterField,
 })
-export type KvPutAnswer = Shape<typeof kvPutAnswerSchema>
+export type KvPutResponse = Shape<typeof kvPutResponseSchema>
 
-export const kvDeleteAnswerSchema = component('KvDeleteAnswer', 'The keys were deleted.', {
+export const kvDeleteResponseSchema = component('KvDeleteResponse', 'The keys were deleted.', {
   revision: revisionAfterField,
   deleted: deletedField,
 })
-export type KvDeleteAnswer = Shape<typeof kvDeleteAnswerSchema>
+export type KvDeleteResponse = Shape<typeof kvDeleteResponseSchema>
 
-export const kvCasAnswerSchema = component('KvCasAnswer', 'The result of a compare-and-swap.', {
+export const kvCasResponseSchema = component('KvCasResponse', 'The result of a compare-and-swap.', {
   succeeded: boolean('The key was as expected, and was written.'),
   revision: revisionAfterField,
   item: nullable(kvItemSchema, { description: 'After a failure: the key, if it exists.' }),
 })
-export type KvCasAnswer = Shape<typeof kvCasAnswerSchema>
+export type KvCasResponse = Shape<typeof kvCasResponseSchema>
 
 const kvTxnResultSchema = Type.Union(
   [
@@ -72,17 +76,17 @@ const kvTxnResultSchema = Type.Union(
 )
 export type KvTxnResult = Shape<typeof kvTxnResultSchema>
 
-export const kvTxnAnswerSchema = component('KvTxnAnswer', 'The result of a transaction.', {
+export const kvTxnResponseSchema = component('KvTxnResponse', 'The result of a transaction.', {
   succeeded: boolean('True when every compare held and `then` ran; false when `else` ran.'),
   revision: revisionAfterField,
   results: list(kvTxnResultSchema, 'A result for each operation that ran, in the same order.'),
 })
-export type KvTxnAnswer = Shape<typeof kvTxnAnswerSchema>
+export type KvTxnResponse = Shape<typeof kvTxnResponseSchema>
 
-export const kvCompactAnswerSchema = component('KvCompactAnswer', 'The history was deleted.', {
+export const kvCompactResponseSchema = component('KvCompactResponse', 'The history was deleted.', {
   revision: integer('The oldest revision that the caller asked to keep.'),
 })
-export type KvCompactAnswer = Shape<typeof kvCompactAnswerSchema>
+export type KvCompactResponse = Shape<typeof kvCompactResponseSchema>
 
 const kvEventSchema = Type.Union(
   [
@@ -110,22 +114,22 @@ export const kvLeaseSchema = component('KvLease', 'A lease. Its keys are deleted
 })
 export type KvLease = Shape<typeof kvLeaseSchema>
 
-export const kvLeasesAnswerSchema = component('KvLeasesAnswer', 'A page of the leases.', {
+export const kvLeasesResponseSchema = component('KvLeasesResponse', 'A page of the leases.', {
   leases: list(
     Type.Object({ ...kvLeaseSchema.properties, keys: integer('The number of its keys.') }),
     'Sorted by id.',
   ),
   more: boolean('There are more leases: repeat the request with `after` set to the last id.'),
 })
-export type KvLeasesAnswer = Shape<typeof kvLeasesAnswerSchema>
+export type KvLeasesResponse = Shape<typeof kvLeasesResponseSchema>
 
-export const kvQuotaAnswerSchema = component('KvQuotaAnswer', 'The quota of the store.', {
+export const kvQuotaResponseSchema = component('KvQuotaResponse', 'The quota of the store.', {
   usedBytes: integer('The size of live keys and values, plus about 256 bytes for each key.'),
   quotaBytes: integer('The limit for `usedBytes`.'),
   reserveBytes: integer("The part of the quota that only the system's own keys may use."),
   fullSinceMs: nullable(time('When the quota alarm was raised; null when there is no alarm.')),
 })
-export type KvQuotaAnswer = Shape<typeof kvQuotaAnswerSchema>
+export type KvQuotaResponse = Shape<typeof kvQuotaResponseSchema>
 
 export const kvLeaseIdSchema = component('KvLeaseId', 'The lease that the request named.', {
   id: kvLeaseSchema.properties.id,

@@ -133,7 +133,7 @@ function encodeAndDecode(original: Command): Command {
   return decoded.command
 }
 
-t.test('the store gives the same answers as the plain model', async (t) => {
+t.test('the store gives the same responses as the plain model', async (t) => {
   const outcomes = new Map<string, number>()
   const count = (what: string): void => void outcomes.set(what, (outcomes.get(what) ?? 0) + 1)
   fc.assert(
@@ -186,10 +186,10 @@ t.test('the store gives the same answers as the plain model', async (t) => {
 function readAll(log: Log, from: number, range: RangeRequest): EventBatch[] | 'compacted' {
   const batches: EventBatch[] = []
   for (let at = from; ;) {
-    const answer = log.store.history(revision(at), range.key, range.rangeEnd)
-    if (answer.kind === 'compacted') return 'compacted'
-    batches.push(...answer.batches)
-    if (answer.next > log.store.revision) return batches
-    at = answer.next
+    const response = log.store.history(revision(at), range.key, range.rangeEnd)
+    if (response.kind === 'compacted') return 'compacted'
+    batches.push(...response.batches)
+    if (response.next > log.store.revision) return batches
+    at = response.next
   }
 }

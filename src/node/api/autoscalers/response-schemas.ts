@@ -1,4 +1,4 @@
-/** The requests and answers about autoscalers. Answers contain only the origin of a URL. */
+/** The requests and responses about autoscalers. Responses contain only the origin of a URL. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/autoscale-schemas.ts'
 import { component, fieldsOf, integer, list, number, oneOf, string, time } from '../fields.ts'
@@ -93,13 +93,13 @@ export const autoscalerRowSchema = component('AutoscalerRow', 'An autoscaler.', 
 })
 export type AutoscalerRow = Shape<typeof autoscalerRowSchema>
 
-export const autoscalersAnswerSchema = component('AutoscalersAnswer', 'The autoscalers.', {
+export const autoscalersResponseSchema = component('AutoscalersResponse', 'The autoscalers.', {
   autoscalers: list(
     autoscalerRowSchema,
     '`lastRound` is null before the first round of a leader, and while no leader answers.',
   ),
 })
-export type AutoscalersAnswer = Shape<typeof autoscalersAnswerSchema>
+export type AutoscalersResponse = Shape<typeof autoscalersResponseSchema>
 
 export const autoscalerNameSchema = component('AutoscalerName', 'The changed autoscaler.', { name })
 

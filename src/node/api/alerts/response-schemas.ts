@@ -1,6 +1,6 @@
-/** The answers about alerts and their receivers. */
+/** The responses about alerts and their receivers. */
 import { receiverKinds } from '../../../core/records/alert-schemas.ts'
-import { listingSchema } from '../answers.ts'
+import { listingSchema } from '../response-schemas.ts'
 import { component, integer, list, oneOf, string, strings, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
 
@@ -15,11 +15,11 @@ export const alertRowSchema = component('AlertRow', 'An alert that fires.', {
 })
 export type AlertRow = Shape<typeof alertRowSchema>
 
-export const alertsAnswerSchema = component('AlertsAnswer', 'The alerts that fire.', {
+export const alertsResponseSchema = component('AlertsResponse', 'The alerts that fire.', {
   ...listingSchema.properties,
   alerts: list(alertRowSchema, 'The critical alerts come first, then the newest.'),
 })
-export type AlertsAnswer = Shape<typeof alertsAnswerSchema>
+export type AlertsResponse = Shape<typeof alertsResponseSchema>
 
 const name = string('The name of the receiver.')
 
@@ -36,10 +36,10 @@ export const receiverRowSchema = component('ReceiverRow', 'A receiver of alerts.
 })
 export type ReceiverRow = Shape<typeof receiverRowSchema>
 
-export const receiversAnswerSchema = component('ReceiversAnswer', 'The receivers of alerts.', {
+export const receiversResponseSchema = component('ReceiversResponse', 'The receivers of alerts.', {
   receivers: list(receiverRowSchema),
 })
-export type ReceiversAnswer = Shape<typeof receiversAnswerSchema>
+export type ReceiversResponse = Shape<typeof receiversResponseSchema>
 
 export const receiverNameSchema = component('ReceiverName', 'The receiver that was changed.', {
   name,

@@ -1,5 +1,5 @@
 /**
- * The API's answers about the cluster, its machines and its units. Each schema is the one source of a type for the
+ * The API's responses about the cluster, its machines and its units. Each schema is the one source of a type for the
  * handlers, and of a component in the API document.
  */
 import * as Type from 'typebox'
@@ -34,17 +34,17 @@ export const desiredStateSchema = Type.Enum(['inactive', 'loaded', 'launched'], 
 const memberRoleField = oneOf(['voter', 'learner'], 'A learner has the log, but does not vote.')
 const machineRoleField = oneOf(['voter', 'learner', 'worker'], 'The current role of the machine.')
 
-export const healthAnswerSchema = component('HealthAnswer', 'Whether this node has a quorum.', {
+export const healthResponseSchema = component('HealthResponse', 'Whether this node has a quorum.', {
   ok: boolean('The same as `hasQuorum`.'),
   role: string('The role of this node in the Raft group, or `worker`.'),
   leader: nullable(integer('The member id of the leader; null when no leader is known.')),
   hasQuorum: boolean('This node is in contact with a majority of the voters.'),
 })
-export type HealthAnswer = Shape<typeof healthAnswerSchema>
+export type HealthResponse = Shape<typeof healthResponseSchema>
 
 export const stalenessSchema = Type.Union(
   [Type.Literal(false), Type.Object({ forMs: number('The least age of the data.') })],
-  { title: 'Staleness', description: 'False when the answer is current; otherwise its age.' },
+  { title: 'Staleness', description: 'False when the response is current; otherwise its age.' },
 )
 export type Staleness = Shape<typeof stalenessSchema>
 
@@ -164,11 +164,11 @@ export const publicEventSchema = component('PublicEvent', 'An event of the clust
 })
 export type PublicEvent = Shape<typeof publicEventSchema>
 
-export const eventsAnswerSchema = component('EventsAnswer', 'The latest events.', {
+export const eventsResponseSchema = component('EventsResponse', 'The latest events.', {
   ...listing,
   events: list(publicEventSchema, 'The oldest comes first.'),
 })
-export type EventsAnswer = Shape<typeof eventsAnswerSchema>
+export type EventsResponse = Shape<typeof eventsResponseSchema>
 
 export const bootRowSchema = component('BootRow', 'The latest network boot of one machine.', {
   mac: string('The MAC address of the network card that boots.'),
@@ -194,13 +194,13 @@ export const bootRowSchema = component('BootRow', 'The latest network boot of on
 })
 export type BootRow = Shape<typeof bootRowSchema>
 
-export const bootsAnswerSchema = component('BootsAnswer', 'The network boots of machines.', {
+export const bootsResponseSchema = component('BootsResponse', 'The network boots of machines.', {
   boots: list(bootRowSchema, 'The newest boot comes last.'),
   silentNodes: strings('The names of the boot nodes that did not answer.'),
 })
-export type BootsAnswer = Shape<typeof bootsAnswerSchema>
+export type BootsResponse = Shape<typeof bootsResponseSchema>
 
-export const powerOnAnswerSchema = component('PowerOnAnswer', 'The result of Wake-on-LAN.', {
+export const powerOnResponseSchema = component('PowerOnResponse', 'The result of Wake-on-LAN.', {
   machine: nullable(string('The id of the machine; null if it has never asked to join.')),
   name: machineNameField,
   isReady: boolean('The machine is on already, so nothing was sent.'),
@@ -208,20 +208,20 @@ export const powerOnAnswerSchema = component('PowerOnAnswer', 'The result of Wak
   links: strings('The links on which that node sent them.'),
   sentMs: time('A boot or a registration after this time shows that the machine is on.'),
 })
-export type PowerOnAnswer = Shape<typeof powerOnAnswerSchema>
+export type PowerOnResponse = Shape<typeof powerOnResponseSchema>
 
-export const nodeAnswerSchema = component(
-  'NodeAnswer',
+export const nodeResponseSchema = component(
+  'NodeResponse',
   'The node that received the request, even if it forwards other requests.',
   { machineId: machineIdField, name: machineNameField, version: string('The release of Jangada.') },
 )
-export type NodeAnswer = Shape<typeof nodeAnswerSchema>
+export type NodeResponse = Shape<typeof nodeResponseSchema>
 
 /** At a given revision, every node returns the same status, except for `node` and `stale`. */
 const statusHeadSchema = Type.Object({
   cluster: string('The id of the cluster.'),
   node: Type.Object(
-    { ...nodeAnswerSchema.properties, role: healthAnswerSchema.properties.role },
+    { ...nodeResponseSchema.properties, role: healthResponseSchema.properties.role },
     { description: 'The node that answers.' },
   ),
   leader: nullable(
@@ -315,12 +315,16 @@ const powerSchema = component(
   },
 )
 
-export const powerOffAnswerSchema = component('PowerOffAnswer', 'A machine that is switched off.', {
-  machine: machineIdField,
-  name: machineNameField,
-  power: powerSchema,
-})
-export type PowerOffAnswer = Shape<typeof powerOffAnswerSchema>
+export const powerOffResponseSchema = component(
+  'PowerOffResponse',
+  'A machine that is switched off.',
+  {
+    machine: machineIdField,
+    name: machineNameField,
+    power: powerSchema,
+  },
+)
+export type PowerOffResponse = Shape<typeof powerOffResponseSchema>
 
 export const machineDetailsSchema = component('MachineDetails', 'A machine of the cluster.', {
   ...machineRowSchema.properties,
@@ -332,7 +336,7 @@ export const machineDetailsSchema = component('MachineDetails', 'A machine of th
     'Empty when nothing is wrong.',
   ),
   statusSinceMs: time('When the machine got its status.'),
-  version: nodeAnswerSchema.properties.version,
+  version: nodeResponseSchema.properties.version,
   cpus: integer('The number of processors.'),
   memoryBytes: integer('The size of the memory.'),
   durable: boolean("The machine's state survives a restart."),
@@ -349,11 +353,15 @@ export const machineDetailsSchema = component('MachineDetails', 'A machine of th
 })
 export type MachineDetails = Shape<typeof machineDetailsSchema>
 
-export const machinesAnswerSchema = component('MachinesAnswer', 'The machines of the cluster.', {
-  ...listing,
-  machines: list(machineDetailsSchema),
-})
-export type MachinesAnswer = Shape<typeof machinesAnswerSchema>
+export const machinesResponseSchema = component(
+  'MachinesResponse',
+  'The machines of the cluster.',
+  {
+    ...listing,
+    machines: list(machineDetailsSchema),
+  },
+)
+export type MachinesResponse = Shape<typeof machinesResponseSchema>
 
 export const pendingMachineSchema = component('PendingMachine', 'A machine that asks to join.', {
   id: machineIdField,
@@ -370,11 +378,11 @@ export const pendingMachineSchema = component('PendingMachine', 'A machine that 
 })
 export type PendingMachine = Shape<typeof pendingMachineSchema>
 
-export const unitsAnswerSchema = component('UnitsAnswer', 'The states of all units.', {
+export const unitsResponseSchema = component('UnitsResponse', 'The states of all units.', {
   ...listing,
   units: list(unitRowSchema),
 })
-export type UnitsAnswer = Shape<typeof unitsAnswerSchema>
+export type UnitsResponse = Shape<typeof unitsResponseSchema>
 
 const unitFileRowSchema = component('UnitFileRow', 'A unit file, without its text.', {
   name: unitNameField,
@@ -396,11 +404,11 @@ const unitFileRowSchema = component('UnitFileRow', 'A unit file, without its tex
 })
 export type UnitFileRow = Shape<typeof unitFileRowSchema>
 
-export const unitFilesAnswerSchema = component('UnitFilesAnswer', 'All unit files.', {
+export const unitFilesResponseSchema = component('UnitFilesResponse', 'All unit files.', {
   ...listing,
   unitFiles: list(unitFileRowSchema),
 })
-export type UnitFilesAnswer = Shape<typeof unitFilesAnswerSchema>
+export type UnitFilesResponse = Shape<typeof unitFilesResponseSchema>
 
 const needsSchema = component('Needs', 'The resources that a unit reserves on its machine.', {
   memoryBytes: number(),
@@ -452,28 +460,34 @@ const unitSummarySchema = component('UnitSummary', 'The main facts of a unit fil
   rules: placementRulesSchema,
 })
 
-export const unitAnswerSchema = component('UnitAnswer', 'A unit with its file and its states.', {
-  ...listing,
-  name: unitNameField,
-  file: string('The unit file as it was submitted.'),
-  hash: hashField,
-  desired: desiredStateSchema,
-  submittedMs: time('When the file was submitted.'),
-  isTemplate: isTemplateField,
-  isGlobal: isGlobalField,
-  summary: nullable(unitSummarySchema, { description: 'Null if this node cannot read the file.' }),
-  problems: Type.Optional(
-    list(
-      Type.Object({ line: integer(), reason: string() }),
-      'Why the file would be refused if it were submitted now. The unit keeps the rules of the ' +
-        'release that accepted it. Older nodes omit this field.',
+export const unitResponseSchema = component(
+  'UnitResponse',
+  'A unit with its file and its states.',
+  {
+    ...listing,
+    name: unitNameField,
+    file: string('The unit file as it was submitted.'),
+    hash: hashField,
+    desired: desiredStateSchema,
+    submittedMs: time('When the file was submitted.'),
+    isTemplate: isTemplateField,
+    isGlobal: isGlobalField,
+    summary: nullable(unitSummarySchema, {
+      description: 'Null if this node cannot read the file.',
+    }),
+    problems: Type.Optional(
+      list(
+        Type.Object({ line: integer(), reason: string() }),
+        'Why the file would be refused if it were submitted now. The unit keeps the rules of the ' +
+          'release that accepted it. Older nodes omit this field.',
+      ),
     ),
-  ),
-  states: list(unitRowSchema),
-})
-export type UnitAnswer = Shape<typeof unitAnswerSchema>
+    states: list(unitRowSchema),
+  },
+)
+export type UnitResponse = Shape<typeof unitResponseSchema>
 
-export const unitChangeAnswerSchema = component('UnitChangeAnswer', 'A unit after a change.', {
+export const unitChangeResponseSchema = component('UnitChangeResponse', 'A unit after a change.', {
   name: unitNameField,
   desired: desiredStateSchema,
   hash: hashField,
@@ -482,27 +496,31 @@ export const unitChangeAnswerSchema = component('UnitChangeAnswer', 'A unit afte
   isTemplate: isTemplateField,
   isGlobal: isGlobalField,
 })
-export type UnitChangeAnswer = Shape<typeof unitChangeAnswerSchema>
+export type UnitChangeResponse = Shape<typeof unitChangeResponseSchema>
 
-export const whyAnswerSchema = component('WhyAnswer', 'Which machines may run a unit, and why.', {
-  ...listing,
-  unit: unitNameField,
-  desired: desiredStateSchema,
-  isPlaced: boolean('The unit is placed on a machine.'),
-  machines: list(
-    Type.Object({
-      id: machineIdField,
-      name: machineNameField,
-      address: addressField,
-      verdict: oneOf(['placed', 'possible', 'refused']),
-      reason: string('The reason for the verdict, for people.'),
-      remedy: Type.Optional(string('Only for `refused`: what an operator can do about it.')),
-      isTemporary: flag('The machine refuses the unit only for a while.'),
-      units: unitCountField,
-    }),
-  ),
-})
-export type WhyAnswer = Shape<typeof whyAnswerSchema>
+export const whyResponseSchema = component(
+  'WhyResponse',
+  'Which machines may run a unit, and why.',
+  {
+    ...listing,
+    unit: unitNameField,
+    desired: desiredStateSchema,
+    isPlaced: boolean('The unit is placed on a machine.'),
+    machines: list(
+      Type.Object({
+        id: machineIdField,
+        name: machineNameField,
+        address: addressField,
+        verdict: oneOf(['placed', 'possible', 'refused']),
+        reason: string('The reason for the verdict, for people.'),
+        remedy: Type.Optional(string('Only for `refused`: what an operator can do about it.')),
+        isTemporary: flag('The machine refuses the unit only for a while.'),
+        units: unitCountField,
+      }),
+    ),
+  },
+)
+export type WhyResponse = Shape<typeof whyResponseSchema>
 
 const planRowSchema = component('PlanRow', 'The planned change of one unit on one machine.', {
   unit: unitNameField,
@@ -519,12 +537,12 @@ const planRowSchema = component('PlanRow', 'The planned change of one unit on on
 })
 export type PlanRow = Shape<typeof planRowSchema>
 
-export const planAnswerSchema = component(
-  'PlanAnswer',
+export const planResponseSchema = component(
+  'PlanResponse',
   'The changes that the files would cause. Nothing has changed yet.',
   { ...listing, rows: list(planRowSchema) },
 )
-export type PlanAnswer = Shape<typeof planAnswerSchema>
+export type PlanResponse = Shape<typeof planResponseSchema>
 
 const rolePreferenceSchema = Type.Enum(['auto', 'voter', 'worker'], {
   title: 'RolePreference',
@@ -539,14 +557,18 @@ const memberDetailsSchema = component('MemberDetails', "A member, and its machin
 })
 export type MemberDetails = Shape<typeof memberDetailsSchema>
 
-export const membersAnswerSchema = component('MembersAnswer', 'The members of the Raft group.', {
-  ...listing,
-  members: list(memberDetailsSchema),
-})
-export type MembersAnswer = Shape<typeof membersAnswerSchema>
+export const membersResponseSchema = component(
+  'MembersResponse',
+  'The members of the Raft group.',
+  {
+    ...listing,
+    members: list(memberDetailsSchema),
+  },
+)
+export type MembersResponse = Shape<typeof membersResponseSchema>
 
-export const preferenceAnswerSchema = component(
-  'PreferenceAnswer',
+export const preferenceResponseSchema = component(
+  'PreferenceResponse',
   'The preferred role of a machine. The leader changes the current role later.',
   {
     id: machineIdField,
@@ -555,7 +577,7 @@ export const preferenceAnswerSchema = component(
     role: machineRoleField,
   },
 )
-export type PreferenceAnswer = Shape<typeof preferenceAnswerSchema>
+export type PreferenceResponse = Shape<typeof preferenceResponseSchema>
 
 const quorumRowSchema = component(
   'QuorumRow',
@@ -573,7 +595,7 @@ const quorumRowSchema = component(
 )
 export type QuorumRow = Shape<typeof quorumRowSchema>
 
-export const quorumAnswerSchema = component('QuorumAnswer', 'The state of the quorum.', {
+export const quorumResponseSchema = component('QuorumResponse', 'The state of the quorum.', {
   ...listing,
   summary: string('The state as one line of text.'),
   voters: integer('The number of voters.'),
@@ -586,7 +608,7 @@ export const quorumAnswerSchema = component('QuorumAnswer', 'The state of the qu
   pendingChange: string('The change that the leader cannot make yet; empty when nothing waits.'),
   members: list(quorumRowSchema),
 })
-export type QuorumAnswer = Shape<typeof quorumAnswerSchema>
+export type QuorumResponse = Shape<typeof quorumResponseSchema>
 
 export const registryRowSchema = component(
   'RegistryRow',
@@ -611,7 +633,7 @@ export const secretRowSchema = component(
 )
 export type SecretRow = Shape<typeof secretRowSchema>
 
-export const caAnswerSchema = component('CaAnswer', 'The CA of the cluster.', {
+export const caResponseSchema = component('CaResponse', 'The CA of the cluster.', {
   certificatePem: string('The certificate of the CA.'),
   keyHash: string("The hash of the CA's key. New tokens contain it as their pin."),
   createdMs: time('When the CA was created.'),
@@ -628,10 +650,10 @@ export const caAnswerSchema = component('CaAnswer', 'The CA of the cluster.', {
     }),
   ),
 })
-export type CaAnswer = Shape<typeof caAnswerSchema>
+export type CaResponse = Shape<typeof caResponseSchema>
 
 export const caRotatedSchema = component('CaRotated', 'The CA after a request to rotate it.', {
-  ...caAnswerSchema.properties,
+  ...caResponseSchema.properties,
   isNewRotation: boolean('False when a previous rotation is still in progress.'),
 })
 export type CaRotated = Shape<typeof caRotatedSchema>
@@ -662,11 +684,11 @@ const tokenRowSchema = component('TokenRow', 'A token, without its secret.', {
 })
 export type TokenRow = Shape<typeof tokenRowSchema>
 
-export const tokensAnswerSchema = component('TokensAnswer', 'All tokens.', {
+export const tokensResponseSchema = component('TokensResponse', 'All tokens.', {
   tokens: list(tokenRowSchema),
   silentMachines: silentMachinesField,
 })
-export type TokensAnswer = Shape<typeof tokensAnswerSchema>
+export type TokensResponse = Shape<typeof tokensResponseSchema>
 
 export const tokenCreatedSchema = component('TokenCreated', 'A new token.', {
   token: string('The secret token. It is shown only once.'),
@@ -682,11 +704,11 @@ const userRowSchema = component('UserRow', 'A person or program with a certifica
 })
 export type UserRow = Shape<typeof userRowSchema>
 
-export const usersAnswerSchema = component('UsersAnswer', 'All users.', {
+export const usersResponseSchema = component('UsersResponse', 'All users.', {
   users: list(userRowSchema),
   silentMachines: silentMachinesField,
 })
-export type UsersAnswer = Shape<typeof usersAnswerSchema>
+export type UsersResponse = Shape<typeof usersResponseSchema>
 
 export const userCreatedSchema = component('UserCreated', 'A new user.', {
   name: userRowSchema.properties.name,
@@ -714,8 +736,8 @@ export const imageRowSchema = component('ImageRow', 'A system image that machine
 })
 export type ImageRow = Shape<typeof imageRowSchema>
 
-export const versionAnswerSchema = component('VersionAnswer', 'The release of this node.', {
-  version: nodeAnswerSchema.properties.version,
+export const versionResponseSchema = component('VersionResponse', 'The release of this node.', {
+  version: nodeResponseSchema.properties.version,
   cluster: statusHeadSchema.properties.cluster,
   settings: nullable(
     Type.Object(
@@ -727,7 +749,7 @@ export const versionAnswerSchema = component('VersionAnswer', 'The release of th
     ),
   ),
 })
-export type VersionAnswer = Shape<typeof versionAnswerSchema>
+export type VersionResponse = Shape<typeof versionResponseSchema>
 
 export const volumeRowSchema = component('VolumeRow', 'A named volume on one machine.', {
   name: string('The name of the volume.'),
@@ -740,13 +762,13 @@ export const volumeRowSchema = component('VolumeRow', 'A named volume on one mac
 })
 export type VolumeRow = Shape<typeof volumeRowSchema>
 
-export const volumesAnswerSchema = component('VolumesAnswer', 'All named volumes.', {
+export const volumesResponseSchema = component('VolumesResponse', 'All named volumes.', {
   ...listing,
   volumes: list(volumeRowSchema),
 })
-export type VolumesAnswer = Shape<typeof volumesAnswerSchema>
+export type VolumesResponse = Shape<typeof volumesResponseSchema>
 
-export const connectAnswerSchema = component('ConnectAnswer', 'The machine that answered.', {
+export const connectResponseSchema = component('ConnectResponse', 'The machine that answered.', {
   machine: machineIdField,
 })
-export type ConnectAnswer = Shape<typeof connectAnswerSchema>
+export type ConnectResponse = Shape<typeof connectResponseSchema>

@@ -1,4 +1,4 @@
-/** The requests and answers about jobs. */
+/** The requests and responses about jobs. */
 import * as Type from 'typebox'
 import {
   jobHistorySchema,
@@ -7,8 +7,8 @@ import {
   jobStates,
   storedTableSchema,
 } from '../../../core/records/job-schemas.ts'
-import { listingSchema } from '../answers.ts'
-import { errorBodySchema } from '../error-answers.ts'
+import { listingSchema } from '../response-schemas.ts'
+import { errorBodySchema } from '../error-responses.ts'
 import {
   boolean,
   component,
@@ -51,7 +51,7 @@ export type JobSettings = Shape<typeof jobSettingsSchema>
 export const newJobSchema = component('NewJob', 'The file, the table and the settings of a job.', {
   ...fieldsOf(jobSpecSchema, {
     file: 'The unit file of a container.',
-    table: 'The answer of `uploadJobTable`, or a range. If absent, the job has one row.',
+    table: 'The response of `uploadJobTable`, or a range. If absent, the job has one row.',
   }),
   fileName: Type.Optional(
     Type.String({ maxLength: 256, description: 'The name of the file in errors and warnings.' }),
@@ -95,23 +95,27 @@ export const jobSummarySchema = component('JobSummary', 'A job and its progress.
 })
 export type JobSummary = Shape<typeof jobSummarySchema>
 
-export const jobsAnswerSchema = component('JobsAnswer', 'The jobs of the cluster.', {
+export const jobsResponseSchema = component('JobsResponse', 'The jobs of the cluster.', {
   ...listingSchema.properties,
   jobs: list(jobSummarySchema, 'The newest job comes first.'),
 })
-export type JobsAnswer = Shape<typeof jobsAnswerSchema>
+export type JobsResponse = Shape<typeof jobsResponseSchema>
 
-export const jobAnswerSchema = component('JobAnswer', 'A job with its settings and its history.', {
-  ...listingSchema.properties,
-  job: jobSummarySchema,
-  settings: jobSettingsSchema,
-  file: string('The unit file. Empty for the scope `monitor`.'),
-  columns: strings('The columns of the table. Empty for the scope `monitor`.'),
-  history: fieldsOf(jobHistorySchema, {
-    samples: 'The counts of rows over the time of the current round, oldest first.',
-  }).samples,
-})
-export type JobAnswer = Shape<typeof jobAnswerSchema>
+export const jobResponseSchema = component(
+  'JobResponse',
+  'A job with its settings and its history.',
+  {
+    ...listingSchema.properties,
+    job: jobSummarySchema,
+    settings: jobSettingsSchema,
+    file: string('The unit file. Empty for the scope `monitor`.'),
+    columns: strings('The columns of the table. Empty for the scope `monitor`.'),
+    history: fieldsOf(jobHistorySchema, {
+      samples: 'The counts of rows over the time of the current round, oldest first.',
+    }).samples,
+  },
+)
+export type JobResponse = Shape<typeof jobResponseSchema>
 
 export const jobChangeSchema = component('JobChange', 'The job after a change.', {
   job: jobSummarySchema,

@@ -1,5 +1,5 @@
 /**
- * Limits the answers of one listener that their clients have not read yet. Long answers are passed to the
+ * Limits the responses of one listener that their clients have not read yet. Long responses are passed to the
  * socket in slices, as fast as the client reads them: this shows whether a client makes progress, and TLS
  * encrypts only what is about to be sent.
  */
@@ -13,34 +13,34 @@ import type { OnLimit } from './client-limits.ts'
 import { plainAddress } from './limited-server.ts'
 import { SharedBandwidth } from './shared-bandwidth.ts'
 
-export interface AnswerLimits {
-  /** A client that accepts no part of its answer for this long is disconnected. */
+export interface ResponseLimits {
+  /** A client that accepts no part of its response for this long is disconnected. */
   readonly stalledMs: number
   /** The same for endless streams, such as the output of a unit, which a user may read in a pager. */
   readonly stalledStreamMs: number
-  /** The limit for the unread answers of all clients together. */
+  /** The limit for the unread responses of all clients together. */
   readonly unreadBytesMax: number
-  /** The limit for the unread answers of one remote address. */
+  /** The limit for the unread responses of one remote address. */
   readonly unreadBytesPerAddress: number
   /**
-   * When there is no room for another answer, clients that have read nothing for this long are disconnected.
+   * When there is no room for another response, clients that have read nothing for this long are disconnected.
    */
   readonly slowAfterMs: number
-  /** The interval at which the limits are checked while there are unread answers. */
+  /** The interval at which the limits are checked while there are unread responses. */
   readonly checkEveryMs: number
   /**
-   * The limit for the long answers to all clients without authentication together. Files that machines boot
+   * The limit for the long responses to all clients without authentication together. Files that machines boot
    * are not limited.
    */
   readonly anonymousBytesPerSecond: number
 }
 
-/** A longer answer, or piece of a stream, is passed to the socket in slices of this size. */
+/** A longer response, or piece of a stream, is passed to the socket in slices of this size. */
 const sliceBytes = 65_536
 /** The same for files. Each slice costs a system call and wakes the client. */
 const fileSliceBytes = 262_144
 
-interface Answer {
+interface PendingResponse {
   readonly raw: ServerResponse
   readonly address: string
   readonly stalledMs: number
@@ -49,7 +49,7 @@ interface Answer {
    * it gets a value after a long wait.
    */
   progressMs: number
-  /** The part of the answer that is in memory for this client alone, and not in its socket yet. */
+  /** The part of the response that is in memory for this client alone, and not in its socket yet. */
   heldBytes: number
   readonly isFile: boolean
 }
@@ -61,14 +61,14 @@ interface TrackOptions {
   readonly isFile?: boolean
 }
 
-export class HttpAnswers {
-  readonly #limits: AnswerLimits
+export class HttpResponses {
+  readonly #limits: ResponseLimits
   readonly #onLimit: OnLimit
   readonly #anonymousBandwidth: SharedBandwidth
-  readonly #answers = new Set<Answer>()
+  readonly #responses = new Set<PendingResponse>()
   #timer: NodeJS.Timeout | undefined
 
-  constructor(limits: AnswerLimits, onLimit: OnLimit) {
+  constructor(limits: ResponseLimits, onLimit: OnLimit) {
     this.#limits = limits
     this.#onLimit = onLimit
     this.#anonymousBandwidth = new SharedBandwidth(limits.anonymousBytesPerSecond / sliceBytes)
@@ -92,7 +92,7 @@ export class HttpAnswers {
       return done(null, payload)
     }
     const heldBytes = heldBytesOf(request, payload)
-    // An answer to a write is sent in any case, because the write has happened.
+    // A response to a write is sent in any case, because the write has happened.
     if (heldBytes > 0 && request.method === 'GET' && !this.#hasRoom(address, heldBytes)) {
       this.#onLimit('unread-bytes', address)
       if (payload instanceof Readable) payload.destroy()
@@ -131,15 +131,15 @@ export class HttpAnswers {
     }: TrackOptions = {},
   ): void {
     const progressMs = performance.now()
-    const answer: Answer = { raw, address, stalledMs, progressMs, heldBytes, isFile }
+    const response: PendingResponse = { raw, address, stalledMs, progressMs, heldBytes, isFile }
     stream?.on('data', ({ length }: { readonly length: number }) => {
-      answer.progressMs = performance.now()
-      answer.heldBytes = Math.max(0, answer.heldBytes - length)
+      response.progressMs = performance.now()
+      response.heldBytes = Math.max(0, response.heldBytes - length)
     })
-    this.#answers.add(answer)
+    this.#responses.add(response)
     raw.once('close', () => {
-      this.#answers.delete(answer)
-      if (this.#answers.size > 0) return
+      this.#responses.delete(response)
+      if (this.#responses.size > 0) return
       clearInterval(this.#timer)
       this.#timer = undefined
     })
@@ -148,46 +148,46 @@ export class HttpAnswers {
 
   #check(): void {
     const nowMs = performance.now()
-    for (const answer of this.#answers) {
-      const isStalled = nowMs - answer.progressMs >= answer.stalledMs
-      if (isStalled && unreadBytes(answer) > 0) this.#disconnect(answer, 'no-progress')
+    for (const response of this.#responses) {
+      const isStalled = nowMs - response.progressMs >= response.stalledMs
+      if (isStalled && unreadBytes(response) > 0) this.#disconnect(response, 'no-progress')
     }
-    this.#makeRoom([...this.#answers], 0, this.#limits.unreadBytesMax)
+    this.#makeRoom([...this.#responses], 0, this.#limits.unreadBytesMax)
   }
 
   #hasRoom(address: string, bytes: number): boolean {
     const { unreadBytesMax, unreadBytesPerAddress } = this.#limits
-    const sameAddress = [...this.#answers].filter((answer) => answer.address === address)
+    const sameAddress = [...this.#responses].filter((response) => response.address === address)
     return (
       this.#makeRoom(sameAddress, bytes, unreadBytesPerAddress) &&
-      this.#makeRoom([...this.#answers], bytes, unreadBytesMax)
+      this.#makeRoom([...this.#responses], bytes, unreadBytesMax)
     )
   }
 
   /**
-   * Disconnects slow clients, those with the longest answers first, until there is room for `bytes`. A single
-   * answer may be longer than the limit.
+   * Disconnects slow clients, those with the longest responses first, until there is room for `bytes`. A single
+   * response may be longer than the limit.
    */
-  #makeRoom(answers: readonly Answer[], bytes: number, bytesMax: number): boolean {
-    let unread = answers.reduce((sum, answer) => sum + unreadBytes(answer), 0)
+  #makeRoom(responses: readonly PendingResponse[], bytes: number, bytesMax: number): boolean {
+    let unread = responses.reduce((sum, response) => sum + unreadBytes(response), 0)
     const hasRoom = (): boolean => unread === 0 || unread + bytes <= bytesMax
     if (hasRoom()) return true
     const slowSinceMs = performance.now() - this.#limits.slowAfterMs
-    const slowAnswers = answers
-      .filter((answer) => answer.progressMs <= slowSinceMs && unreadBytes(answer) > 0)
+    const slowResponses = responses
+      .filter((response) => response.progressMs <= slowSinceMs && unreadBytes(response) > 0)
       .toSorted((a, b) => unreadBytes(b) - unreadBytes(a))
-    for (const answer of slowAnswers) {
-      unread -= unreadBytes(answer)
-      this.#disconnect(answer, 'unread-bytes')
+    for (const response of slowResponses) {
+      unread -= unreadBytes(response)
+      this.#disconnect(response, 'unread-bytes')
       if (hasRoom()) return true
     }
     return false
   }
 
-  #disconnect(answer: Answer, limit: Parameters<OnLimit>[0]): void {
-    this.#answers.delete(answer)
-    answer.raw.destroy()
-    this.#onLimit(limit, answer.address)
+  #disconnect(response: PendingResponse, limit: Parameters<OnLimit>[0]): void {
+    this.#responses.delete(response)
+    response.raw.destroy()
+    this.#onLimit(limit, response.address)
   }
 }
 
@@ -195,17 +195,17 @@ const isFileRequest = ({ routeOptions }: FastifyRequest): boolean =>
   routeOptions.config.sendsFiles === true
 
 /**
- * A download counts as one small slice, because otherwise 64 booting machines would leave no room for other answers.
+ * A download counts as one small slice, because otherwise 64 booting machines would leave no room for other responses.
  * So downloads can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
  */
-function unreadBytes({ raw, heldBytes, isFile }: Answer): number {
+function unreadBytes({ raw, heldBytes, isFile }: PendingResponse): number {
   const queuedBytes = raw.socket?.writableLength ?? 0
   return heldBytes + (isFile ? Math.min(queuedBytes, sliceBytes) : queuedBytes)
 }
 
 /**
- * The bytes in memory for this answer alone: its text, or what the handler declared for a stream. A
- * `Uint8Array` may be shared by many answers.
+ * The bytes in memory for this response alone: its text, or what the handler declared for a stream. A
+ * `Uint8Array` may be shared by many responses.
  */
 const heldBytesOf = (request: FastifyRequest, payload: Readable | string | Uint8Array): number =>
   typeof payload === 'string' ? payload.length : (request.heldBytes ?? 0)
@@ -228,18 +228,18 @@ function* slicesOf(payload: string | Uint8Array, bytes = sliceBytes): Generator<
 /**
  * Yields the first slice immediately, and each later one as soon as `bandwidth` allows it. If the first slice
  * waited too, a client could send request after request on the same connection, and all of them would wait
- * here: Node stops reading requests from a connection only while an answer in it is not sent completely.
+ * here: Node stops reading requests from a connection only while a response in it is not sent completely.
  */
 async function* sendInTurns(
   slices: Iterable<Uint8Array>,
   bandwidth: SharedBandwidth,
-  answer: ServerResponse,
+  response: ServerResponse,
 ): AsyncGenerator<Uint8Array> {
   let isFirst = true
   for (const slice of slices) {
-    if (!isFirst) await bandwidth.takeTurn(() => answer.closed)
+    if (!isFirst) await bandwidth.takeTurn(() => response.closed)
     isFirst = false
-    if (answer.closed) return
+    if (response.closed) return
     yield slice
   }
 }
@@ -248,7 +248,7 @@ async function* sendInTurns(
 const isHighSurrogate = (unit: number): boolean => unit >= 0xd800 && unit <= 0xdbff
 
 /**
- * Divides `chunks` into slices for the answer to `request`. Calling `return` on the result also ends `chunks`,
+ * Divides `chunks` into slices for the response to `request`. Calling `return` on the result also ends `chunks`,
  * even during a read.
  */
 export function toSlices(
@@ -281,7 +281,7 @@ export function toSlices(
 const overloadedError = (address: string): JangadaError =>
   new JangadaError(
     'JGD_OVERLOADED',
-    `clients have not read their earlier answers, at ${address} or elsewhere`,
+    `clients have not read their earlier responses, at ${address} or elsewhere`,
     {
       hint: 'read them first or try again in a moment, or request less: many lists have a "limit"',
     },

@@ -16,6 +16,6 @@ export const errorBodySchema = component('ErrorBody', 'An error, with the next s
   details: Type.Optional(Type.Unknown({ description: 'More facts, depending on the code.' })),
 })
 
-export const errorAnswerSchema = component('ErrorAnswer', 'The request has failed.', {
+export const errorResponseSchema = component('ErrorResponse', 'The request has failed.', {
   error: errorBodySchema,
 })

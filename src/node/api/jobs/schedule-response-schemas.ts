@@ -1,11 +1,11 @@
-/** The requests and answers about schedules. */
+/** The requests and responses about schedules. */
 import * as Type from 'typebox'
 import { jobStates } from '../../../core/records/job-schemas.ts'
 import { runOutcomes, scheduleSettingsSchema } from '../../../core/records/schedule-schemas.ts'
-import { listingSchema } from '../answers.ts'
+import { listingSchema } from '../response-schemas.ts'
 import { boolean, component, fieldsOf, list, oneOf, string, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
-import { jobWarningsSchema, newJobSchema } from './answers.ts'
+import { jobWarningsSchema, newJobSchema } from './response-schemas.ts'
 
 const settingsFields = fieldsOf(scheduleSettingsSchema, {
   cron: 'A cron expression with five fields. An optional sixth field for the seconds goes in front.',
@@ -44,10 +44,14 @@ export const scheduleRowSchema = component('Schedule', 'A schedule with its next
 })
 export type ScheduleRow = Shape<typeof scheduleRowSchema>
 
-export const schedulesAnswerSchema = component('SchedulesAnswer', 'The schedules of the cluster.', {
-  ...listingSchema.properties,
-  schedules: list(scheduleRowSchema, 'Sorted by name.'),
-})
+export const schedulesResponseSchema = component(
+  'SchedulesResponse',
+  'The schedules of the cluster.',
+  {
+    ...listingSchema.properties,
+    schedules: list(scheduleRowSchema, 'Sorted by name.'),
+  },
+)
 
 export const scheduleChangeSchema = component('ScheduleChange', 'The schedule after a change.', {
   schedule: scheduleRowSchema,

@@ -1,8 +1,8 @@
 /** The response schemas of the routes for projects, blobs and builds. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/project-schemas.ts'
-import { listingSchema, unitNameField, unitRowSchema } from '../answers.ts'
-import { errorBodySchema } from '../error-answers.ts'
+import { listingSchema, unitNameField, unitRowSchema } from '../response-schemas.ts'
+import { errorBodySchema } from '../error-responses.ts'
 import { boolean, component, fieldsOf, integer, list } from '../fields.ts'
 import { oneOf, string, strings, time } from '../fields.ts'
 import type { Shape } from '../responses.ts'
@@ -51,18 +51,18 @@ const projectRowSchema = component('ProjectRow', 'A set of units that are deploy
 })
 export type ProjectRow = Shape<typeof projectRowSchema>
 
-export const projectsAnswerSchema = component('ProjectsAnswer', 'Projects with their units.', {
+export const projectsResponseSchema = component('ProjectsResponse', 'Projects with their units.', {
   ...listingSchema.properties,
   projects: list(projectRowSchema),
 })
-export type ProjectsAnswer = Shape<typeof projectsAnswerSchema>
+export type ProjectsResponse = Shape<typeof projectsResponseSchema>
 
-export const revisionAnswerSchema = component('RevisionAnswer', 'A revision of a project.', {
+export const revisionResponseSchema = component('RevisionResponse', 'A revision of a project.', {
   number: revisionNumberField,
   services: list(serviceSchema),
   autoscaled: strings('The services with an autoscaler. A deployment keeps their `replicas`.'),
 })
-export type RevisionAnswer = Shape<typeof revisionAnswerSchema>
+export type RevisionResponse = Shape<typeof revisionResponseSchema>
 
 const deployedUnitSchema = component('DeployedUnit', 'The change of a unit in a deployment.', {
   name: unitNameField,
@@ -75,11 +75,11 @@ const deployedUnitSchema = component('DeployedUnit', 'The change of a unit in a 
 })
 export type DeployedUnit = Shape<typeof deployedUnitSchema>
 
-export const deploymentAnswerSchema = component('DeploymentAnswer', 'A changed project.', {
+export const deploymentResponseSchema = component('DeploymentResponse', 'A changed project.', {
   number: integer('The number of the current revision; 0 after the project was removed.'),
   units: list(deployedUnitSchema),
 })
-export type DeploymentAnswer = Shape<typeof deploymentAnswerSchema>
+export type DeploymentResponse = Shape<typeof deploymentResponseSchema>
 
 export const buildLineSchema = Type.Union(
   [
