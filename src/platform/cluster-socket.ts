@@ -57,14 +57,14 @@ class RequestQueue {
   /** Rejects only after a bug. */
   #last: Promise<void> = Promise.resolve()
 
-  add(response: ServerResponse, respond: () => void): void {
+  add(response: ServerResponse, handleRequest: () => void): void {
     // Node gives a response its socket only when the response before it has ended. So a missing socket means a
     // pipelined request. Refuse it, or one connection could queue any number of requests.
     if (response.socket === null) return void response.req.socket.destroy()
     this.#last = this.#last.then(async () => {
       if (response.req.socket.destroyed) return
       const startMs = performance.now()
-      respond()
+      handleRequest()
       await setTimeout(pauseFactor * (performance.now() - startMs))
     })
   }

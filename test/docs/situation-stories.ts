@@ -201,7 +201,10 @@ const power: readonly Story[] = [
         after: 'eventually grep -q Ctrl-C woken',
       },
       'jangada power off': { prints: /n4 is off/ },
-      'jangada power on': { prints: /n4 boots/, after: `eventually grep -q 'n4 was woken' woken` },
+      'jangada power on': {
+        prints: /n4 started booting/,
+        after: `eventually grep -q 'n4 was woken' woken`,
+      },
       // A machine that cannot enable Wake-on-LAN needs `--force`.
       'jangada power off n4 --force': {
         on: 'computer',
