@@ -79,7 +79,7 @@ export class ByteWriter {
   latin1(text: string): void {
     this.varint(text.length)
     this.#reserve(text.length)
-    for (let i = 0; i < text.length; i += 1) this.#bytes[this.#length + i] = text.charCodeAt(i)
+    Buffer.prototype.latin1Write.call(this.#bytes, text, this.#length, text.length)
     this.#length += text.length
   }
 

@@ -788,7 +788,7 @@ export class ClusterCore {
     return new ListedKeys(() => freshness.isUpToDate(), closeUnlisted)
   }
 
-  #knownMembers(): KnownMember[] {
+  #knownMembers(): readonly KnownMember[] {
     const inLocalStore = this.#replica.store?.knownMembers() ?? []
     return inLocalStore.length > 0 ? inLocalStore : this.#members.values.map(toKnownMember)
   }

@@ -99,12 +99,12 @@ export class EffectQueue {
     return {
       kind: 'append',
       token,
-      ...(hasNewHardState ? { hardState } : {}),
-      ...(truncateFrom === undefined ? {} : { truncateFrom }),
       entries,
-      ...(snapshot === undefined ? {} : { snapshot }),
       mustSync: hasNewTermOrVote || entries.length > 0 || snapshot !== undefined,
       whenDurable: waiting.filter((message) => message.to !== state.id),
+      ...(hasNewHardState && { hardState }),
+      ...(truncateFrom !== undefined && { truncateFrom }),
+      ...(snapshot !== undefined && { snapshot }),
     }
   }
 }

@@ -118,9 +118,6 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
   const address = labels['jangada.overlay-address'] ?? ''
   const networks = labels['jangada.overlay-networks']?.split(',') ?? []
   return {
-    ...(parseIpv4(address) !== undefined && { overlay: { address, networks } }),
-    ...(engineInstance !== '' && { engineInstance }),
-    ...(fenceGraceMs === undefined ? {} : { fenceGraceMs }),
     clusterId,
     unit: unit as UnitName,
     generation: generation as Generation,
@@ -128,6 +125,9 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
     bootId: labels['jangada.boot'] ?? '',
     restarts,
     stop: { before: before.split(',').filter(Boolean), signal: signal || undefined, graceMs },
+    ...(parseIpv4(address) !== undefined && { overlay: { address, networks } }),
+    ...(engineInstance !== '' && { engineInstance }),
+    ...(fenceGraceMs === undefined ? {} : { fenceGraceMs }),
   }
 }
 

@@ -12,6 +12,8 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
   /** Undefined until the first list has arrived. */
   revision: Revision | undefined
   readonly #onChange: () => void
+  /** Invariant: undefined, or the values of `#items`. Controllers read them several times a second. */
+  #values: readonly T[] | undefined
 
   constructor(kind: RecordKind<T, Parts>, onChange: () => void) {
     this.kind = kind
@@ -23,7 +25,8 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
   }
 
   get values(): readonly T[] {
-    return [...this.items.values()].map(({ value }) => value)
+    this.#values ??= [...this.#items.values()].map(({ value }) => value)
+    return this.#values
   }
 
   get(...parts: Parts): Stored<T> | undefined {
@@ -45,6 +48,7 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
 
   protected replace(records: Map<string, Stored<T>>, at: Revision): void {
     this.#items = records
+    this.#values = undefined
     this.revision = at
     this.#onChange()
   }
@@ -55,6 +59,7 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
       if (stored !== undefined) this.#items.set(stored.key, stored)
       else this.#items.delete(event.kind === 'put' ? event.item.key : event.key)
     }
+    this.#values = undefined
     this.revision = at
     this.#onChange()
   }

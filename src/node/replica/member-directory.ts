@@ -2,6 +2,7 @@
 import { type MemberId, memberId, type Revision } from '../../base/ids.ts'
 import { members } from '../../core/records/keyspace.ts'
 import type { MemberRecord } from '../../core/records/schemas.ts'
+import type { Store } from '../../core/store/store.ts'
 import type { KeyValue } from '../../core/store/types.ts'
 
 export interface KnownMember {
@@ -15,17 +16,22 @@ interface CachedMember {
 }
 
 /**
- * Caches parsed member records, because sending a message to a member requires looking up its machine. `read`
+ * Caches parsed member records, because sending a message to a member requires looking up its machine. `readAll`
  * replaces the whole cache, which evicts the members that no longer exist.
  */
 export class MemberDirectory {
   #cache = new Map<string, CachedMember>()
+  /** The last result of `readAll`, which every heartbeat needs. */
+  #all: { readonly revision: Revision; readonly members: readonly KnownMember[] } | undefined
 
   /**
-   * `items` must always come from the same cluster, because the cache identifies a value by its key and
+   * `store` must always belong to the same cluster, because the cache identifies a value by its key and
    * revision.
    */
-  read(items: readonly KeyValue[]): KnownMember[] {
+  readAll(store: Pick<Store, 'range' | 'revision'>): readonly KnownMember[] {
+    if (this.#all?.revision === store.revision) return this.#all.members
+    const response = store.range(members.range)
+    const items = response.kind === 'range' ? response.result.items : []
     const cache = new Map<string, CachedMember>()
     const all: KnownMember[] = []
     for (const item of items) {
@@ -34,6 +40,7 @@ export class MemberDirectory {
       if (known !== undefined) all.push(known)
     }
     this.#cache = cache
+    this.#all = { revision: store.revision, members: all }
     return all
   }
 

@@ -158,9 +158,8 @@ export class MemberStore extends StoreWrites {
   }
 
   /** All members with a record in the store, including those that are no longer in the configuration. */
-  knownMembers(): KnownMember[] {
-    const response = this.#member.store.range(members.range)
-    return response.kind === 'range' ? this.#directory.read(response.result.items) : []
+  knownMembers(): readonly KnownMember[] {
+    return this.#directory.readAll(this.#member.store)
   }
 
   machineOf(id: MemberId): string | undefined {

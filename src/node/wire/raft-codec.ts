@@ -5,7 +5,14 @@
 import { assertNever } from '../../base/assert.ts'
 import { type ByteReader, MalformedBytesError, readWhole } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
-import { index, type Index, memberId, type MemberId, term, type Term } from '../../base/ids.ts'
+import {
+  index,
+  type Index,
+  memberId,
+  type MemberId,
+  term as toTerm,
+  type Term,
+} from '../../base/ids.ts'
 import type { Entry, Message, ReadId, Session } from '../../core/raft/types.ts'
 import { decodeEntries, encodeEntries } from '../wal/entry-codec.ts'
 
@@ -103,7 +110,7 @@ function readMessage(reader: ByteReader): FramedMessage {
 }
 
 const readIndex = (reader: ByteReader): Index => index(reader.varint())
-const readTerm = (reader: ByteReader): Term => term(reader.varint())
+const readTerm = (reader: ByteReader): Term => toTerm(reader.varint())
 const readSession = (reader: ByteReader): Session => reader.varint() as Session
 const readReadId = (reader: ByteReader): ReadId => reader.varint() as ReadId
 const readFlag = (reader: ByteReader): boolean => reader.count(1) === 1
@@ -124,86 +131,111 @@ type ReadBody<K extends FramedMessage['kind']> = (
   reader: ByteReader,
 ) => Extract<FramedMessage, { kind: K }>
 
-/** Reads the remaining fields of each kind, in the order in which they are written. */
+/**
+ * Reads the remaining fields of each kind, in the order in which they are written. The head is not copied with `...`,
+ * because V8 then builds the object one property at a time.
+ */
 const bodies: { readonly [K in FramedMessage['kind']]: ReadBody<K> } = {
-  append: (head, reader) => ({
+  append: ({ from, to, term }, reader) => ({
     kind: 'append',
-    ...head,
+    from,
+    to,
+    term,
     session: readSession(reader),
     prevIndex: readIndex(reader),
     prevTerm: readTerm(reader),
     commit: readIndex(reader),
     entries: readEntries(reader),
   }),
-  appendAccepted: (head, reader) => ({
+  appendAccepted: ({ from, to, term }, reader) => ({
     kind: 'appendAccepted',
-    ...head,
+    from,
+    to,
+    term,
     session: readSession(reader),
     match: readIndex(reader),
   }),
-  appendRejected: (head, reader) => ({
+  appendRejected: ({ from, to, term }, reader) => ({
     kind: 'appendRejected',
-    ...head,
+    from,
+    to,
+    term,
     session: readSession(reader),
     rejected: readIndex(reader),
     hintIndex: readIndex(reader),
     hintTerm: readTerm(reader),
   }),
-  heartbeat: (head, reader) => ({
+  heartbeat: ({ from, to, term }, reader) => ({
     kind: 'heartbeat',
-    ...head,
+    from,
+    to,
+    term,
     session: readSession(reader),
     commit: readIndex(reader),
     readRound: reader.varint(),
   }),
-  heartbeatResponse: (head, reader) => ({
+  heartbeatResponse: ({ from, to, term }, reader) => ({
     kind: 'heartbeatResponse',
-    ...head,
+    from,
+    to,
+    term,
     session: readSession(reader),
     readRound: reader.varint(),
   }),
-  voteRequest: (head, reader) => ({
+  voteRequest: ({ from, to, term }, reader) => ({
     kind: 'voteRequest',
-    ...head,
+    from,
+    to,
+    term,
     lastIndex: readIndex(reader),
     lastTerm: readTerm(reader),
     commit: readIndex(reader),
     commitTerm: readTerm(reader),
     transfer: readFlag(reader),
   }),
-  preVoteRequest: (head, reader) => ({
+  preVoteRequest: ({ from, to, term }, reader) => ({
     kind: 'preVoteRequest',
-    ...head,
+    from,
+    to,
+    term,
     lastIndex: readIndex(reader),
     lastTerm: readTerm(reader),
     commit: readIndex(reader),
     commitTerm: readTerm(reader),
   }),
-  voteResponse: (head, reader) => ({
+  voteResponse: ({ from, to, term }, reader) => ({
     kind: 'voteResponse',
-    ...head,
+    from,
+    to,
+    term,
     granted: readFlag(reader),
     commit: readIndex(reader),
     commitTerm: readTerm(reader),
   }),
-  preVoteResponse: (head, reader) => ({
+  preVoteResponse: ({ from, to, term }, reader) => ({
     kind: 'preVoteResponse',
-    ...head,
+    from,
+    to,
+    term,
     granted: readFlag(reader),
     commit: readIndex(reader),
     commitTerm: readTerm(reader),
   }),
-  newerTerm: (head) => ({ kind: 'newerTerm', ...head }),
-  timeoutNow: (head) => ({ kind: 'timeoutNow', ...head }),
-  readRequest: (head, reader) => ({
+  newerTerm: ({ from, to, term }) => ({ kind: 'newerTerm', from, to, term }),
+  timeoutNow: ({ from, to, term }) => ({ kind: 'timeoutNow', from, to, term }),
+  readRequest: ({ from, to, term }, reader) => ({
     kind: 'readRequest',
-    ...head,
+    from,
+    to,
+    term,
     readId: readReadId(reader),
     nonce: reader.varint(),
   }),
-  readResponse: (head, reader) => ({
+  readResponse: ({ from, to, term }, reader) => ({
     kind: 'readResponse',
-    ...head,
+    from,
+    to,
+    term,
     readId: readReadId(reader),
     nonce: reader.varint(),
     index: readIndex(reader),
