@@ -157,14 +157,15 @@ export class SimulatedCluster {
    * The leader with the highest term whose controllers run. After a partition, an older leader may still run.
    */
   get leader(): { machine: SimulatedMachine; store: MemberStore } | undefined {
-    const leading = this.machines.flatMap((machine) => {
+    let newest: SimulatedCluster['leader']
+    for (const machine of this.machines) {
       const core = machine.process?.core
       const store = core?.memberStore
-      if (core?.leaderControllers?.handleHeartbeats === undefined || store === undefined) return []
-      return [{ machine, store }]
-    })
-    const termOf = ({ store }: { store: MemberStore }): number => store.member.leadership.term
-    return leading.toSorted((a, b) => termOf(b) - termOf(a))[0]
+      if (core?.leaderControllers?.handleHeartbeats === undefined || store === undefined) continue
+      const newestTerm = newest?.store.member.leadership.term ?? -1
+      if (store.member.leadership.term > newestTerm) newest = { machine, store }
+    }
+    return newest
   }
 
   /** The credentials of root on this machine. Root needs a token only on a restricted worker. */
@@ -239,11 +240,7 @@ export class SimulatedCluster {
       for (const { at, memberStore } of endedMembers) this.#checkMember(at, memberStore)
     }
     const { machines } = this
-    if (this.eventCount % eventsPerScan === 0) {
-      this.#machinesWithMember = machines.flatMap(({ process }, at) =>
-        process?.core?.memberStore === undefined ? [] : [at],
-      )
-    }
+    if (this.eventCount % eventsPerScan === 0) this.#scanForMembers()
     for (const at of this.#machinesWithMember) {
       const memberStore = machines[at]?.process?.core?.memberStore
       if (memberStore !== undefined) this.#checkMember(at, memberStore)
@@ -251,6 +248,14 @@ export class SimulatedCluster {
     if (this.#containerStops.length > 0) this.#checkContainerStops()
     for (const invariant of this.#checkedAlways) invariant.always?.()
     if (this.#failure !== undefined) throw this.#failure.reason
+  }
+
+  #scanForMembers(): void {
+    const found: number[] = []
+    this.machines.forEach(({ process }, at) => {
+      if (process?.core?.memberStore !== undefined) found.push(at)
+    })
+    this.#machinesWithMember = found
   }
 
   /** Checks the invariants if the member of machine `at` has changed since the last call. */

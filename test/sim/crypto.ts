@@ -3,7 +3,7 @@
  * the same in every run. They are not secret, because no simulated attacker guesses them. An operation that
  * fails with real keys, such as decrypting with the wrong key, fails here too.
  */
-import { createCipheriv, createHash, createHmac } from 'node:crypto'
+import { createCipheriv, createHmac, hash } from 'node:crypto'
 import { bytesEqual, concat, fromUtf8, toHex, utf8 } from '../../src/base/bytes.ts'
 import { assert } from '../../src/base/assert.ts'
 import { JangadaError } from '../../src/base/errors.ts'
@@ -17,9 +17,8 @@ import type {
   UserCertificateClaims,
 } from '../../src/ports/crypto.ts'
 
-const sha256 = (bytes: Uint8Array): Uint8Array =>
-  new Uint8Array(createHash('sha256').update(bytes).digest())
-const hashHex = (text: string): string => toHex(sha256(utf8(text)))
+const sha256 = (bytes: Uint8Array): Uint8Array => new Uint8Array(hash('sha256', bytes, 'buffer'))
+const hashHex = (text: string): string => hash('sha256', text)
 
 export function simulatedCrypto(random: SeededRandom): Crypto {
   return {
@@ -137,18 +136,20 @@ function issuerSpkis(pem: string): string[] {
 /** The hash of the key in this PEM; undefined when the PEM holds no key. */
 export function simulatedKeyHash(privateKeyPem: string): string | undefined {
   const seed = seedOf(privateKeyPem)
-  return seed === undefined ? undefined : toKeyPair(seed).keyHash
+  return seed === undefined ? undefined : hashHex(spkiOfSeed(seed))
 }
 
 const seedOf = (privateKeyPem: string): string | undefined =>
   /^SIMULATED PRIVATE KEY ([0-9a-f]{32})$/.exec(privateKeyPem)?.[1]
 
+const spkiOfSeed = (seed: string): string => `simulated-key-${hashHex(seed)}`
+
 function toKeyPair(seed: string): KeyPair {
-  const publicKeySpki = utf8(`simulated-key-${hashHex(seed)}`)
+  const spki = spkiOfSeed(seed)
   return {
     privateKeyPem: `SIMULATED PRIVATE KEY ${seed}`,
-    publicKeySpki,
-    keyHash: toHex(sha256(publicKeySpki)),
+    publicKeySpki: utf8(spki),
+    keyHash: hashHex(spki),
   }
 }
 

@@ -38,18 +38,19 @@ export interface SimulatedEngineOptions {
   readonly registry?: readonly string[]
 }
 
+/** `#update` changes the fields that `running` shows. */
 interface SimulatedContainer {
   readonly id: string
-  name: string
+  readonly name: string
   readonly spec: ContainerSpec
   readonly image: string
   readonly output: SimulatedOutput
-  state: ContainerFacts['state']
-  exitCode: number | undefined
-  startedAtMs: number | undefined
-  finishedAtMs: number | undefined
+  readonly state: ContainerFacts['state']
+  readonly exitCode: number | undefined
+  readonly startedAtMs: number | undefined
+  readonly finishedAtMs: number | undefined
   timer: Timer | undefined
-  health?: ContainerHealth
+  readonly health?: ContainerHealth
   isOutOfMemory?: true
 }
 
@@ -100,6 +101,8 @@ export class SimulatedEngine implements Containers {
   readonly #volumes = new Map<string, Set<string>>()
   /** The disk that currently holds the engine's data directory. */
   #volumesDisk = 'first'
+  /** Invariant: undefined, or the current value of `running`, which tests read after every event. */
+  #running: readonly ContainerFacts[] | undefined
   /** The number of container starts so far, for tests. */
   starts = 0
   /** By how much the clock of the machine was set forward. It applies to the times of lines. */
@@ -178,6 +181,7 @@ export class SimulatedEngine implements Containers {
    */
   restartOnDisk(disk: string): void {
     if (disk !== this.#volumesDisk) this.#containers.clear()
+    this.#running = undefined
     this.#volumesDisk = disk
     this.crash()
     this.restart()
@@ -193,6 +197,7 @@ export class SimulatedEngine implements Containers {
     this.#hiddenContainers.clear()
     for (const [id, container] of hidden) this.#containers.set(id, container)
     for (const [id, container] of visible) this.#hiddenContainers.set(id, container)
+    this.#running = undefined
     this.crash()
     this.restart()
   }
@@ -247,7 +252,7 @@ export class SimulatedEngine implements Containers {
   setHealth(id: string, health: ContainerHealth): void {
     const container = this.#containers.get(id)
     if (container?.state !== 'running') return
-    container.health = health
+    this.#update(container, { health })
     if (this.#isUp) this.#sendEvent(container, 'other')
   }
 
@@ -255,7 +260,7 @@ export class SimulatedEngine implements Containers {
   renameContainer(id: string, name: string): void {
     const container = this.#containers.get(id)
     if (container === undefined) return
-    container.name = name
+    this.#update(container, { name })
     this.#sendEvent(container, 'other')
   }
 
@@ -266,9 +271,15 @@ export class SimulatedEngine implements Containers {
 
   /** The containers that run, even while the engine is down. Invariants check them. */
   get running(): readonly ContainerFacts[] {
-    return [...this.#containers.values(), ...this.#hiddenContainers.values()]
+    this.#running ??= [...this.#containers.values(), ...this.#hiddenContainers.values()]
       .filter(({ state }) => state === 'running')
       .map((container) => this.#facts(container))
+    return this.#running
+  }
+
+  #update(container: SimulatedContainer, changes: Partial<SimulatedContainer>): void {
+    Object.assign(container, changes)
+    this.#running = undefined
   }
 
   /** The body of the request that created the container. */
@@ -374,9 +385,11 @@ export class SimulatedEngine implements Containers {
         others.map((each) => each.spec),
       )
       this.starts += 1
-      container.state = 'running'
-      container.exitCode = undefined
-      container.startedAtMs = this.#wallMs()
+      this.#update(container, {
+        state: 'running',
+        exitCode: undefined,
+        startedAtMs: this.#wallMs(),
+      })
       this.#startHealthCheck(container)
       this.#sendEvent(container, 'start')
       this.#run(container, program)
@@ -388,7 +401,7 @@ export class SimulatedEngine implements Containers {
     const [pause, end] =
       readProgram(['sh', '-c', container.spec.Healthcheck?.Test?.[1] ?? '']) ?? []
     if (pause?.kind !== 'sleep' || end?.kind !== 'exit') return
-    container.health = { status: 'starting', output: '' }
+    this.#update(container, { health: { status: 'starting', output: '' } })
     const status = end.code === 0 ? 'healthy' : 'unhealthy'
     this.#time.after(pause.ms, () => this.setHealth(container.id, { status, output: '' }))
   }
@@ -440,7 +453,7 @@ export class SimulatedEngine implements Containers {
       if ([...this.#containers.values()].some((each) => each.name === name)) {
         throw new JangadaError('JGD_CONFLICT', `the name ${name} is taken`)
       }
-      this.#find(id).name = name
+      this.#update(this.#find(id), { name })
     })
   }
 
@@ -651,9 +664,7 @@ export class SimulatedEngine implements Containers {
 
   #end(container: SimulatedContainer, exitCode: number, reportsEvent: boolean): void {
     container.timer?.cancel()
-    container.state = 'exited'
-    container.exitCode = exitCode
-    container.finishedAtMs = this.#wallMs()
+    this.#update(container, { state: 'exited', exitCode, finishedAtMs: this.#wallMs() })
     if (reportsEvent) this.#sendEvent(container, 'die')
     for (const wake of this.#waiters) wake()
   }
@@ -663,7 +674,7 @@ export class SimulatedEngine implements Containers {
     if (container === undefined) return
     if (container.state === 'running') this.#end(container, sigkillExitCode, this.#reportsEvents)
     if (this.unremovable.has(id)) {
-      container.state = 'dead'
+      this.#update(container, { state: 'dead' })
       throw new JangadaError('JGD_BAD_REQUEST', 'the root filesystem cannot be removed')
     }
     this.#containers.delete(id)

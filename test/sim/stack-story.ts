@@ -35,6 +35,8 @@ export class Stack {
    * cut.
    */
   #healthyMin = 0
+  /** The values that the last check read. Most events change none of them. */
+  #checkedInputs: readonly unknown[] = []
 
   private constructor(seed: number, order: Order) {
     this.#order = order
@@ -136,6 +138,11 @@ export class Stack {
   }
 
   #check(): void {
+    const inputs: unknown[] = [this.#healthyMin, this.checksTables]
+    for (const { engine, overlay } of this.cluster.machines)
+      inputs.push(engine.running, overlay.tables)
+    if (inputs.every((input, at) => input === this.#checkedInputs[at])) return
+    this.#checkedInputs = inputs
     const units = new Set(this.#healthy().map(({ labels }) => readLabels(labels)?.unit))
     assertHolds(units.size >= this.#healthyMin, 'stack', `only ${units.size} instances are healthy`)
     if (!this.checksTables) return

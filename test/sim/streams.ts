@@ -4,6 +4,7 @@
  * process, and `losePower` a power loss.
  */
 import { assert } from '../../src/base/assert.ts'
+import { pooledBytes } from '../../src/base/bytes.ts'
 import { StreamError } from '../../src/ports/streams.ts'
 import type { OnBroadcast } from '../../src/ports/broadcasts.ts'
 import type { Clock } from '../../src/ports/clock.ts'
@@ -414,7 +415,9 @@ class StreamEnd implements Stream {
   write(bytes: Uint8Array): void {
     if (this.#state !== 'open') return
     // The bytes are copied, because the writer may reuse its buffer.
-    this.#pipe?.send({ kind: 'data', bytes: new Uint8Array(bytes) })
+    const copy = pooledBytes(bytes.length)
+    copy.set(bytes)
+    this.#pipe?.send({ kind: 'data', bytes: copy })
     if (this.bufferedBytes > 0) this.#mustReportDrain = true
   }
 

@@ -22,6 +22,8 @@ export class Safety {
    * Every (index, term) that was ever in a log: its content, and the term of the entry before it.
    */
   readonly #logged = new Map<string, { readonly text: string; readonly before: Term | undefined }>()
+  /** The term of the predecessor with which each entry was last checked. Entries are immutable. */
+  readonly #checkedAfter = new WeakMap<Entry, number | undefined>()
   /**
    * For each read, the highest index that any member had applied when the read began. The read must see at
    * least that index.
@@ -76,6 +78,8 @@ export class Safety {
     for (let i = Math.max(0, memory.length - 32); i < memory.length; i += 1) {
       const entry = memory[i] as Entry
       const before = memory[i - 1]?.term
+      if (before !== undefined && this.#checkedAfter.get(entry) === before) continue
+      this.#checkedAfter.set(entry, before)
       const key = `${entry.index}/${entry.term}`
       const logged = this.#logged.get(key)
       const text = entryText(entry)
