@@ -144,8 +144,19 @@ t.test(
 t.test(
   'with UEFI, a machine starts from its disk when its boot node answers DHCP, but not HTTP',
   async (t) => {
-    // Nothing listens on port 1.
-    const config = renderGrubConfig(readScriptTemplates().grub, 1)
+    // GRUB waits 16 s for a closed port. So the port is closed only at the last of the three attempts, and the
+    // others get a script without a next step, which counts as a failure too.
+    let requestCount = 0
+    const node = createServer({ ServerResponse: GrubResponse }, (_request, response) => {
+      const script = 'true\n'
+      response.writeHead(200, { 'content-length': script.length }).end(script)
+      requestCount += 1
+      if (requestCount === 2) node.close()
+    }).listen(0, '127.0.0.1')
+    t.teardown(() => node.close())
+    await once(node, 'listening')
+    const { port } = node.address() as AddressInfo
+    const config = renderGrubConfig(readScriptTemplates().grub, port)
       .replace('sleep 10', 'sleep 1')
       .replace('then reboot; fi', 'then echo "test: the machine restarts"; fi')
     const files = { ...Object.fromEntries(readBootLoaders()), 'grub/grub.cfg': config }
@@ -153,6 +164,7 @@ t.test(
     t.same(await linesOf(slots, 1, 'secure-boot', { files, bootFile: 'shimx64.efi' }), [
       'test: a x',
     ])
+    t.equal(requestCount, 2)
   },
 )
 
