@@ -25,7 +25,7 @@ import type { AptFile, AptSource } from './apt-sources.ts'
 import { StepCache } from './cache.ts'
 import type { Progress } from './cache.ts'
 import { downloadFirmware } from './firmware.ts'
-import { buildInitramfs, initramfsEntries } from './initramfs.ts'
+import { buildInitramfs, initramfsCompression, initramfsEntries } from './initramfs.ts'
 import { kernelRelease } from './kernel.ts'
 import { buildLoaders } from './loaders.ts'
 import { installPackages, readPackages, sourceLines } from './packages.ts'
@@ -110,7 +110,7 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
       buildLoaders(directory, path.join(packages.directory, 'loaders'), findDiskConfig),
   )
   const entries = rootEntries(options.readAsset)
-  const compressionOptions = options.quick === true ? squashOptions.quickRoot : squashOptions.root
+  const compressionOptions = options.quick === true ? squashOptions.quick : squashOptions.root
   const root = await cache.step(
     'root',
     'compressing the root image',
@@ -126,17 +126,18 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
       buildRoot(directory, { ...shared, loaders: loaders.directory, entries, compressionOptions }),
   )
   const bootEntries = initramfsEntries(options.readAsset)
+  const compression = initramfsCompression[options.quick === true ? 'quick' : 'small']
   const boot = await cache.step(
     'boot',
     'creating the initramfs',
     [
       sharedInputs,
       bootEntries,
-      squashOptions.drivers,
+      compression,
       recipe.initramfsFirstModules,
       recipe.initramfsProgramsFromRoot,
     ],
-    (directory) => buildInitramfs(directory, { ...shared, entries: bootEntries }),
+    (directory) => buildInitramfs(directory, { ...shared, entries: bootEntries, compression }),
   )
   const kernel = await kernelRelease(path.join(packages.directory, 'kernel'))
   const built = await packStep(cache, options, { kernel, root, boot })

@@ -56,17 +56,24 @@ export function initramfsEntries(readAsset: ReadAsset): readonly TreeEntry[] {
   ]
 }
 
+/** The options of mksquashfs for the drivers, and the level of zstd for the whole initramfs. */
+export const initramfsCompression = {
+  small: { drivers: squashOptions.drivers, level: 19 },
+  quick: { drivers: squashOptions.quick, level: 3 },
+} as const
+
 export interface InitramfsSources {
   /** The directory that `installPackages` filled. */
   readonly packages: string
   /** The directory that `downloadFirmware` filled. */
   readonly firmware: string
   readonly entries: readonly TreeEntry[]
+  readonly compression: { readonly drivers: readonly string[]; readonly level: number }
 }
 
 /** Writes `vmlinuz` and `initrd.img` into `directory`. */
 export async function buildInitramfs(directory: string, sources: InitramfsSources): Promise<void> {
-  const { packages, entries } = sources
+  const { packages, entries, compression } = sources
   const kernel = await unpackedKernel(packages)
   await copyOneFile(
     path.join(kernel.tree, 'boot', `vmlinuz-${kernel.release}`),
@@ -92,9 +99,9 @@ export async function buildInitramfs(directory: string, sources: InitramfsSource
     unusedIndexes.map((name) => path.join(indexes, name)),
   )
   await copyFromRoot(sources.firmware, drivers, await bootFirmware(sources.firmware, kernel, files))
-  await packSquashfs(drivers, path.join(tree, 'drivers.squashfs'), squashOptions.drivers)
+  await packSquashfs(drivers, path.join(tree, 'drivers.squashfs'), compression.drivers)
   await removeTree(drivers)
-  await pack(tree, path.join(directory, 'initrd.img'))
+  await pack(tree, path.join(directory, 'initrd.img'), compression.level)
   await removeTree(tree)
 }
 
@@ -123,9 +130,9 @@ export const parseLdd = (text: string): readonly string[] =>
   [...text.matchAll(/\s\/(\S+) \(0x/g)].map(([, file = '']) => file)
 
 /** Packs a tree into a cpio archive, sorted and without timestamps, so that the build is reproducible. */
-async function pack(tree: string, image: string): Promise<void> {
+async function pack(tree: string, image: string, level: number): Promise<void> {
   const script = `set -e -o pipefail
 find . -exec touch -h -d @0 {} +
-find . | LC_ALL=C sort | cpio -o -H newc --quiet --reproducible -R 0:0 | zstd -q -19 -T0 -o "$1"`
+find . | LC_ALL=C sort | cpio -o -H newc --quiet --reproducible -R 0:0 | zstd -q -${level} -T0 -o "$1"`
   await runCommand('bash', ['-c', script, 'pack', image], { cwd: tree, timeoutMs: packMsMax })
 }

@@ -37,13 +37,13 @@ const zstd = (level: number, blockSize: string): readonly string[] => [
 ]
 
 /**
- * The options of mksquashfs. `root` adds minutes to the build, but makes the image a fifth smaller than `quickRoot`,
+ * The options of mksquashfs. `root` adds minutes to the build, but makes the image a fifth smaller than `quick`,
  * which matters at every boot of every machine. Decompression is equally fast at every level. Large blocks have a price:
  * the kernel unpacks a whole block to read one small file, and keeps two blocks in memory for each possible processor.
  */
 export const squashOptions = {
   root: zstd(18, '512K'),
-  quickRoot: zstd(3, '128K'),
+  quick: zstd(3, '128K'),
   drivers: zstd(18, '128K'),
 } as const
 
