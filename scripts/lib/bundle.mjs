@@ -126,10 +126,17 @@ export async function bundle(entry, outfile) {
     banner: { js: "const __fileUrl=require('node:url').pathToFileURL(process.execPath).href;" },
     plugins: [packagesPlugin],
   })
-  const text = readFileSync(outfile, 'utf8')
+  const text = withoutWrapperPrototypes(readFileSync(outfile, 'utf8'))
   writeFileSync(outfile, text.replace(/[\u0080-\uffff]/g, escapeCharacter))
   return built
 }
+
+/**
+ * esbuild wraps each module in an object whose only key is the module's path. V8 would create a hidden class for each
+ * of them, which takes a twentieth of a short command. Objects without a prototype share one hidden class.
+ */
+const withoutWrapperPrototypes = (text) =>
+  text.replace(/\b__(esm|commonJS)\(\{/g, '$&__proto__:null,')
 
 /**
  * Escapes characters beyond Latin-1. With a single such character, V8 stores each character of the source in
