@@ -1,10 +1,10 @@
 /**
  * `node scripts/run.mjs [--machine|--build] [--as-binary] FILE ARGS…`: sets up the project and runs one of its
  * files on the pinned Node. `--machine` also installs the Debian packages, and `--build` only those that the
- * builds need. `--as-binary` uses the V8 flags of the binary.
+ * builds need. `--as-binary` uses the V8 flags of a node in the binary.
  */
 import { UserError, pinnedNode, run, runMain } from './lib/project.mjs'
-import { v8Flags } from './lib/binary.mjs'
+import { flagsOfNode, v8Flags } from './lib/binary.mjs'
 import { setUp } from './lib/setup.mjs'
 import { compileCache } from './lib/test-workers.mjs'
 
@@ -13,7 +13,7 @@ await runMain(async () => {
   const takeOption = (option) => args[0] === option && args.shift() !== undefined
   const isBuild = takeOption('--build')
   const machine = isBuild || takeOption('--machine')
-  const flags = takeOption('--as-binary') ? v8Flags : []
+  const flags = takeOption('--as-binary') ? [...v8Flags, ...flagsOfNode] : []
   if (args.length === 0) {
     throw new UserError('usage: node scripts/run.mjs [--machine|--build] [--as-binary] FILE ARGS…')
   }

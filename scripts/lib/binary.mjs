@@ -29,17 +29,23 @@ const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
  * - `--no-concurrent-marking`: V8 may end a garbage collection before its concurrent markers are done. It
  *   then marks a whole large heap in one pause (docs/bench/million.md). Without concurrent markers it marks
  *   for a millisecond at a time.
- * - `--no-separate-gc-phases`: V8 also collects the young generation while it marks the old one. Otherwise the
- *   young generation grows for seconds, and V8 copies all survivors in one pause (docs/bench/schedule.md).
- * - `--external-memory-accounted-in-global-limit`, the default from V8 14.8 on: otherwise each new array buffer
- *   may have to wait for a step of marking, and a transaction creates hundreds of them.
  *
- * A node sets more flags when it gets busy (`src/platform/early-optimization.ts`).
+ * Most other flags make V8 reject the code cache of Node's built-in modules, which slows down every command. So
+ * a node sets them at run time (`src/platform/large-heap.ts`, `src/platform/early-optimization.ts`).
  */
-export const v8Flags = [
-  ...['--max-semi-space-size=8', '--no-concurrent-marking', '--no-separate-gc-phases'],
+export const v8Flags = ['--max-semi-space-size=8', '--no-concurrent-marking']
+
+/** A copy of `flagsOfNode` in `src/platform/large-heap.ts`, because this script cannot import TypeScript. */
+export const flagsOfNode = [
+  '--no-separate-gc-phases',
   '--external-memory-accounted-in-global-limit',
 ]
+
+/**
+ * The code cache includes the functions that this command calls, most of which every command needs. The command fails in the
+ * same way on every computer, because /dev/null is not a socket.
+ */
+const warmUpCommand = ['units', '--endpoint', 'unix:///dev/null']
 
 const output = inRoot('dist/jangada')
 const inputsHashFile = inRoot('dist/.jangada-inputs')
@@ -128,7 +134,9 @@ async function makeBundles() {
     Object.assign(outputs, (await bundle(entry, files[script])).metafile.outputs)
     const program = readFileSync(files[script], 'latin1')
     writeFileSync(files[script], `(function (${parameters}) {${program}\n})`)
-    await writeCodeCache(script, cache, buildDirectory)
+    // Mostly nodes load the separate packages, after they have set their flags.
+    const options = name === 'main' ? { warmUp: warmUpCommand } : { flags: flagsOfNode }
+    await writeCodeCache(script, cache, buildDirectory, options)
   }
   writeFileSync(bundleContentsFile, JSON.stringify({ outputs }))
   return files
@@ -147,9 +155,14 @@ async function makeBlob(assets) {
   await runForCodeCache(['--experimental-sea-config', 'sea.json'], 'jangada.blob', buildDirectory)
 }
 
-/** Writes V8's code cache of `script` to the file `cache`. Both are names in `directory`. */
-export const writeCodeCache = (script, cache, directory) =>
-  runForCodeCache([inRoot('scripts/lib/code-cache.cjs'), script, cache], cache, directory)
+/**
+ * Writes V8's code cache of `script` to the file `cache`. Both are names in `directory`. The cache is valid for
+ * `v8Flags` plus `flags`. `warmUp` is a command line that the script runs first.
+ */
+export function writeCodeCache(script, cache, directory, { flags = [], warmUp = [] } = {}) {
+  const args = [...flags, inRoot('scripts/lib/code-cache.cjs'), script, cache, ...warmUp]
+  return runForCodeCache(args, cache, directory)
+}
 
 /**
  * Runs Node in `directory` to create `file` with a code cache. Every build of the same program must give the

@@ -8,7 +8,7 @@ import { finishIdentityChange, type IdentityFiles } from '../node/enrol/identity
 import { systemClock } from '../platform/clock.ts'
 import { exitInTime } from '../platform/exit-deadline.ts'
 import { raisePriority, nameProcess, systemHost } from '../platform/host.ts'
-import { shortenCollectionsOfLargeHeap } from '../platform/large-heap.ts'
+import { setFlagsOfNode, shortenCollectionsOfLargeHeap } from '../platform/large-heap.ts'
 import { openLog } from '../platform/log.ts'
 import { version } from '../platform/version.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
@@ -49,6 +49,7 @@ const cloudConfigMsMax = 30_000
  * the machine cannot take part in the cluster at all.
  */
 export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<void> {
+  setFlagsOfNode()
   const { log, flush } = await openLog({ level: config.logLevel })
   const end = new AbortController()
   const signal = AbortSignal.any([stop, end.signal])

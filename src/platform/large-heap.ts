@@ -8,6 +8,26 @@ const largeHeapBytes = 128 * 2 ** 20
 const checkMs = 5000
 
 /**
+ * V8 rereads these flags on each use.
+ * - `--no-separate-gc-phases`: V8 also collects the young generation while it marks the old one. Otherwise the
+ *   young generation grows for seconds, and V8 copies all survivors in one pause.
+ * - `--external-memory-accounted-in-global-limit`, the default from V8 14.8 on: otherwise each new array buffer
+ *   may have to wait for a step of marking, and a transaction creates hundreds of them.
+ */
+export const flagsOfNode = [
+  '--no-separate-gc-phases',
+  '--external-memory-accounted-in-global-limit',
+]
+
+/**
+ * Call this at the start of a node, before V8 begins its first marking. The binary does not start with these
+ * flags, because they make V8 reject the code cache of Node's built-in modules.
+ */
+export function setFlagsOfNode(): void {
+  for (const flag of flagsOfNode) setFlagsFromString(flag)
+}
+
+/**
  * V8 rereads these flags on each use, so they can be set at run time. A small heap keeps the defaults, because they
  * save memory.
  * - `--heap-growing-percent=100`: V8 collects garbage when the heap has doubled. By default, it also lowers this

@@ -1,10 +1,14 @@
+import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
 import t from 'tap'
+import { flagsOfNode } from '../../src/platform/large-heap.ts'
 
 const library = path.join(import.meta.dirname, '../../scripts/lib/binary.mjs')
-const { writeCodeCache } = (await import(pathToFileURL(library).href)) as {
+const { writeCodeCache, ...build } = (await import(pathToFileURL(library).href)) as {
+  readonly v8Flags: readonly string[]
+  readonly flagsOfNode: readonly string[]
   readonly writeCodeCache: (script: string, cache: string, directory: string) => Promise<void>
 }
 
@@ -26,4 +30,17 @@ t.test('the environment of a build does not change the code cache in the binary'
   t.ok(plain.equals(await cacheWith('--stack-trace-limit=50')), 'with another V8 flag')
   const preload = `--require=${path.join(directory, 'other.cjs')}`
   t.ok(plain.equals(await cacheWith(preload)), 'after another script')
+})
+
+t.test(
+  'the flags of the binary keep the code cache of Node’s built-in modules valid',
+  async (t) => {
+    const tagWith = (flags: readonly string[]): string =>
+      execFileSync(process.execPath, [...flags, '-p', 'v8.cachedDataVersionTag()']).toString()
+    t.equal(tagWith(build.v8Flags), tagWith([]))
+  },
+)
+
+t.test('the build knows the flags that a node sets', async (t) => {
+  t.same(build.flagsOfNode, flagsOfNode)
 })
