@@ -30,12 +30,20 @@ const startTimeoutMs = 60_000
  */
 const processorShare = 4
 
-/**
- * Kernel arguments that make an emulated machine faster. With address space randomization, QEMU translates each
- * library again for every process. The mitigations protect against flaws that an emulated processor does not have.
- * The timer check fails when timer interrupts come late, as they do with a slow clock (`slow-clock.ts`).
- */
-export const emulationArguments = ['norandmaps', 'mitigations=off', 'no_timer_check'] as const
+/** Kernel arguments that make an emulated machine faster. */
+export const emulationArguments = [
+  // With address space randomization, QEMU translates each library again for every process.
+  'norandmaps',
+  // The mitigations protect against flaws that an emulated processor does not have.
+  'mitigations=off',
+  // The check fails when timer interrupts come late, as they do with a slow clock (`slow-clock.ts`).
+  'no_timer_check',
+  // Docker's Go runtime sleeps for microseconds. Each wake-up is a task switch, which empties QEMU's address caches.
+  'highres=off',
+  // The kernel neither clears each allocation nor tests its ciphers.
+  'init_on_alloc=0',
+  'cryptomgr.notests',
+] as const
 
 /** libfaketime leaves files in /dev/shm when its process is killed. */
 const withOwnSharedMemory = [
