@@ -99,6 +99,7 @@ export class Assets {
     }
     await disk.remove(incomingDirectory)
     await disk.syncDirectory(root)
+    await disk.syncDirectory('')
     return new Assets(environment)
   }
 
