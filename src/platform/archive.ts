@@ -9,6 +9,9 @@ import { extract, pack } from 'tar-stream'
 import { JangadaError } from '../base/errors.ts'
 import type { ArchiveEntry } from '../ports/archive.ts'
 
+/** The output of zstd in bytes. Each chunk is a task for the thread pool, and the default is only 16 KiB. */
+const chunkSize = 256 * 1024
+
 /**
  * Yields the files of a `.tar.zst`, in their order. The caller must read each entry's content to its end
  * before it asks for the next entry; leaving the loop early closes everything. Rejects with
@@ -26,7 +29,11 @@ export async function* readTarZstd(source: AsyncIterable<Uint8Array>): AsyncIter
       throw error
     }
   }
-  const unpacking = pipeline(Readable.from(sourceWithErrors()), createZstdDecompress(), entries)
+  const unpacking = pipeline(
+    Readable.from(sourceWithErrors()),
+    createZstdDecompress({ chunkSize }),
+    entries,
+  )
   // The loop below gets the same error. This handler prevents an unhandled rejection.
   unpacking.catch(() => undefined)
   try {
@@ -76,7 +83,7 @@ export async function writeTarZstd(path: string, files: readonly FileToPack[]): 
   const archive = pack()
   const written = pipeline(
     archive,
-    createZstdCompress({ params: { [constants.ZSTD_c_compressionLevel]: 1 } }),
+    createZstdCompress({ chunkSize, params: { [constants.ZSTD_c_compressionLevel]: 1 } }),
     createWriteStream(path),
   )
   const packed = packFiles(archive, files)
@@ -128,7 +135,7 @@ export async function compressFile(from: string, to: string, signal: AbortSignal
     await pipeline(
       createReadStream(from, { highWaterMark: 256 * 1024 }),
       (chunks: AsyncIterable<Uint8Array>) => withPauses(chunks, signal),
-      createZstdCompress({ params: fileCompression }),
+      createZstdCompress({ chunkSize, params: fileCompression }),
       (chunks: AsyncIterable<Uint8Array>) => writeSynced(target, chunks),
       { signal },
     )
