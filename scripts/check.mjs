@@ -1,6 +1,6 @@
 /**
  * `npm run check`: checks types, lint, format and the links of the documentation, and runs the tidy test, all in
- * parallel, in less than 15 seconds.
+ * parallel.
  */
 import { capture, inRoot, pinnedNode, runMain, say, seconds } from './lib/project.mjs'
 import { setUp } from './lib/setup.mjs'

@@ -17,7 +17,7 @@ import { isInterrupted, runInWorkers } from './lib/test-workers.mjs'
 const cores = 2
 
 /**
- * The groups run one after another. A group's `paths` are the first characters of the paths of its files, and the
+ * The groups run one after another. A group's `paths` are parts of the paths of its files, and the
  * files start in this order. A file that fits several groups belongs to the last of them. `npm run test:unit` runs
  * only the groups with `isUnit`. `runInWorkers` explains the other options.
  */
@@ -30,14 +30,7 @@ const groups = [
     name: 'simulated clusters',
     isUnit: true,
     processes: cores,
-    paths: ['test/regressions/', 'test/sim/'],
-  },
-  // These start processes of their own, which use all cores.
-  {
-    name: 'planted bugs and random faults',
-    isUnit: true,
-    processes: 1,
-    paths: ['test/planted/', 'test/sim/seeds'],
+    paths: ['test/sim/seeds', 'test/planted/', '.sim.test.ts', 'test/sim/', 'test/regressions/'],
   },
   // These mount loop devices. A mount namespace that another test creates meanwhile would get a copy of such a
   // mount, and keep the device in use. So the mounts are private.
@@ -113,7 +106,7 @@ const groups = [
   },
 ]
 
-const positionIn = ({ paths }, file) => paths.findIndex((start) => file.startsWith(start))
+const positionIn = ({ paths }, file) => paths.findIndex((part) => file.includes(part))
 const groupOf = (file) => groups.findLast((group) => positionIn(group, file) >= 0)
 
 function testFiles(filters) {

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../src/base/random.ts'
 import { systemClock } from '../../src/platform/clock.ts'
-import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 import { clockContract } from './clock.ts'
 
 t.test("the machine's clock", (t) => {

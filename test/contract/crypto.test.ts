@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../src/base/random.ts'
 import { nodeCrypto } from '../../src/platform/crypto.ts'
-import { simulatedCrypto } from '../sim/crypto.ts'
+import { simulatedCrypto } from '../sim/ports/crypto.ts'
 import { cryptoContract } from './crypto.ts'
 
 t.test('node:crypto', async (t) => cryptoContract(t, () => nodeCrypto()))

@@ -3,7 +3,7 @@ import path from 'node:path'
 import t from 'tap'
 import { SeededRandom } from '../../src/base/random.ts'
 import { directoryDisk } from '../../src/platform/disk.ts'
-import { SimulatedDisk } from '../sim/disk.ts'
+import { SimulatedDisk } from '../sim/ports/disk/disk.ts'
 import { diskContract } from './disk.ts'
 
 t.test('a directory on a real file system', (t) => {

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../src/base/random.ts'
 import { kernelEntropy } from '../../src/platform/entropy.ts'
-import { seededEntropy } from '../sim/entropy.ts'
+import { seededEntropy } from '../sim/ports/entropy.ts'
 import { entropyContract } from './entropy.ts'
 
 t.test("the kernel's entropy", (t) => entropyContract(t, kernelEntropy()))

@@ -7,7 +7,7 @@ import { fromUtf8 } from '../../src/base/bytes.ts'
 import { jobLimits } from '../../src/base/jobs.ts'
 import { resultDirectories } from '../../src/platform/result-directories.ts'
 import type { ResultDirectories } from '../../src/ports/result-directories.ts'
-import { SimulatedResultDirectories } from '../sim/result-directories.ts'
+import { SimulatedResultDirectories } from '../sim/ports/engine/result-directories.ts'
 
 /** Writes a file as a container does that has mounted `directory`. */
 type Write = (directory: string, name: string, text: string) => void

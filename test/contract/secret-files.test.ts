@@ -5,7 +5,7 @@ import t, { type Test } from 'tap'
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts'
 import { directorySecretFiles } from '../../src/platform/secret-files.ts'
 import type { SecretFile, SecretFiles } from '../../src/ports/secret-files.ts'
-import { SimulatedSecretFiles } from '../sim/secret-files.ts'
+import { SimulatedSecretFiles } from '../sim/ports/secret-files.ts'
 
 const secretFile = (name: string, text: string, changes: Partial<SecretFile> = {}): SecretFile => ({
   name,

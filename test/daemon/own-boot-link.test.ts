@@ -5,7 +5,7 @@ import type { ClusterSettingsRecord } from '../../src/core/records/schemas.ts'
 import { bootOthersWhileAllowed } from '../../src/daemon/own-boot-link.ts'
 import { localStore } from '../node/boot/local-store.ts'
 import { quietLog } from '../node/boot/simulated-link.ts'
-import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 
 t.test(
   'a netbooted machine with a disk acts as a boot node unless a setting forbids it',

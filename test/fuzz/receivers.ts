@@ -18,7 +18,7 @@ import { crypto, digestOf, kernelPath, makeBootNode, nonceKey } from '../node/bo
 import { makeBootLink, makeRelayedSubnet } from '../node/boot/boot-link.ts'
 import { bootLink, quietLog, runLoopTurns, simulatedLink } from '../node/boot/simulated-link.ts'
 import { unconfigured } from '../node/boot/simulated-link.ts'
-import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 import { dhcpSamples, tftpSamples } from './netboot.ts'
 
 /** Passes one input to the code. Returns a short label for the outcome. */

@@ -6,7 +6,7 @@
  */
 import { parseArgs } from 'node:util'
 import { SeededRandom } from '../../src/base/random.ts'
-import { startCluster, eventMessages } from '../sim/cluster-helpers.ts'
+import { startCluster, eventMessages } from '../sim/helpers/cluster-helpers.ts'
 import type { SimulatedMachine } from '../sim/machine.ts'
 import {
   machinesRunning,
@@ -14,7 +14,7 @@ import {
   startUnit,
   unitFile,
   unitsOn,
-} from '../sim/unit-helpers.ts'
+} from '../sim/helpers/unit-helpers.ts'
 import type { SimulatedCluster } from '../sim/cluster.ts'
 
 const { values: options } = parseArgs({

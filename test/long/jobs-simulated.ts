@@ -13,7 +13,7 @@ import { usedBytes } from '../../src/core/store/quota.ts'
 import { verifyAndCountResults, Farm } from '../node/jobs/farm.ts'
 import { SimulatedCluster } from '../sim/cluster.ts'
 import { clusterInvariants } from '../sim/invariants/all.ts'
-import { runJobWithFaults } from '../sim/job-story.ts'
+import { runJobWithFaults } from '../sim/helpers/job-story.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,

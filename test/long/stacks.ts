@@ -1,6 +1,6 @@
-/** `npm run test:long -- stacks [SEEDS [FIRST]]` runs the simulated updates of `test/sim/stack-story.ts` with many seeds. */
+/** `npm run test:long -- stacks [SEEDS [FIRST]]` runs the simulated updates of `test/sim/helpers/stack-story.ts` with many seeds. */
 import { describeError } from '../../src/base/errors.ts'
-import { runStory } from '../sim/stack-story.ts'
+import { runStory } from '../sim/helpers/stack-story.ts'
 
 const [count = 100, first = 1] = process.argv.slice(2).map(Number)
 let failures = 0

@@ -5,8 +5,8 @@ import { SeededRandom } from '../../src/base/random.ts'
 import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { Attachments } from '../../src/node/agent/attachments.ts'
 import { Starts } from '../../src/node/agent/starts.ts'
-import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
-import { SimulatedEngine } from '../sim/engine.ts'
+import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
+import { SimulatedEngine } from '../sim/ports/engine/engine.ts'
 
 const file = '[Service]\nExecStart=/usr/bin/docker run --pull always busybox:jangada\n'
 

@@ -6,8 +6,8 @@
  */
 import t from 'tap'
 import { units } from '../../src/core/records/keyspace.ts'
-import { startCluster, timeoutMs, write } from '../sim/cluster-helpers.ts'
-import { unitFiles } from '../sim/unit-files.ts'
+import { startCluster, timeoutMs, write } from '../sim/helpers/cluster-helpers.ts'
+import { unitFiles } from '../sim/actors/unit-files.ts'
 
 const name = 'alone.service'
 

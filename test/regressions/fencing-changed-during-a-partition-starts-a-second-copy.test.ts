@@ -6,7 +6,7 @@
  */
 import t from 'tap'
 import type { SimulatedMachine } from '../sim/machine.ts'
-import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
+import { startCluster, timeoutMs } from '../sim/helpers/cluster-helpers.ts'
 import {
   requestFrom,
   nonLeaders,
@@ -16,7 +16,7 @@ import {
   startUnit,
   request,
   unitFile,
-} from '../sim/unit-helpers.ts'
+} from '../sim/helpers/unit-helpers.ts'
 import type { SimulatedCluster } from '../sim/cluster.ts'
 
 const unit = 'alone.service'

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { type MachineId, machineId } from '../../src/base/ids.ts'
-import { startCluster } from '../sim/cluster-helpers.ts'
+import { startCluster } from '../sim/helpers/cluster-helpers.ts'
 import type { SimulatedMachine } from '../sim/machine.ts'
 import type { SimulatedCluster } from '../sim/cluster.ts'
 

@@ -1,14 +1,14 @@
 import t from 'tap'
 import { machineId } from '../../src/base/ids.ts'
 import { states } from '../../src/core/records/keyspace.ts'
-import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
+import { startCluster, timeoutMs } from '../sim/helpers/cluster-helpers.ts'
 import {
   nonLeaders,
   startUnit,
   submitUnit,
   unitFile,
   waitUntilEachHasOneCopy,
-} from '../sim/unit-helpers.ts'
+} from '../sim/helpers/unit-helpers.ts'
 import { runningState } from '../support/unit-state.ts'
 
 /** The agent, the voter and the leader each waited to batch further changes, which added up to 120 ms. */

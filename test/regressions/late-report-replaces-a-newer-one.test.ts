@@ -3,8 +3,8 @@ import { machineId } from '../../src/base/ids.ts'
 import { states } from '../../src/core/records/keyspace.ts'
 import type { UnitStateRecord } from '../../src/core/records/schemas.ts'
 import type { Heartbeat } from '../../src/node/replica/heartbeat-messages.ts'
-import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
-import { submitUnit, unitFile } from '../sim/unit-helpers.ts'
+import { startCluster, timeoutMs } from '../sim/helpers/cluster-helpers.ts'
+import { submitUnit, unitFile } from '../sim/helpers/unit-helpers.ts'
 import { runningState } from '../support/unit-state.ts'
 
 /**

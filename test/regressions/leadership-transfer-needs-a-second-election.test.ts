@@ -1,5 +1,5 @@
 import t from 'tap'
-import { startCluster, memberIdOf, timeoutMs, votersOf } from '../sim/cluster-helpers.ts'
+import { startCluster, memberIdOf, timeoutMs, votersOf } from '../sim/helpers/cluster-helpers.ts'
 
 /** Enough for a few round trips and the handshakes of new streams. */
 const transferMs = 100

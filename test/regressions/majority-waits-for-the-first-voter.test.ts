@@ -1,5 +1,5 @@
 import t from 'tap'
-import { timeoutMs } from '../sim/cluster-helpers.ts'
+import { timeoutMs } from '../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../sim/cluster.ts'
 import { clusterInvariants } from '../sim/invariants/all.ts'
 

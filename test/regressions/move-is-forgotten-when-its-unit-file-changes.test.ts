@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import type { SimulatedMachine } from '../sim/machine.ts'
-import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
+import { startCluster, timeoutMs } from '../sim/helpers/cluster-helpers.ts'
 import {
   nonLeaders,
   setMetadata,
@@ -13,7 +13,7 @@ import {
   startUnit,
   request,
   unitFile,
-} from '../sim/unit-helpers.ts'
+} from '../sim/helpers/unit-helpers.ts'
 
 const unit = 'rare.service'
 

@@ -1,6 +1,12 @@
 import t from 'tap'
 import { claimMs } from '../../src/node/replica/stopped-member-claim.ts'
-import { startCluster, hasAllVoters, putKey, eventMessages, write } from '../sim/cluster-helpers.ts'
+import {
+  startCluster,
+  hasAllVoters,
+  putKey,
+  eventMessages,
+  write,
+} from '../sim/helpers/cluster-helpers.ts'
 
 /**
  * A member that cannot apply an entry stops and keeps its log. The leader assumed that the machine had an empty disk

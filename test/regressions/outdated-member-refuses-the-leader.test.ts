@@ -2,7 +2,7 @@ import t from 'tap'
 import { utf8 } from '../../src/base/bytes.ts'
 import { clusterInvariants } from '../sim/invariants/all.ts'
 import type { SimulatedMachine } from '../sim/machine.ts'
-import { memberIdOf, hasAllVoters, timeoutMs, votersOf } from '../sim/cluster-helpers.ts'
+import { memberIdOf, hasAllVoters, timeoutMs, votersOf } from '../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../sim/cluster.ts'
 
 /**

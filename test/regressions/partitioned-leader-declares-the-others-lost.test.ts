@@ -4,14 +4,14 @@
  * the same member led again with these entries in its log, and units on healthy machines were moved.
  */
 import t from 'tap'
-import { startCluster, eventMessages } from '../sim/cluster-helpers.ts'
+import { startCluster, eventMessages } from '../sim/helpers/cluster-helpers.ts'
 import {
   machinesRunning,
   runningContainers,
   waitUntilEachHasOneCopy,
   startUnit,
   unitFile,
-} from '../sim/unit-helpers.ts'
+} from '../sim/helpers/unit-helpers.ts'
 
 /**
  * With the last pair of values, a new leader declared its own machine lost, because no heartbeat of that

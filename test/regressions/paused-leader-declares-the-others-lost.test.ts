@@ -7,7 +7,7 @@ import {
   timeoutMs,
   eventMessages,
   write,
-} from '../sim/cluster-helpers.ts'
+} from '../sim/helpers/cluster-helpers.ts'
 
 /**
  * A leader was paused for seconds and was not replaced, because it was the only voter. It checked its

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { machines, units } from '../../src/core/records/keyspace.ts'
 import { clusterInvariants } from '../sim/invariants/all.ts'
-import { timeoutMs, write } from '../sim/cluster-helpers.ts'
+import { timeoutMs, write } from '../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../sim/cluster.ts'
 
 const unitCount = 280

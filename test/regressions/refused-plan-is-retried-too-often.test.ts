@@ -2,7 +2,7 @@ import t from 'tap'
 import { JangadaError } from '../../src/base/errors.ts'
 import { machines, placements, units } from '../../src/core/records/keyspace.ts'
 import { stateMachineSafety } from '../sim/invariants/state-machine-safety.ts'
-import { timeoutMs, eventMessages, write } from '../sim/cluster-helpers.ts'
+import { timeoutMs, eventMessages, write } from '../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../sim/cluster.ts'
 
 const file = '[Service]\nExecStart=/usr/bin/docker run --pull never --init busybox:jangada\n'

@@ -4,14 +4,14 @@
  * there in the same transaction. The store refused that again and again, and nothing was placed any more.
  */
 import t from 'tap'
-import { startCluster, eventMessages } from '../sim/cluster-helpers.ts'
+import { startCluster, eventMessages } from '../sim/helpers/cluster-helpers.ts'
 import {
   nonLeaders,
   machinesRunning,
   waitUntilEachHasOneCopy,
   startUnit,
   unitFile,
-} from '../sim/unit-helpers.ts'
+} from '../sim/helpers/unit-helpers.ts'
 
 t.test('units start on a third machine when two engines hang one after the other', async (t) => {
   const cluster = await startCluster(4)

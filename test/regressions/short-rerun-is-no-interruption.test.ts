@@ -1,6 +1,6 @@
 /** A replacement finished before its placement on the lost machine was removed, and the job listed no interruption. */
 import t from 'tap'
-import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
+import { startCluster, timeoutMs } from '../sim/helpers/cluster-helpers.ts'
 import {
   interruptionsOf,
   jobFile,
@@ -8,8 +8,8 @@ import {
   startCount,
   startJob,
   waitForJob,
-} from '../sim/job-helpers.ts'
-import { nonLeaders, unitsOn } from '../sim/unit-helpers.ts'
+} from '../sim/helpers/job-helpers.ts'
+import { nonLeaders, unitsOn } from '../sim/helpers/unit-helpers.ts'
 
 t.test('a row counts as interrupted even if its second run ends at once', async (t) => {
   const cluster = await startCluster(3)

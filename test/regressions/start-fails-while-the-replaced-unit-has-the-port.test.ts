@@ -3,7 +3,7 @@
  * failed, because the old one still used the port. With `Restart=no` the new unit was never started again.
  */
 import t from 'tap'
-import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
+import { startCluster, timeoutMs } from '../sim/helpers/cluster-helpers.ts'
 import type { SimulatedMachine } from '../sim/machine.ts'
 import {
   nonLeaders,
@@ -12,7 +12,7 @@ import {
   unitRows,
   waitUntilEachHasOneCopy,
   startUnit,
-} from '../sim/unit-helpers.ts'
+} from '../sim/helpers/unit-helpers.ts'
 
 const file = (restart: string, rules: string): string => `[Service]
 Restart=${restart}

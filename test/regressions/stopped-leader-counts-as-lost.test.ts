@@ -5,7 +5,7 @@ import {
   timeoutMs,
   eventMessages,
   votersOf,
-} from '../sim/cluster-helpers.ts'
+} from '../sim/helpers/cluster-helpers.ts'
 
 /**
  * An agent announces planned downtime. An agent on the leader's machine announced it only to that leader, which then

@@ -3,7 +3,7 @@ import { index, term } from '../../src/base/ids.ts'
 import { SeededRandom } from '../../src/base/random.ts'
 import { shuttingDownError } from '../../src/node/replica/errors.ts'
 import { Proposals } from '../../src/node/replica/proposals.ts'
-import { SimulatedClock, SimulatedTime } from '../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 
 /**
  * A leader that stopped reported every pending write as failed. Workers then sent these

@@ -3,7 +3,7 @@
  * pulled the image. The unit did not run during the whole pull, and never again if the image did not exist.
  */
 import t from 'tap'
-import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
+import { startCluster, timeoutMs } from '../sim/helpers/cluster-helpers.ts'
 import {
   machinesRunning,
   unitRows,
@@ -13,7 +13,7 @@ import {
   startUnit,
   request,
   unitFile,
-} from '../sim/unit-helpers.ts'
+} from '../sim/helpers/unit-helpers.ts'
 
 const unit = 'web.service'
 

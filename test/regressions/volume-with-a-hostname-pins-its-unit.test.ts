@@ -5,14 +5,14 @@
  */
 import t from 'tap'
 import type { VolumesResponse } from '../../src/node/api/response-schemas.ts'
-import { startCluster, timeoutMs } from '../sim/cluster-helpers.ts'
+import { startCluster, timeoutMs } from '../sim/helpers/cluster-helpers.ts'
 import {
   machinesRunning,
   waitUntilEachHasOneCopy,
   startUnit,
   request,
   unitFile,
-} from '../sim/unit-helpers.ts'
+} from '../sim/helpers/unit-helpers.ts'
 
 for (const specifier of ['%H', '%m']) {
   t.test(`a unit with the volume cache-${specifier} can start on any machine`, async (t) => {

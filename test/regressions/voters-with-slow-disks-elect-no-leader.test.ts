@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { assertPresent } from '../../src/base/assert.ts'
-import { putKey, startCluster, timeoutMs, writeThrough } from '../sim/cluster-helpers.ts'
+import { putKey, startCluster, timeoutMs, writeThrough } from '../sim/helpers/cluster-helpers.ts'
 
 for (const [syncDelayMs, slowDisks] of [
   [400, 1],

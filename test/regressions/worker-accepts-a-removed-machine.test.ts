@@ -1,7 +1,7 @@
 import t from 'tap'
 import { noMember } from '../../src/base/ids.ts'
 import { admissions } from '../../src/core/records/keyspace.ts'
-import { startCluster, timeoutMs, write } from '../sim/cluster-helpers.ts'
+import { startCluster, timeoutMs, write } from '../sim/helpers/cluster-helpers.ts'
 
 /**
  * A machine accepts unknown keys while its copy of the records may be old, because the keys may be new. A worker

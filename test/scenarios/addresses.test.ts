@@ -87,7 +87,7 @@ await t.test('the machines get new addresses one after the other, and each can l
   await setAddresses('n1', '10.77.0.101')
   await waitForAddresses('n2', ['10.77.0.101', '10.77.0.2', '10.77.0.3'])
   // Stop the node before changing its address. In the opposite order, the node would have only 750 ms to reconnect
-  // and announce its stop, which is too short on a busy computer. test/sim/addresses.test.ts covers that order.
+  // and announce its stop, which is too short on a busy computer. test/node/wire/addresses.sim.test.ts covers that order.
   await rack.stopService('n2', nodeService)
   await setAddresses('n2', '10.77.0.102')
   await startNode(rack, 'n2')

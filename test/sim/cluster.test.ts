@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm'
 import t from 'tap'
 import { stateMachineSafety } from './invariants/state-machine-safety.ts'
 import { watches } from './invariants/watches.ts'
-import { Watchers } from './watchers.ts'
+import { Watchers } from './actors/watchers.ts'
 import { SimulatedCluster } from './cluster.ts'
 
 setFlagsFromString('--expose_gc')

@@ -13,10 +13,10 @@ import { createCluster } from '../../src/node/enrol/init.ts'
 import { createToken } from '../../src/node/enrol/tokens.ts'
 import type { MemberStore } from '../../src/node/replica/member-store.ts'
 import { createFirstMember } from '../../src/node/replica/local-replica.ts'
-import { SimulatedClock, SimulatedTime } from './clock.ts'
+import { SimulatedClock, SimulatedTime } from './ports/clock.ts'
 import { CommittedRecords } from './committed-records.ts'
-import { simulatedCrypto } from './crypto.ts'
-import { seededEntropy } from './entropy.ts'
+import { simulatedCrypto } from './ports/crypto.ts'
+import { seededEntropy } from './ports/entropy.ts'
 import { Effects } from './effects.ts'
 import type { Invariant, MakeInvariant } from './invariants/invariant.ts'
 import {
@@ -25,13 +25,13 @@ import {
   SimulatedMachine,
   describeFields,
 } from './machine.ts'
-import { SimulatedReceivers } from './notifier.ts'
-import { SimulatedUrls } from './url-reader.ts'
+import { SimulatedReceivers } from './ports/notifier.ts'
+import { SimulatedUrls } from './ports/url-reader.ts'
 import { RaftLogs } from './raft-logs.ts'
-import { SimulatedNetwork } from './network.ts'
+import { SimulatedNetwork } from './ports/network/network.ts'
 import { peerPort } from './process.ts'
 import { type Shape, chooseShape, memberSizesOf, type VoterTarget } from './shape.ts'
-import { SimulatedEndpoints } from './streams.ts'
+import { SimulatedEndpoints } from './ports/network/streams.ts'
 import { Timeline } from './timeline.ts'
 
 const tokenUses = 1000

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { membersBeingAdded, findProblems } from './problems.ts'
-import { startCluster, timeoutMs } from './cluster-helpers.ts'
+import { startCluster, timeoutMs } from './helpers/cluster-helpers.ts'
 
 t.test('`membersBeingAdded` lists a new member until the configuration contains it', async (t) => {
   const cluster = await startCluster(3)

@@ -96,7 +96,7 @@ ${table(
   ],
 )}
 
-A reconciliation compares the units that should run with the containers that are running. \`test/sim/settled.test.ts\`
+A reconciliation compares the units that should run with the containers that are running. \`test/node/agent/settled.sim.test.ts\`
 checks in simulated time that no other agent reconciles.
 `
 }

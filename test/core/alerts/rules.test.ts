@@ -1,4 +1,4 @@
-/** The limits of the rules. `test/sim/alerts.test.ts` causes each problem in a whole cluster. */
+/** The limits of the rules. `test/node/alerts/alerts.sim.test.ts` causes each problem in a whole cluster. */
 import { readFileSync } from 'node:fs'
 import t from 'tap'
 import {

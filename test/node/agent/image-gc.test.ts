@@ -6,7 +6,7 @@ import t from 'tap'
 import { clusterSettings } from '../../../src/core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../../src/core/records/schemas.ts'
 import { sleep } from '../../../src/ports/clock.ts'
-import { SimulatedClock } from '../../sim/clock.ts'
+import { SimulatedClock } from '../../sim/ports/clock.ts'
 import { AgentFixture, cluster } from './fixture.ts'
 
 const mebibyte = 2 ** 20

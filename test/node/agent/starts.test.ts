@@ -1,7 +1,7 @@
 /** How units start: their images, their files and their time limits. */
 import t from 'tap'
 import { sleep } from '../../../src/ports/clock.ts'
-import { SimulatedClock } from '../../sim/clock.ts'
+import { SimulatedClock } from '../../sim/ports/clock.ts'
 import { AgentFixture } from './fixture.ts'
 
 const dockerRun = (rest: string): string[] => [`ExecStart=/usr/bin/docker run ${rest}`]

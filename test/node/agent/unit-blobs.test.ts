@@ -3,8 +3,8 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import type { ContainerUnitSpec } from '../../../src/core/units/types.ts'
 import { UnitBlobs } from '../../../src/node/agent/unit-blobs.ts'
 import type { ContainerFacts } from '../../../src/ports/containers.ts'
-import { settlePromises, SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { noBlobs } from '../../sim/networks.ts'
+import { settlePromises, SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { noBlobs } from '../../sim/ports/engine/networks.ts'
 import { silentLog } from '../api/fixture.ts'
 
 const mountOf = (digest: string) => [{ digest, target: '/data', isReadOnly: true }]

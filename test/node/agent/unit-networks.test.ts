@@ -3,7 +3,7 @@ import type { ContainerUnitSpec } from '../../../src/core/units/types.ts'
 import { StartNotAllowed } from '../../../src/node/agent/fence.ts'
 import { UnitNetworks } from '../../../src/node/agent/unit-networks.ts'
 import { specOf as parse } from '../../core/units/helpers.ts'
-import { SimulatedNetworks } from '../../sim/networks.ts'
+import { SimulatedNetworks } from '../../sim/ports/engine/networks.ts'
 import { silentLog, unitFile } from '../api/fixture.ts'
 
 const specOf = (text: string): ContainerUnitSpec => parse(text, 'a.service')

@@ -5,8 +5,8 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { quorumLost, quorumLostOn } from '../../../src/core/alerts/cluster-rules.ts'
 import { alertOf } from '../../../src/core/alerts/evaluate.ts'
 import { type Incident, IncidentFile } from '../../../src/node/alerts/quorum-incident.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { quietLog } from '../boot/simulated-link.ts'
 
 const cluster = clusterId('a'.repeat(32))

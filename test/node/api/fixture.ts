@@ -29,7 +29,7 @@ import { systemClock } from '../../../src/platform/clock.ts'
 import type { Log } from '../../../src/ports/log.ts'
 import { fixedLogs } from '../../support/fixed-logs.ts'
 import { LocalStore } from '../../support/local-store.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 
 export const silentLog: Log = {
   debug: () => undefined,

@@ -1,4 +1,4 @@
-/** The worker's side of forwarded requests. `test/sim/workers.test.ts` runs both sides. */
+/** The worker's side of forwarded requests. `test/node/enrol/workers.sim.test.ts` runs both sides. */
 import t from 'tap'
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts'
 import { createApi } from '../../../src/node/api/api.ts'

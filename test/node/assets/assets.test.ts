@@ -9,7 +9,7 @@ import { readTarZstd } from '../../../src/platform/archive.ts'
 import { newSha256 } from '../../../src/platform/digest.ts'
 import { directoryDisk } from '../../../src/platform/disk.ts'
 import { type Disk, replaceFile } from '../../../src/ports/disk.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { sha256Of, smallImage } from './small-image.ts'
 import type { SmallImage } from './small-image.ts'
 

@@ -1,4 +1,4 @@
-/** One boot node with a simulated clock. `sim/system-images.test.ts` has several nodes that copy images. */
+/** One boot node with a simulated clock. `node/assets/system-images.sim.test.ts` has several nodes that copy images. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
@@ -9,9 +9,9 @@ import type { Transaction } from '../../../src/core/store/types.ts'
 import { Assets } from '../../../src/node/assets/assets.ts'
 import { ImageCopies } from '../../../src/node/assets/image-copies.ts'
 import { newSha256 } from '../../../src/platform/digest.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
-import { seededEntropy } from '../../sim/entropy.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
+import { seededEntropy } from '../../sim/ports/entropy.ts'
 import { nodeBinary, plainImage, unpackPlain } from '../../sim/system-images.ts'
 import { localStore } from '../boot/local-store.ts'
 import { quietLog } from '../boot/simulated-link.ts'

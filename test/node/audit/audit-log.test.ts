@@ -4,7 +4,7 @@ import { type AuditEntry, auditEntriesMax } from '../../../src/node/audit/audit-
 import { AuditLog } from '../../../src/node/audit/audit-log.ts'
 import { RotatedLines } from '../../../src/node/audit/rotated-lines.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { silentLog } from '../api/fixture.ts'
 
 /** Timers fire when the test calls `advance`. */

@@ -8,8 +8,8 @@ import type { ScheduleRecord } from '../../../src/core/records/schedule-schemas.
 import { Blobs } from '../../../src/node/blobs/blobs.ts'
 import type { CallContext, CallStream } from '../../../src/node/wire/calls.ts'
 import { newSha256, sha256OfText } from '../../../src/platform/digest.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { ids, placement, silentLog, unitFile } from '../api/fixture.ts'
 

@@ -6,7 +6,7 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import type { SubnetRecord } from '../../../src/core/records/schemas.ts'
 import { openKnownServers } from '../../../src/node/boot/known-servers.ts'
 import { ip, ipxe, mac, requested, server } from '../../core/netboot/clients.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { makeRelayedSubnet } from './boot-link.ts'
 import { bootLink, quietLog, runLoopTurns, simulatedLink } from './simulated-link.ts'
 

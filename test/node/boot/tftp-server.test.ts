@@ -8,7 +8,7 @@ import {
   unansweredPerAddressMax,
 } from '../../../src/node/boot/tftp-server.ts'
 import type { DatagramOptions, Datagrams } from '../../../src/ports/datagrams.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { bootLink, quietLog, runLoopTurns } from './simulated-link.ts'
 
 /** Firmware often uses the same port on every boot. */

@@ -10,7 +10,7 @@ import {
   schedulerUnitOf,
   unitFileOf,
 } from '../../../src/node/cluster-state/unit-files.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { silentLog, unitFile } from '../api/fixture.ts'
 import { slowClock } from '../api/slow-clock.ts'

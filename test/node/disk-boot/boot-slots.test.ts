@@ -8,7 +8,7 @@ import { BootSlots } from '../../../src/node/disk-boot/boot-slots.ts'
 import { newSha256 } from '../../../src/platform/digest.ts'
 import type { Disk } from '../../../src/ports/disk.ts'
 import { sha256Of } from '../assets/small-image.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 
 const files = new Map<string, Uint8Array>()
 const addFile = (text: string): string => {

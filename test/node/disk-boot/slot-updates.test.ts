@@ -7,8 +7,8 @@ import type { SlotImage } from '../../../src/node/disk-boot/slot-images.ts'
 import { SlotUpdates } from '../../../src/node/disk-boot/slot-updates.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { newSha256 } from '../../../src/platform/digest.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 import { nodeBinary, plainImage } from '../../sim/system-images.ts'
 
 function imageWith(text: string): SlotImage {

@@ -3,9 +3,9 @@ import { utf8 } from '../../../src/base/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { joinWithNonce } from '../../../src/node/enrol/join.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { simulatedCrypto } from '../../sim/crypto.ts'
-import { seededEntropy } from '../../sim/entropy.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { simulatedCrypto } from '../../sim/ports/crypto.ts'
+import { seededEntropy } from '../../sim/ports/entropy.ts'
 
 const addresses = ['n1', 'n2', 'n3'].map((host) => ({ host, port: 7381 }))
 const facts = {} as Parameters<typeof joinWithNonce>[2]['facts']

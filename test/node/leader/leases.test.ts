@@ -10,8 +10,8 @@ import type { Command } from '../../../src/core/store/types.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { LeaseController } from '../../../src/node/leader/leases.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 
 const leaseCount = 20_000
 const ttlMs = 1000

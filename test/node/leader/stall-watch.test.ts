@@ -5,7 +5,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { StallWatch } from '../../../src/node/leader/stall-watch.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 function watchWithStall(ms: number) {
   const random = new SeededRandom(1)

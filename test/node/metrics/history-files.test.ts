@@ -4,8 +4,8 @@ import { type Frame, rowBytesOf } from '../../../src/core/metrics/frame.ts'
 import { History } from '../../../src/core/metrics/history.ts'
 import { HistoryFiles } from '../../../src/node/metrics/history-files.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 
 const stepMs = 10_000
 const rowBytes = rowBytesOf('units')

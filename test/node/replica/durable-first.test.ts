@@ -8,9 +8,9 @@ import { Store } from '../../../src/core/store/store.ts'
 import type { LogAppend, MemberLog } from '../../../src/node/replica/member-log.ts'
 import { Member } from '../../../src/node/replica/member.ts'
 import { entry } from '../../core/raft/isolated-member.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { seededEntropy } from '../../sim/entropy.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { seededEntropy } from '../../sim/ports/entropy.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 
 const [self, other] = [memberId(1), memberId(2)] as const
 

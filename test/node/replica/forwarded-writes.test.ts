@@ -16,8 +16,8 @@ import { storeMethods } from '../../../src/node/replica/store-service.ts'
 import type { PeerConnections } from '../../../src/node/wire/peer-connections.ts'
 import { maxFrameBytes } from '../../../src/node/wire/frames.ts'
 import { get, Log, put, transaction } from '../../core/store/fixture.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { seededEntropy } from '../../sim/entropy.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { seededEntropy } from '../../sim/ports/entropy.ts'
 
 const nothing = { compare: [], then: [], otherwise: [] }
 

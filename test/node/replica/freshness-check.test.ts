@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { FreshnessCheck, upToDateMs } from '../../../src/node/replica/freshness-check.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 /** The part of a member that reports the age of its copy. */
 class TestMember {

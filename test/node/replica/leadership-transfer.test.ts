@@ -9,8 +9,8 @@ import {
 } from '../../../src/node/replica/leadership-transfer.ts'
 import type { Leadership } from '../../../src/node/replica/member-options.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 
 const follower = (id: number, match: number, recentlyActive = true): ProgressStatus => ({
   id: memberId(id),

@@ -6,7 +6,7 @@ import t from 'tap'
 import { utf8 } from '../../../src/base/bytes.ts'
 import { setLogAside } from '../../../src/node/replica/log-directory.ts'
 import type { Disk } from '../../../src/ports/disk.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 import { newDisk } from '../wal/fixture.ts'
 
 const silentLog = logTo(() => undefined)

@@ -15,9 +15,9 @@ import type { Message, Session } from '../../../src/core/raft/types.ts'
 import { Store } from '../../../src/core/store/store.ts'
 import type { MemberLog } from '../../../src/node/replica/member-log.ts'
 import { Member } from '../../../src/node/replica/member.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { seededEntropy } from '../../sim/entropy.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { seededEntropy } from '../../sim/ports/entropy.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 
 const [self, other] = [memberId(1), memberId(2)] as const
 const snapshot = { index: index(9), term: term(1), config: configOfVoters(self, other) }

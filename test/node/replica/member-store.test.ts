@@ -5,8 +5,8 @@ import { Store } from '../../../src/core/store/store.ts'
 import type { Member } from '../../../src/node/replica/member.ts'
 import type { Leadership } from '../../../src/node/replica/member-options.ts'
 import { MemberStore } from '../../../src/node/replica/member-store.ts'
-import { SimulatedClock, SimulatedTime, settlePromises } from '../../sim/clock.ts'
-import { seededEntropy } from '../../sim/entropy.ts'
+import { SimulatedClock, SimulatedTime, settlePromises } from '../../sim/ports/clock.ts'
+import { seededEntropy } from '../../sim/ports/entropy.ts'
 
 const self = memberId(1)
 

@@ -2,7 +2,7 @@ import t from 'tap'
 import { index, term } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { Proposals } from '../../../src/node/replica/proposals.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 /** A leader that appends every batch, and commits entries only when the test says so. */
 function leader() {

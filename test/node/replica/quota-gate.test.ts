@@ -3,7 +3,7 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { maxLeases } from '../../../src/core/store/quota.ts'
 import { QuotaGate } from '../../../src/node/replica/quota-gate.ts'
 import { grant, Log, put, revoke, transaction } from '../../core/store/fixture.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 t.test(
   'the number of leases is bounded, and a grant over the limit is refused with a reason',

@@ -9,8 +9,8 @@ import { MemberStore } from '../../../src/node/replica/member-store.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import { compact, Log, put } from '../../core/store/fixture.ts'
 import { countScannedKeys } from '../../core/store/scanned-keys.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { seededEntropy } from '../../sim/entropy.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { seededEntropy } from '../../sim/ports/entropy.ts'
 
 /** A store with the keys `a` and `z` at revision 1, and many newer keys that sort between them. */
 function largeStore() {

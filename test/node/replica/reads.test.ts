@@ -3,7 +3,7 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { index } from '../../../src/base/ids.ts'
 import type { ReadId } from '../../../src/core/raft/types.ts'
 import { Reads } from '../../../src/node/replica/reads.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 t.test('a read without a leader waits until one is known', async (t) => {
   const random = new SeededRandom(1)

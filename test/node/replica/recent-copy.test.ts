@@ -2,7 +2,7 @@ import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { RecentCopy } from '../../../src/node/replica/recent-copy.ts'
 import type { StoreAccess } from '../../../src/node/replica/store-access.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 function newCopy() {
   const time = new SimulatedTime(new SeededRandom(1))

@@ -13,8 +13,8 @@ import { Snapshots } from '../../../src/node/replica/snapshots.ts'
 import { walLog } from '../../../src/node/replica/wal-log.ts'
 import { Wal } from '../../../src/node/wal/wal.ts'
 import type { CallStream } from '../../../src/node/wire/calls.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 import { identity, newDisk, options, snapshotAt } from '../wal/fixture.ts'
 
 const pieceBytes = 1000

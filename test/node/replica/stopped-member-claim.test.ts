@@ -6,7 +6,7 @@ import t from 'tap'
 import { memberId, noMember } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { StoppedMemberClaim, claimMs } from '../../../src/node/replica/stopped-member-claim.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 t.test('a stopped member is reported for ten minutes, and no longer', async (t) => {
   const random = new SeededRandom(1)

@@ -8,8 +8,8 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { isJangadaError, type JangadaError } from '../../../src/base/errors.ts'
 import { Wal } from '../../../src/node/wal/wal.ts'
 import type { Disk } from '../../../src/ports/disk.ts'
-import { SimulatedTime } from '../../sim/clock.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedTime } from '../../sim/ports/clock.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { wrappedDisk } from '../../support/wrapped-disk.ts'
 import {
   codeOf,

@@ -6,7 +6,7 @@ import type { Entry, HardState, SnapshotRef } from '../../../src/core/raft/types
 import type { WalIdentity } from '../../../src/node/wal/identity.ts'
 import { type OpenedWal, Wal, type WalOptions } from '../../../src/node/wal/wal.ts'
 import type { Disk } from '../../../src/ports/disk.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 
 export const identity: WalIdentity = {
   clusterId: clusterId('0123456789abcdef0123456789abcdef'),

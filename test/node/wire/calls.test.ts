@@ -8,11 +8,11 @@ import { AddressBook } from '../../../src/node/wire/address-book.ts'
 import { CallStream, type CallMethods, streamingWindow } from '../../../src/node/wire/calls.ts'
 import { PeerConnections } from '../../../src/node/wire/peer-connections.ts'
 import { encodeFrame, FrameReader, maxFrameBytes } from '../../../src/node/wire/frames.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { simulatedCrypto } from '../../sim/crypto.ts'
-import { SimulatedNetwork } from '../../sim/network.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
-import { SimulatedStreams, SimulatedEndpoints } from '../../sim/streams.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { simulatedCrypto } from '../../sim/ports/crypto.ts'
+import { SimulatedNetwork } from '../../sim/ports/network/network.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
+import { SimulatedStreams, SimulatedEndpoints } from '../../sim/ports/network/streams.ts'
 
 t.test('frames are read completely, however the bytes are split', (t) => {
   const random = new SeededRandom(3)

@@ -5,11 +5,11 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { AddressBook } from '../../../src/node/wire/address-book.ts'
 import { PeerConnections } from '../../../src/node/wire/peer-connections.ts'
 import type { HandshakeResult } from '../../../src/node/wire/handshake.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
-import { simulatedCrypto } from '../../sim/crypto.ts'
-import { SimulatedNetwork } from '../../sim/network.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
-import { SimulatedStreams, SimulatedEndpoints } from '../../sim/streams.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import { simulatedCrypto } from '../../sim/ports/crypto.ts'
+import { SimulatedNetwork } from '../../sim/ports/network/network.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
+import { SimulatedStreams, SimulatedEndpoints } from '../../sim/ports/network/streams.ts'
 
 const [a, b] = ['a'.repeat(32), 'b'.repeat(32)] as const
 const address = { host: '10.0.0.1', port: 7382 }

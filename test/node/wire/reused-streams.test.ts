@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { ReusedStreams, type TransferStream } from '../../../src/node/wire/reused-streams.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 function setUp() {
   const random = new SeededRandom(1)

@@ -3,7 +3,7 @@
  * affect only as many members as the cluster can lose (`MemberRiskLimit`). A power loss, which also loses or
  * tears unsynced writes, is in `machine-faults.ts`.
  */
-import { chooseDamage, type Damage } from '../disk-damage.ts'
+import { chooseDamage, type Damage } from '../ports/disk/disk-damage.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { restorePowerLater } from './machine-faults.ts'
 import { type FaultTools, secondMs } from './tools.ts'

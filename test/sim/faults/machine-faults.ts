@@ -1,6 +1,6 @@
 /** Faults of processes, power, engines and clocks. */
 import type { SimulatedMachine } from '../machine.ts'
-import { pulledImage } from '../unit-files.ts'
+import { pulledImage } from '../actors/unit-files.ts'
 import { type FaultTools, secondMs } from './tools.ts'
 
 const hourMs = 3_600_000

@@ -3,7 +3,7 @@
  * still arrive twice or out of order, because two members have several connections (see
  * `stream-pipe.ts`).
  */
-import type { PathQuality } from '../network.ts'
+import type { PathQuality } from '../ports/network/network.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { machinesMax } from '../shape.ts'
 import { type FaultTools, secondMs } from './tools.ts'

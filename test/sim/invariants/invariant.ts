@@ -1,7 +1,7 @@
 /** A property that must hold in every history. Each invariant has its own file in this directory. */
 import type { MemberStore } from '../../../src/node/replica/member-store.ts'
 import type { EventBatch } from '../../../src/core/store/types.ts'
-import type { ContainerStop } from '../engine-connection.ts'
+import type { ContainerStop } from '../ports/engine/engine-connection.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import type { LogChange } from '../raft-logs.ts'
 import type { SimulatedCluster } from '../cluster.ts'

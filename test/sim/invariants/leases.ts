@@ -2,7 +2,7 @@
  * A key with a lease lives for at least the lease's TTL, counted from when the last acknowledged keep-alive was sent,
  * even if the leader changes. Once keep-alives stop, the key is eventually deleted.
  */
-import type { LeaseHolders } from '../lease-holders.ts'
+import type { LeaseHolders } from '../actors/lease-holders.ts'
 import { keyOf } from '../committed-records.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'

@@ -4,8 +4,8 @@
  * Each acknowledged write is at its reported revision, no write happens twice, and a write that was reported as
  * failed never takes effect.
  */
-import type { Clients, Operation } from '../clients.ts'
-import { clientPrefix, valueOf } from '../clients.ts'
+import type { Clients, Operation } from '../actors/clients.ts'
+import { clientPrefix, valueOf } from '../actors/clients.ts'
 import type { CommittedRecords } from '../committed-records.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'

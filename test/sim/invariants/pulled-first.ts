@@ -5,7 +5,7 @@
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { placements } from '../../../src/core/records/keyspace.ts'
 import { keyOf } from '../committed-records.ts'
-import { pulledImage, pulledUnit } from '../unit-files.ts'
+import { pulledImage, pulledUnit } from '../actors/unit-files.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 

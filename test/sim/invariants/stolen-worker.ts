@@ -3,7 +3,7 @@
  * beyond its own reports.
  */
 import { states } from '../../../src/core/records/keyspace.ts'
-import { inventedMessage, type StolenWorker } from '../stolen-worker.ts'
+import { inventedMessage, type StolenWorker } from '../actors/stolen-worker.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 
 export function stolenWorker(worker: StolenWorker | undefined): Invariant {

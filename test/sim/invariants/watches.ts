@@ -3,10 +3,10 @@
  * Instead of changes, it may report a list: the whole range at one revision.
  */
 import type { EventBatch } from '../../../src/core/store/types.ts'
-import { clientPrefix } from '../clients.ts'
+import { clientPrefix } from '../actors/clients.ts'
 import { type CommittedRecords, keyOf } from '../committed-records.ts'
 import type { SimulatedProcess } from '../process.ts'
-import type { WatchUpdate, Watchers } from '../watchers.ts'
+import type { WatchUpdate, Watchers } from '../actors/watchers.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 

@@ -14,7 +14,7 @@ import { directoryDisk } from '../../../src/platform/disk.ts'
 import { networkNotifier } from '../../../src/platform/notifier.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import { clock, crypto, ids } from '../../node/api/fixture.ts'
-import { noMetrics } from '../../sim/logs-and-metrics.ts'
+import { noMetrics } from '../../sim/ports/logs-and-metrics.ts'
 import { mailPassword, startMailServer, startWebhook } from '../../support/alert-receivers.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 

@@ -1,4 +1,4 @@
-/** How `jangada logs` prints. `test/sim/logs.test.ts` tests which lines it gets. */
+/** How `jangada logs` prints. `test/node/logs/logs.sim.test.ts` tests which lines it gets. */
 import t, { type Test } from 'tap'
 import { ids, machine, placement, unitFile } from '../../node/api/fixture.ts'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'

@@ -9,7 +9,7 @@ import { newSha256 } from '../../../src/platform/digest.ts'
 import { openFile, removeTree } from '../../../src/platform/file-tree.ts'
 import { kernelVersionOf, packImage, type PackOptions } from '../../../src/tools/image/pack.ts'
 import { readImageManifest } from '../../../src/tools/image/read-manifest.ts'
-import { SimulatedDisk } from '../../sim/disk.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 
 /** A kernel header: the signature, and the position of the version. */
 function kernel(version: string): Buffer {

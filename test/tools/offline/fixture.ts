@@ -17,7 +17,7 @@ import { systemClock } from '../../../src/platform/clock.ts'
 import { directoryDisk } from '../../../src/platform/disk.ts'
 import { kernelEntropy } from '../../../src/platform/entropy.ts'
 import { sleep } from '../../../src/ports/clock.ts'
-import { logTo } from '../../sim/logs-and-metrics.ts'
+import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 import { singleMemberOptions } from '../../support/single-member-options.ts'
 
 export const clock = systemClock()

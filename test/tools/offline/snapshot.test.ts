@@ -21,7 +21,7 @@ import { planRestore } from '../../../src/tools/offline/restore.ts'
 import { saveSnapshot } from '../../../src/tools/offline/save.ts'
 import { verifySnapshot } from '../../../src/tools/offline/snapshot-file.ts'
 import { clock, digestsOf, machineIn, newCluster, put, startMember, textOf } from './fixture.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 const neverAborted = new AbortController().signal
 

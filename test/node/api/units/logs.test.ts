@@ -1,4 +1,4 @@
-/** The checks of `GET /v1/logs`. `test/sim/logs.test.ts` reads the output of whole clusters. */
+/** The checks of `GET /v1/logs`. `test/node/logs/logs.sim.test.ts` reads the output of whole clusters. */
 import t from 'tap'
 import { crashes } from '../../../../src/core/records/keyspace.ts'
 import type { LogRecord } from '../../../../src/node/api/units/logs.ts'

@@ -1,0 +1,346 @@
+/**
+ * `Fencing=stop` in simulated clusters. Whatever the fault, a second copy of the unit never starts while the first
+ * one runs; the invariant `never twice` checks this. In the end, exactly one copy runs. A unit without
+ * `Fencing=stop` is never stopped.
+ */
+import t from 'tap'
+import { deadlines } from '../../../src/core/liveness/deadlines.ts'
+import { machines, units } from '../../../src/core/records/keyspace.ts'
+import { readLabels } from '../../../src/core/reconcile/labels.ts'
+import type { SimulatedMachine } from '../../sim/machine.ts'
+import { startCluster, timeoutMs, eventMessages, write } from '../../sim/helpers/cluster-helpers.ts'
+import { unitFiles } from '../../sim/actors/unit-files.ts'
+import type { SimulatedCluster } from '../../sim/cluster.ts'
+
+const fencedUnit = 'alone.service'
+const unfencedUnit = 'report.service'
+/** Longer than every fencing deadline. */
+const longMs = 6000
+
+const machinesWith = (cluster: SimulatedCluster, unit: string): SimulatedMachine[] =>
+  cluster.machines.filter(({ engine }) =>
+    engine.running.some(({ labels }) => readLabels(labels)?.unit === unit),
+  )
+
+async function putUnit(
+  cluster: SimulatedCluster,
+  name: string,
+  isStarted = true,
+  edit = '',
+): Promise<void> {
+  const found = unitFiles(cluster.machines[0]!.id).find((each) => each.name === name)
+  const file = `${found?.file ?? ''}${edit}`
+  const desired = isStarted ? 'launched' : 'inactive'
+  const hash = name + edit
+  await write(cluster, units.put({ v: 1, name, file, hash, desired, submittedMs: 0 }, name))
+}
+
+/**
+ * Starts five machines and both units. `original` is the machine that runs the fenced unit. It is the leader
+ * only if `onLeader` is true.
+ */
+async function startWithUnits(
+  onLeader = false,
+  voters: 3 | 5 = 3,
+): Promise<{ cluster: SimulatedCluster; original: SimulatedMachine }> {
+  const cluster = await startCluster(5, voters)
+  await putUnit(cluster, fencedUnit)
+  await putUnit(cluster, unfencedUnit)
+  const runs = (): boolean =>
+    machinesWith(cluster, fencedUnit).length === 1 &&
+    machinesWith(cluster, unfencedUnit).length === 1
+  t.ok(await cluster.runUntil(runs, timeoutMs), 'both units run')
+  const original = machinesWith(cluster, fencedUnit)[0]!
+  const hasExpectedLeader = (): boolean => (cluster.leader?.machine === original) === onLeader
+  if (!hasExpectedLeader()) {
+    const nextLeader = onLeader ? original : cluster.machines.find((each) => each !== original)
+    const id = nextLeader?.process?.core?.memberId
+    if (id !== undefined && id > 0) cluster.leader?.store.member.transferTo(id)
+  }
+  await cluster.runUntil(hasExpectedLeader, 5000)
+  await cluster.runFor(500)
+  return { cluster, original }
+}
+
+const otherHosts = (cluster: SimulatedCluster, machine: SimulatedMachine): string[] =>
+  cluster.machines.flatMap((each) => (each === machine ? [] : [each.host]))
+
+const runsElsewhere = (cluster: SimulatedCluster, original: SimulatedMachine) => (): boolean =>
+  machinesWith(cluster, fencedUnit).some((each) => each !== original)
+const hasOneCopy = (cluster: SimulatedCluster) => (): boolean =>
+  machinesWith(cluster, fencedUnit).length === 1
+
+t.test(
+  'the fencer stops the unit of a partitioned machine, and then a replacement starts',
+  async (t) => {
+    const { cluster, original } = await startWithUnits()
+    cluster.network.partition([original.host], otherHosts(cluster, original))
+    t.ok(
+      await cluster.runUntil(() => machinesWith(cluster, fencedUnit).length === 0, timeoutMs),
+      'it is stopped',
+    )
+    t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs), 'it starts elsewhere')
+    t.ok(original.fencer.kills > 0)
+    cluster.network.healAll()
+    t.ok(
+      await cluster.runUntil(
+        () => original.engine.all.length === 0 || hasOneCopy(cluster)(),
+        timeoutMs,
+      ),
+    )
+    await cluster.runFor(longMs)
+    t.notOk(machinesWith(cluster, fencedUnit).includes(original), 'it does not move back by itself')
+    t.ok(hasOneCopy(cluster)())
+    t.match(await eventMessages(cluster, 'unit.fenced'), [/^alone\.service was stopped on/])
+  },
+)
+
+t.test(
+  'a unit without fencing keeps running on a partitioned machine, and has one copy afterwards',
+  async () => {
+    const { cluster } = await startWithUnits()
+    const [runningMachine] = machinesWith(cluster, unfencedUnit) as [SimulatedMachine]
+    cluster.network.partition([runningMachine.host], otherHosts(cluster, runningMachine))
+    await cluster.runFor(longMs)
+    t.ok(machinesWith(cluster, unfencedUnit).includes(runningMachine), 'it was not stopped')
+    cluster.network.healAll()
+    t.ok(await cluster.runUntil(() => machinesWith(cluster, unfencedUnit).length === 1, timeoutMs))
+  },
+)
+
+t.test('a short partition does not stop or move the unit', async (t) => {
+  const { cluster, original } = await startWithUnits()
+  const [originalContainer] = original.engine.running.filter(
+    ({ labels }) => readLabels(labels)?.unit === fencedUnit,
+  )
+  cluster.network.partition([original.host], otherHosts(cluster, original))
+  await cluster.runFor(1200)
+  cluster.network.healAll()
+  await cluster.runFor(longMs)
+  t.ok(
+    original.engine.running.some(({ id }) => id === originalContainer?.id),
+    'the same container',
+  )
+})
+
+t.test(
+  'the unit is stopped even if a heartbeat is acknowledged just after the deadline',
+  async (t) => {
+    const slowUnit = 'alone-slow.service'
+    const { cluster } = await startWithUnits()
+    await putUnit(cluster, slowUnit)
+    await putUnit(cluster, 'everywhere.service')
+    const hasCopies = (unit: string, copies: number) => () =>
+      machinesWith(cluster, unit).length === copies
+    t.ok(await cluster.runUntil(hasCopies(slowUnit, 1), timeoutMs))
+    t.ok(await cluster.runUntil(hasCopies('everywhere.service', 5), timeoutMs))
+    const [original] = machinesWith(cluster, slowUnit) as [SimulatedMachine]
+    const [originalContainer] = original.engine.running.filter(
+      ({ labels }) => readLabels(labels)?.unit === slowUnit,
+    )
+    await cluster.runFor(500)
+    cluster.network.partition([original.host], otherHosts(cluster, original))
+    const isOverdue = (): boolean => {
+      const { clock, agent } = original.process!
+      return clock.monotonicMs() - (agent?.lastAckedSentAtMs ?? 0) >= deadlines(1).fenceMs
+    }
+    t.ok(await cluster.runUntil(isOverdue, timeoutMs))
+    cluster.network.healAll()
+    t.ok(await cluster.runUntil(() => !isOverdue(), 1000), 'a heartbeat is acknowledged')
+    // The exit of another container wakes the agent, which then stops the unit before its fencer answers. The agent
+    // does so because of the gap between acknowledged heartbeats, although that gap is over by now. The invariant
+    // `healthy containers` must remember the gap, or it would report a stop without a reason.
+    const other = original.engine.running.find(({ id }) => id !== originalContainer?.id)
+    original.engine.killContainer(other!.id)
+    await cluster.runFor(longMs)
+    t.notOk(original.engine.running.some(({ id }) => id === originalContainer?.id))
+    t.equal(machinesWith(cluster, slowUnit).length, 1)
+  },
+)
+
+for (const [what, directionOf] of [
+  ['cannot send', (host: string) => [host, 'others']],
+  ['cannot receive', (host: string) => ['others', host]],
+] as const) {
+  t.test(`the unit is stopped if its machine ${what}`, async (t) => {
+    const { cluster, original } = await startWithUnits()
+    for (const other of otherHosts(cluster, original)) {
+      const [a, b] = directionOf(original.host)
+      cluster.network.cut(
+        a === 'others' ? other : original.host,
+        b === 'others' ? other : original.host,
+      )
+    }
+    t.ok(
+      await cluster.runUntil(() => machinesWith(cluster, fencedUnit).length === 0, timeoutMs),
+      'the unit is stopped',
+    )
+    t.ok(
+      await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs),
+      'the unit starts elsewhere',
+    )
+    cluster.network.healAll()
+    await cluster.runFor(longMs)
+    t.ok(hasOneCopy(cluster)())
+  })
+}
+
+t.test('a partitioned leader with a drifting clock is fenced', async (t) => {
+  const { cluster, original } = await startWithUnits(true)
+  original.setClockRate(0.991)
+  for (const each of cluster.machines) if (each !== original) each.setClockRate(1.009)
+  original.stepWallClock(-3_600_000)
+  await cluster.runFor(1000)
+  cluster.network.partition([original.host], otherHosts(cluster, original))
+  t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs))
+  original.stepWallClock(7_200_000)
+  cluster.network.healAll()
+  await cluster.runFor(longMs)
+  t.ok(hasOneCopy(cluster)())
+})
+
+t.test('the fencer stops the unit of a paused agent, which does not start it again', async (t) => {
+  const { cluster, original } = await startWithUnits()
+  original.pause()
+  t.ok(
+    await cluster.runUntil(() => machinesWith(cluster, fencedUnit).length === 0, timeoutMs),
+    'it is stopped',
+  )
+  t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs), 'it starts elsewhere')
+  original.resume()
+  await cluster.runFor(longMs)
+  t.notOk(machinesWith(cluster, fencedUnit).includes(original))
+  t.ok(hasOneCopy(cluster)())
+})
+
+t.test('the fencer stops the unit even if the agent has crashed', async (t) => {
+  const { cluster, original } = await startWithUnits()
+  original.crash()
+  cluster.network.partition([original.host], otherHosts(cluster, original))
+  t.ok(
+    await cluster.runUntil(() => machinesWith(cluster, fencedUnit).length === 0, timeoutMs),
+    'it is stopped',
+  )
+  original.start()
+  t.ok(
+    await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs + 10_000),
+    'it starts elsewhere',
+  )
+  cluster.network.healAll()
+  await cluster.runFor(longMs)
+  t.ok(hasOneCopy(cluster)())
+})
+
+t.test(
+  'a restarted agent continues to use the running fencer, and the unit is not stopped',
+  async (t) => {
+    const { cluster, original } = await startWithUnits()
+    const [originalContainer] = original.engine.running.filter(
+      ({ labels }) => readLabels(labels)?.unit === fencedUnit,
+    )
+    original.crash()
+    await cluster.runFor(300)
+    original.start()
+    await cluster.runFor(longMs)
+    t.ok(
+      original.engine.running.some(({ id }) => id === originalContainer?.id),
+      'the same container',
+    )
+  },
+)
+
+t.test('restarting all agents while a voter is off does not stop the unit', async (t) => {
+  const cluster = await startCluster(3)
+  await putUnit(cluster, fencedUnit)
+  t.ok(await cluster.runUntil(hasOneCopy(cluster), timeoutMs))
+  const [runningMachine] = machinesWith(cluster, fencedUnit) as [SimulatedMachine]
+  const [poweredOff, ...others] = cluster.machines.toSorted(
+    (a, b) => Number(a === runningMachine) - Number(b === runningMachine),
+  )
+  poweredOff!.losePower()
+  await cluster.runFor(longMs)
+  const [originalContainer] = runningMachine.engine.running.filter(
+    ({ labels }) => readLabels(labels)?.unit === fencedUnit,
+  )
+  for (const machine of others) machine.crash()
+  await cluster.runFor(700)
+  for (const machine of others) machine.startIfStopped()
+  await cluster.runFor(longMs)
+  t.equal(runningMachine.fencer.kills, 0)
+  const isTheSame = runningMachine.engine.running.some(({ id }) => id === originalContainer?.id)
+  t.ok(isTheSame, 'the same container')
+})
+
+t.test('if agent and fencer crash together, the restarted agent stops the unit', async (t) => {
+  const { cluster, original } = await startWithUnits()
+  const [originalContainer] = original.engine.running.filter(
+    ({ labels }) => readLabels(labels)?.unit === fencedUnit,
+  )
+  original.crash()
+  original.fencer.crash()
+  cluster.network.partition([original.host], otherHosts(cluster, original))
+  original.start()
+  const stopped = (): boolean =>
+    original.engine.running.every(({ id }) => id !== originalContainer?.id)
+  t.ok(await cluster.runUntil(stopped, 2000))
+  t.ok(
+    await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs),
+    'then it starts elsewhere',
+  )
+  cluster.network.healAll()
+  await cluster.runFor(longMs * 2)
+  t.ok(hasOneCopy(cluster)())
+})
+
+t.test('the fencer stops the unit while the engine is down', async (t) => {
+  const { cluster, original } = await startWithUnits()
+  original.engine.crash()
+  cluster.network.partition([original.host], otherHosts(cluster, original))
+  t.ok(
+    await cluster.runUntil(() => machinesWith(cluster, fencedUnit).length === 0, timeoutMs),
+    'it is stopped',
+  )
+  t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs))
+  original.engine.restart()
+  cluster.network.healAll()
+  await cluster.runFor(longMs)
+  t.ok(hasOneCopy(cluster)())
+})
+
+t.test('a new leader restarts the full fencing wait before it starts a replacement', async (t) => {
+  const { cluster, original } = await startWithUnits(false, 5)
+  cluster.network.partition([original.host], otherHosts(cluster, original))
+  // Without a new leader, the replacement would start 2.85 s after the last heartbeat.
+  await cluster.runFor(2600)
+  const { leader } = cluster
+  leader?.machine.crash()
+  t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs))
+  leader?.machine.startIfStopped()
+  cluster.network.healAll()
+  await cluster.runFor(longMs)
+  t.ok(hasOneCopy(cluster)())
+})
+
+t.test('when its machine drains, the unit stops before its replacement starts', async (t) => {
+  const { cluster, original } = await startWithUnits()
+  const record = cluster.records.machines.values.find(({ id }) => id === original.id)!
+  await write(cluster, machines.put({ ...record, drain: { sinceMs: 1 } }, original.id))
+  t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs))
+  t.ok(hasOneCopy(cluster)())
+})
+
+t.test(
+  'a unit that is stopped, started, destroyed and submitted again never runs twice',
+  async (t) => {
+    const { cluster } = await startWithUnits()
+    await putUnit(cluster, fencedUnit, false)
+    await putUnit(cluster, fencedUnit)
+    await cluster.runFor(longMs)
+    t.ok(hasOneCopy(cluster)())
+    await write(cluster, { kind: 'delete', key: units.key(fencedUnit) })
+    await cluster.runFor(20)
+    await putUnit(cluster, fencedUnit, true, '\n# another\n')
+    await cluster.runFor(longMs)
+    t.ok(hasOneCopy(cluster)())
+  },
+)

@@ -1,0 +1,431 @@
+/** Host units in simulated clusters: permissions, placement, failover, fencing, and dependencies on containers. */
+import t from 'tap'
+import type { SimulatedCluster } from '../../sim/cluster.ts'
+import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import type { SimulatedMachine } from '../../sim/machine.ts'
+import {
+  destroyUnit,
+  machinesRunning,
+  request,
+  setDesiredState,
+  startUnit,
+  unitFile,
+  unitRows,
+} from '../../sim/helpers/unit-helpers.ts'
+
+t.setTimeout(300_000)
+
+const longMs = 20_000
+const daemon = (rules = '', unit = ''): string =>
+  `[Unit]\n${unit}\n[Service]\nRestart=always\nExecStart=/opt/bin/agent\n[X-Fleet]\n${rules}\n`
+const job = '[Service]\nType=oneshot\nExecStart=/bin/true\n'
+
+const setHostUnits = (cluster: SimulatedCluster, value: string): Promise<unknown> =>
+  request(cluster, 'PATCH', '/v1/settings', { settings: { 'host-units': value } })
+
+async function startWithHostUnits(machines = 3): Promise<SimulatedCluster> {
+  const cluster = await startCluster(machines, 3)
+  await setHostUnits(cluster, 'on')
+  return cluster
+}
+
+const activeOn = (cluster: SimulatedCluster, unit: string): SimulatedMachine[] =>
+  cluster.machines.filter(({ systemd }) => systemd.isActive(unit))
+const runsOf = (cluster: SimulatedCluster, unit: string): number =>
+  cluster.machines.flatMap(({ systemd }) => systemd.runs).filter((each) => each === unit).length
+
+async function until(
+  cluster: SimulatedCluster,
+  what: string,
+  condition: () => boolean,
+): Promise<void> {
+  if (!(await cluster.runUntil(condition, timeoutMs))) throw new Error(`not true in time: ${what}`)
+}
+
+async function machineOf(cluster: SimulatedCluster, unit: string): Promise<SimulatedMachine> {
+  await until(cluster, `${unit} is active`, () => activeOn(cluster, unit).length === 1)
+  return activeOn(cluster, unit)[0]!
+}
+
+async function stateOf(cluster: SimulatedCluster, unit: string): Promise<string> {
+  await cluster.runFor(1500)
+  const [row] = await unitRows(cluster, unit)
+  return `${row?.active}/${row?.sub} ${row?.message}`.trim()
+}
+
+t.test(
+  'host units are refused until the setting is on, and keep running when it is off again',
+  async (t) => {
+    const cluster = await startCluster(3, 3)
+    await t.rejects(
+      startUnit(cluster, 'agent.service', daemon()),
+      /host units are off.*line 5: ExecStart=.*host-units=on/,
+    )
+    await setHostUnits(cluster, 'on')
+    await startUnit(cluster, 'agent.service', daemon())
+    await machineOf(cluster, 'agent.service')
+    await setHostUnits(cluster, 'off')
+    t.equal(await stateOf(cluster, 'agent.service'), 'active/running')
+    await setDesiredState(cluster, 'agent.service', 'loaded')
+    t.equal(await stateOf(cluster, 'agent.service'), 'inactive/dead', 'it can be stopped')
+    await setDesiredState(cluster, 'agent.service', 'launched')
+    t.equal(await stateOf(cluster, 'agent.service'), 'active/running', 'so a restart works')
+    await setDesiredState(cluster, 'agent.service', 'inactive')
+    await t.rejects(setDesiredState(cluster, 'agent.service', 'launched'), /host units are off/)
+  },
+)
+
+t.test(
+  'a host unit survives a restart of the agent, moves after a power cut, and leaves no file',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'agent.service', daemon())
+    const first = await machineOf(cluster, 'agent.service')
+    first.crash()
+    first.start()
+    await cluster.runFor(longMs)
+    t.equal(runsOf(cluster, 'agent.service'), 1)
+    first.losePower()
+    const second = await machineOf(cluster, 'agent.service')
+    first.restorePower()
+    await cluster.runFor(longMs)
+    t.same(
+      activeOn(cluster, 'agent.service').map(({ name }) => name),
+      [second.name],
+    )
+    await destroyUnit(cluster, 'agent.service')
+    await until(
+      cluster,
+      'the file is gone',
+      () => second.systemd.fileOf('agent.service') === undefined,
+    )
+  },
+)
+
+t.test(
+  'with Fencing=stop, a partition never lets the unit run twice, even if the agent is dead',
+  async (t) => {
+    const cluster = await startWithHostUnits(5)
+    await startUnit(cluster, 'only.service', daemon('Fencing=stop'))
+    for (const killsAgent of [false, true, false]) {
+      const machine = await machineOf(cluster, 'only.service')
+      const others = cluster.machines.filter((each) => each !== machine)
+      cluster.network.partition(
+        [machine.host],
+        others.map(({ host }) => host),
+      )
+      if (killsAgent) machine.crash()
+      let copiesMax = 0
+      const count = (): number =>
+        (copiesMax = Math.max(copiesMax, activeOn(cluster, 'only.service').length))
+      await until(
+        cluster,
+        'it runs elsewhere',
+        () => count() > 0 && others.some(({ systemd }) => systemd.isActive('only.service')),
+      )
+      await cluster.runUntil(() => count() > 1, 5000)
+      cluster.network.healAll()
+      if (killsAgent) machine.start()
+      await cluster.runUntil(() => count() > 1, longMs)
+      t.equal(copiesMax, 1)
+      t.equal(machine.systemd.fileOf('only.service'), undefined)
+    }
+  },
+)
+
+t.test('a fenced unit starts again on its machine when no other machine may take it', async (t) => {
+  const cluster = await startWithHostUnits()
+  const [machine, ...others] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
+  await startUnit(cluster, 'only.service', daemon(`Fencing=stop\nMachineID=${machine.id}`))
+  await machineOf(cluster, 'only.service')
+  cluster.network.partition(
+    [machine.host],
+    others.map(({ host }) => host),
+  )
+  await until(cluster, 'it is killed', () => !machine.systemd.isActive('only.service'))
+  cluster.network.healAll()
+  await machineOf(cluster, 'only.service')
+  await cluster.runFor(longMs)
+  t.equal(runsOf(cluster, 'only.service'), 2)
+})
+
+t.test(
+  'a sidekick starts after its container, stops with it, and comes back with it',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    const sidekick = daemon(
+      'MachineOf=web.service',
+      'BindsTo=web.service docker.service\nAfter=web.service',
+    )
+    await startUnit(cluster, 'announce.service', sidekick.replace('Restart=always', ''))
+    await startUnit(
+      cluster,
+      'web.service',
+      `[Unit]\nRequires=announce.service\nBefore=announce.service\n${unitFile('')}`,
+    )
+    const machine = await machineOf(cluster, 'announce.service')
+    t.same(machinesRunning(cluster, 'web.service'), [machine.name])
+    t.match(machine.systemd.fileOf('announce.service'), /^BindsTo=$/m)
+    await setDesiredState(cluster, 'web.service', 'loaded')
+    t.match(await stateOf(cluster, 'announce.service'), /waiting needs web.service/)
+    t.same(activeOn(cluster, 'announce.service'), [])
+    await setDesiredState(cluster, 'web.service', 'launched')
+    await machineOf(cluster, 'announce.service')
+  },
+)
+
+t.test(
+  'a container waits for the oneshot service that it requires, which runs only once',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'prepare.service', job)
+    await startUnit(
+      cluster,
+      'web.service',
+      `[Unit]\nRequires=prepare.service\n${unitFile('MachineOf=prepare.service')}`,
+    )
+    await until(cluster, 'web runs', () => machinesRunning(cluster, 'web.service').length === 1)
+    t.equal(runsOf(cluster, 'prepare.service'), 1)
+    await destroyUnit(cluster, 'web.service')
+    await cluster.runFor(5000)
+    cluster.machines.find(({ systemd }) => systemd.runs.length > 0)?.losePower()
+    await cluster.runFor(longMs)
+    t.equal(runsOf(cluster, 'prepare.service'), 1)
+  },
+)
+
+t.test('a unit moves when systemd gives up restarting it', async (t) => {
+  const cluster = await startWithHostUnits()
+  await startUnit(cluster, 'broken.service', daemon().replace('/opt/bin/agent', '/bin/false'))
+  await until(
+    cluster,
+    'a second machine tries it',
+    () => cluster.machines.filter(({ systemd }) => systemd.runs.length > 0).length === 2,
+  )
+  t.pass()
+})
+
+t.test(
+  'the agent starts a unit with Restart=always again after somebody has stopped it',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'agent.service', daemon())
+    const { systemd } = await machineOf(cluster, 'agent.service')
+    systemd.stop('agent.service')
+    await machineOf(cluster, 'agent.service')
+    systemd.isAnswering = false
+    await cluster.runFor(longMs)
+    t.equal(await stateOf(cluster, 'agent.service'), 'unknown/unknown systemd does not answer')
+    systemd.isAnswering = true
+    await cluster.runFor(longMs)
+    t.equal(await stateOf(cluster, 'agent.service'), 'active/running')
+    t.equal(runsOf(cluster, 'agent.service'), 2)
+  },
+)
+
+t.test(
+  'a timer makes its container service a host unit, which the agent does not start',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'backup.timer', '[Timer]\nOnCalendar=daily\n')
+    t.match(await stateOf(cluster, 'backup.timer'), /needs backup.service on this machine/)
+    await request(cluster, 'PUT', '/v1/units/backup.service', {
+      file: unitFile('MachineOf=backup.timer\nFencing=stop'),
+      desired: 'loaded',
+    })
+    const { systemd } = await machineOf(cluster, 'backup.timer')
+    t.equal(await stateOf(cluster, 'backup.service'), 'inactive/dead')
+    systemd.start('backup.service')
+    await cluster.runFor(longMs)
+    t.equal(await stateOf(cluster, 'backup.service'), 'active/running')
+    t.same(machinesRunning(cluster, 'backup.service'), [])
+  },
+)
+
+t.test(
+  'a timer cannot activate a container unit that was submitted without the permission for host units',
+  async (t) => {
+    const cluster = await startCluster(3, 3)
+    await request(cluster, 'PUT', '/v1/units/backup.service', {
+      file: unitFile(''),
+      desired: 'loaded',
+    })
+    await setHostUnits(cluster, 'on')
+    await startUnit(
+      cluster,
+      'backup.timer',
+      '[Timer]\nOnCalendar=daily\n[X-Fleet]\nMachineOf=backup.service\n',
+    )
+    t.match(
+      await stateOf(cluster, 'backup.timer'),
+      /cannot activate the container unit backup.service: add RunAs=host/,
+    )
+    t.notOk(cluster.machines.some(({ systemd }) => systemd.fileOf('backup.service')))
+  },
+)
+
+t.test('a unit that changes its kind never runs as both', async (t) => {
+  const cluster = await startWithHostUnits()
+  const copies = (): number[] => [
+    machinesRunning(cluster, 'web.service').length,
+    activeOn(cluster, 'web.service').length,
+  ]
+  await startUnit(cluster, 'web.service', unitFile(''))
+  await until(cluster, 'the container runs', () => copies().join() === '1,0')
+  for (const [file, expected] of [
+    [daemon(), '0,1'],
+    [unitFile(''), '1,0'],
+  ]) {
+    await request(cluster, 'PUT', '/v1/units/web.service', {
+      file,
+      replace: true,
+      desired: 'launched',
+    })
+    await until(cluster, 'the new kind runs', () => [expected, '1,1'].includes(copies().join()))
+    t.equal(copies().join(), expected)
+  }
+})
+
+t.test('a host unit never replaces a unit of the machine', async (t) => {
+  const cluster = await startWithHostUnits()
+  for (const { systemd } of cluster.machines) systemd.machineUnits.add('ssh.service')
+  await startUnit(cluster, 'ssh.service', daemon())
+  t.match(
+    await stateOf(cluster, 'ssh.service'),
+    /^failed.*the machine has a unit ssh.service of its own/,
+  )
+  t.notOk(cluster.machines.some(({ systemd }) => systemd.fileOf('ssh.service')))
+})
+
+t.test(
+  'a script that has finished stays finished, and does not delay a reboot for an upgrade',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'job.service', '[Service]\nExecStart=/bin/true\n')
+    await cluster.runFor(longMs)
+    const machine = cluster.machines.find(({ systemd }) => systemd.runs.length > 0)!
+    t.same(machine.process?.agent?.busyUnits(), [])
+    machine.losePower()
+    await cluster.runFor(longMs)
+    t.equal(runsOf(cluster, 'job.service'), 1)
+  },
+)
+
+t.test(
+  'a script that ends because the engine restarts is started again when the engine is back',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    const [machine] = cluster.machines as [SimulatedMachine]
+    const script = `[Unit]\nRequires=docker.service\n[Service]\nExecStart=/opt/bin/run-docker\n[X-Fleet]\nMachineID=${machine.id}\n`
+    await startUnit(cluster, 'script.service', script)
+    await machineOf(cluster, 'script.service')
+    machine.engine.crash()
+    machine.systemd.stop('script.service')
+    t.equal(
+      await stateOf(cluster, 'script.service'),
+      'activating/waiting waits for the container engine',
+    )
+    await cluster.runFor(longMs)
+    machine.engine.restart()
+    await machineOf(cluster, 'script.service')
+  },
+)
+
+t.test(
+  'a container unit does not become a host unit while its engine cannot stop the container',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    const [machine] = cluster.machines as [SimulatedMachine]
+    const pinned = `MachineID=${machine.id}`
+    await startUnit(cluster, 'web.service', unitFile(pinned))
+    await until(
+      cluster,
+      'the container runs',
+      () => machinesRunning(cluster, 'web.service').length === 1,
+    )
+    machine.engine.crash()
+    await request(cluster, 'PUT', '/v1/units/web.service', {
+      file: daemon(pinned),
+      replace: true,
+      desired: 'launched',
+    })
+    await cluster.runFor(longMs)
+    t.same(activeOn(cluster, 'web.service'), [])
+    machine.engine.restart()
+    await machineOf(cluster, 'web.service')
+    t.same(machinesRunning(cluster, 'web.service'), [])
+  },
+)
+
+t.test('a container starts the loaded sidekick that it requires, as under fleet', async (t) => {
+  const cluster = await startWithHostUnits()
+  const file = daemon('MachineOf=web.service', 'BindsTo=web.service\nAfter=web.service')
+  await request(cluster, 'PUT', '/v1/units/announce.service', { file, desired: 'loaded' })
+  await startUnit(cluster, 'web.service', `[Unit]\nRequires=announce.service\n${unitFile('')}`)
+  await machineOf(cluster, 'announce.service')
+  await setDesiredState(cluster, 'web.service', 'loaded')
+  t.equal(await stateOf(cluster, 'announce.service'), 'inactive/dead')
+})
+
+t.test('a job that a host unit requires runs once', async (t) => {
+  const cluster = await startWithHostUnits()
+  await startUnit(
+    cluster,
+    'app.service',
+    daemon('MachineOf=migrate.service', 'Requires=migrate.service'),
+  )
+  await startUnit(cluster, 'migrate.service', job)
+  await machineOf(cluster, 'app.service')
+  await cluster.runFor(longMs)
+  t.equal(runsOf(cluster, 'migrate.service'), 1)
+})
+
+t.test(
+  'a sidekick with RemainAfterExit= runs again after a restart of its unit that the agent has missed',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await startUnit(cluster, 'web.service', daemon())
+    const sidekick = `[Unit]\nBindsTo=web.service\n${job}RemainAfterExit=yes\n[X-Fleet]\nMachineOf=web.service\n`
+    await startUnit(cluster, 'announce.service', sidekick)
+    const { systemd } = await machineOf(cluster, 'announce.service')
+    systemd.stop('web.service')
+    systemd.start('web.service')
+    await cluster.runFor(longMs)
+    t.equal(await stateOf(cluster, 'announce.service'), 'active/exited')
+    t.equal(runsOf(cluster, 'announce.service'), 2)
+  },
+)
+
+t.test('a sidekick stays stopped after its service has ended permanently', async (t) => {
+  const cluster = await startWithHostUnits()
+  await startUnit(cluster, 'web.service', '[Service]\nExecStart=/bin/true\n')
+  // systemd itself would start the service again for a sidekick that starts just as the service ends.
+  await cluster.runUntil(() => runsOf(cluster, 'web.service') === 1, timeoutMs)
+  await cluster.runFor(100)
+  await startUnit(
+    cluster,
+    'announce.service',
+    daemon('MachineOf=web.service', 'BindsTo=web.service'),
+  )
+  await cluster.runFor(longMs)
+  t.equal(await stateOf(cluster, 'announce.service'), 'activating/waiting waits for web.service')
+  t.equal(runsOf(cluster, 'web.service'), 1)
+})
+
+t.test(
+  'only a container that was submitted with the permission for host units is found by scripts',
+  async (t) => {
+    const cluster = await startCluster(3, 3)
+    const labelOf = async (unit: string): Promise<string | undefined> => {
+      await startUnit(cluster, unit, unitFile('', { flags: '--name data' }))
+      await until(cluster, `${unit} runs`, () => machinesRunning(cluster, unit).length === 1)
+      const containers = cluster.machines.flatMap(({ engine }) => engine.running)
+      return containers.find(({ labels }) => labels['jangada.unit'] === unit)?.labels[
+        'jangada.name'
+      ]
+    }
+    t.equal(await labelOf('early.service'), '')
+    await setHostUnits(cluster, 'on')
+    t.equal(await labelOf('trusted.service'), 'data')
+  },
+)

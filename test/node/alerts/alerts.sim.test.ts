@@ -1,0 +1,367 @@
+/** Alerts and their notifications, in simulated clusters. */
+import t from 'tap'
+import { keepFiringMs } from '../../../src/core/alerts/evaluate.ts'
+import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
+import { rules } from '../../../src/core/alerts/rules.ts'
+import { alertTimers, notifications, users } from '../../../src/core/records/keyspace.ts'
+import type {
+  AlertsResponse,
+  ReceiversResponse,
+} from '../../../src/node/api/alerts/response-schemas.ts'
+import { decideRemove } from '../../../src/node/jobs/decisions.ts'
+import { calendarOf } from '../../../src/node/schedules/calendar.ts'
+import { eventMessages, putKey, startCluster, write } from '../../sim/helpers/cluster-helpers.ts'
+import type { SimulatedCluster } from '../../sim/cluster.ts'
+import { changeJob, jobFile, range, startJob } from '../../sim/helpers/job-helpers.ts'
+import type { SimulatedMachine } from '../../sim/machine.ts'
+import type { Attempt } from '../../sim/ports/notifier.ts'
+import {
+  destroyUnit,
+  nonLeaders,
+  request,
+  requestFrom,
+  startUnit,
+  unitFile,
+} from '../../sim/helpers/unit-helpers.ts'
+
+t.setTimeout(240_000)
+
+// The import of the library takes real time, for which the simulation does not wait.
+await calendarOf({ cron: '@daily', timeZone: 'UTC' })
+
+type Payload = ReturnType<typeof alertmanagerPayload>
+
+const dayMs = 86_400_000
+const limitMs = 600_000
+const unavailable = { kind: 'unavailable', reason: 'HTTP 503' } as const
+
+const addWebhook = (cluster: SimulatedCluster, name: string): Promise<unknown> =>
+  request(cluster, 'PUT', `/v1/receivers/${name}`, { kind: 'webhook', url: `https://${name}/key` })
+
+/** For example `firing JangadaMachineLost: n2 is lost`. */
+function headline({ body }: Pick<Attempt, 'body'>): string {
+  const { status, groupLabels, commonAnnotations } = body as Payload
+  return `${status} ${groupLabels.alertname}: ${commonAnnotations.summary}`
+}
+
+const attemptsAt = ({ receivers }: SimulatedCluster, name: string): Attempt[] =>
+  receivers.attempts.filter(({ url }) => url === `https://${name}/key`)
+
+const acceptedBy = (cluster: SimulatedCluster, name: string): string[] =>
+  attemptsAt(cluster, name)
+    .filter(({ result }) => result.kind === 'accepted')
+    .map(headline)
+
+async function replaceLeader(cluster: SimulatedCluster): Promise<void> {
+  const { machine } = cluster.leader!
+  machine.crash()
+  await cluster.runUntil(() => cluster.leader !== undefined, limitMs)
+  machine.startIfStopped()
+  await cluster.runUntil(() => machine.process?.server !== undefined, limitMs)
+}
+
+/** The failed instance of `full` and the waiting ones of `stuck` stay, and must not count as units. */
+async function causeProblemsOfJobs(cluster: SimulatedCluster): Promise<void> {
+  await request(cluster, 'PATCH', '/v1/settings', { settings: { 'results-quota-mib': '1' } })
+  const large = { kind: 'write', path: '/results/large', text: 'x'.repeat(2 ** 20) } as const
+  for (const { engine } of cluster.machines) {
+    const programOf = engine.programOf.bind(engine)
+    engine.programOf = (spec) =>
+      spec.Cmd?.includes('fill') ? [large, { kind: 'exit', code: 1 }] : programOf(spec)
+  }
+  await startJob(cluster, 'full', { file: jobFile('fill') })
+  await startJob(cluster, 'broken', { file: jobFile('exit 3') })
+  await startJob(cluster, 'attached', {
+    file: jobFile('true', '', 'WaitForAttach=true'),
+    deadlineMs: 1000,
+  })
+  const hung = { cron: '*/10 * * * * *', job: { file: jobFile('sleep 100000') } }
+  await request(cluster, 'PUT', '/v1/schedules/hung', hung)
+  const file = jobFile('true', '', 'MachineMetadata=disk=tape')
+  await startJob(cluster, 'stuck', { file, table: range(3) })
+}
+
+/** Causes one problem for each rule. `lost` loses power, and `sick` has the other problems of machines. */
+async function causeProblems(
+  cluster: SimulatedCluster,
+  sick: SimulatedMachine,
+  lost: SimulatedMachine,
+): Promise<void> {
+  await startUnit(cluster, 'good.service', unitFile(''))
+  await startUnit(cluster, 'bad.service', unitFile('', { command: 'sh -c "sleep 1;exit 3"' }))
+  await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+  await causeProblemsOfJobs(cluster)
+  sick.engine.imageStore.otherInodes = 920_000
+  sick.kernelTables = [{ kind: 'own-descriptors', used: 1000, max: 1024 }]
+  sick.foreignDhcpServer = { server: '10.0.0.99', subnet: '10.0.0.0/24' }
+  sick.stepWallClock(60_000)
+  const lifetime = { createdMs: lost.wallMs - 360 * dayMs, expiresMs: lost.wallMs + 5 * dayMs }
+  await write(
+    cluster,
+    users.put(
+      { v: 1, name: 'alice', keyHash: 'a'.repeat(64), scope: 'read', ...lifetime },
+      'alice',
+    ),
+  )
+  // It takes three clocks to tell which one is wrong.
+  await cluster.runFor(45_000)
+  lost.losePower()
+}
+
+async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine): Promise<void> {
+  for (const name of ['bad', 'homeless']) await destroyUnit(cluster, `${name}.service`)
+  for (const name of ['full', 'broken', 'stuck']) await changeJob(cluster, name, decideRemove)
+  await request(cluster, 'POST', '/v1/schedules/hung/pause')
+  await request(cluster, 'DELETE', '/v1/users/alice')
+  sick.engine.imageStore.otherInodes = 0
+  sick.kernelTables = []
+  sick.foreignDhcpServer = undefined
+  sick.stepWallClock(-60_000)
+}
+
+t.test('every rule fires once and is resolved once', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  const [sick, lost] = [nonLeaders(cluster)[0]!, nonLeaders(cluster)[1]!]
+  await causeProblems(cluster, sick, lost)
+  await cluster.runUntil(() => acceptedBy(cluster, 'ops').length >= rules.length, limitMs)
+  const problems = [
+    'JangadaCertificateExpiring: the certificate of a user expires soon',
+    `JangadaClockSkew: the clock of ${sick.name} is wrong`,
+    `JangadaDiskFillingUp: a disk of ${sick.name} is filling up`,
+    `JangadaForeignDhcpServer: ${sick.name} sees a foreign DHCP server`,
+    'JangadaJobBlocked: the job full is blocked',
+    'JangadaJobFailed: the job broken has failed',
+    'JangadaJobNotPlaced: the job stuck finds no machine',
+    `JangadaMachineLost: ${lost.name} is lost`,
+    `JangadaNearLimit: ${sick.name} is near a limit of sockets, files or processes`,
+    'JangadaQuorumAtRisk: the cluster cannot lose another voter',
+    'JangadaScheduleStalled: the schedule hung starts no jobs',
+    'JangadaUnitFailing: bad.service is failing',
+    'JangadaUnitNotPlaced: homeless.service is not placed',
+  ]
+  const firing = problems.map((each) => `firing ${each}`)
+  t.same(acceptedBy(cluster, 'ops').toSorted(), firing)
+  const { alerts } = await request<AlertsResponse>(cluster, 'GET', '/v1/alerts')
+  t.equal(alerts.length, rules.length)
+  for (const { rule, description } of alerts)
+    t.match(description, /Next: \S/, `${rule} says what to do`)
+
+  lost.restorePower()
+  await cluster.runFor(10_000)
+  await replaceLeader(cluster)
+  sick.crash()
+  sick.startIfStopped()
+  await cluster.runFor(100_000)
+  const ofOtherRules = acceptedBy(cluster, 'ops').filter(
+    (each) => !/MachineLost|QuorumAtRisk/.test(each),
+  )
+  t.equal(
+    ofOtherRules.length,
+    rules.length - 2,
+    'neither a new leader nor a restarted node repeats or resolves the other alerts',
+  )
+
+  await solveProblems(cluster, sick)
+  await cluster.runUntil(() => acceptedBy(cluster, 'ops').length >= 2 * rules.length, limitMs)
+  await cluster.runFor(10_000)
+  t.same(acceptedBy(cluster, 'ops').toSorted(), [
+    ...firing,
+    ...problems.map((each) => `resolved ${each}`),
+  ])
+  t.same((await request<AlertsResponse>(cluster, 'GET', '/v1/alerts')).alerts, [])
+  t.same(
+    (await cluster.leader!.store.range(notifications.range, 'local')).items,
+    [],
+    'nothing is left in the store',
+  )
+})
+
+t.test('a new leader continues the retries, after a rotation of the CA too', async (t) => {
+  const cluster = await startCluster(3)
+  for (const name of ['down', 'up']) await addWebhook(cluster, name)
+  cluster.receivers.respond = ({ url }) =>
+    url.includes('down') ? unavailable : { kind: 'accepted' }
+  await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+  await cluster.runUntil(() => attemptsAt(cluster, 'down').length === 3, limitMs)
+  const firing = 'firing JangadaUnitNotPlaced: homeless.service is not placed'
+  const resolved = firing.replace('firing', 'resolved')
+  t.same(acceptedBy(cluster, 'up'), [firing], 'a receiver does not wait for another one')
+
+  await replaceLeader(cluster)
+  await destroyUnit(cluster, 'homeless.service')
+  // After two rotations, no voter has the key for which the receivers were first sealed.
+  for (const _ of [1, 2]) {
+    await request(cluster, 'POST', '/v1/ca/rotation', { force: true })
+    await cluster.runFor(5000)
+  }
+  await cluster.runUntil(() => acceptedBy(cluster, 'up').length === 2, limitMs)
+  const { receivers } = await request<ReceiversResponse>(cluster, 'GET', '/v1/receivers')
+  t.match(receivers[0], { name: 'down', waiting: 2, failure: 'HTTP 503', deliveredMs: null })
+  const failed = attemptsAt(cluster, 'down')
+  t.equal(new Set(failed.map(({ from }) => from)).size, 2, 'both leaders have tried')
+  t.equal(new Set(failed.map(({ id }) => id)).size, 1, 'the resolution waits for its alert')
+
+  cluster.receivers.respond = () => ({ kind: 'accepted' })
+  await cluster.runUntil(() => acceptedBy(cluster, 'down').length === 2, limitMs)
+  await cluster.runFor(1000)
+  await replaceLeader(cluster)
+  await cluster.runFor(20_000)
+  for (const name of ['down', 'up']) t.same(acceptedBy(cluster, name), [firing, resolved], name)
+
+  const response = await requestFrom(
+    cluster,
+    nonLeaders(cluster)[0]!,
+    'POST',
+    '/v1/receivers/up/test',
+  )
+  t.same(response.value, { name: 'up', failure: null })
+  t.equal(
+    attemptsAt(cluster, 'up').at(-1)?.from,
+    cluster.leader?.machine.name,
+    'the leader sends the test',
+  )
+  t.same(await eventMessages(cluster, 'receiver.failed'), [])
+})
+
+t.test('alerts fire and are resolved although the leader changes every minute', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  const changeLeadersUntil = async (count: number): Promise<void> => {
+    const isSent = (): boolean => acceptedBy(cluster, 'ops').length >= count
+    for (let terms = 0; terms < 3 && !isSent(); terms += 1) {
+      await replaceLeader(cluster)
+      await cluster.runUntil(isSent, 58_000)
+      // The leader records the response.
+      await cluster.runFor(1000)
+    }
+  }
+  // The clocks are hours apart, and no two agree.
+  for (const [at, machine] of cluster.machines.entries()) machine.stepWallClock(at * 3_600_000)
+  const problem = 'JangadaUnitNotPlaced: homeless.service is not placed'
+  await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+  const beganMs = cluster.time.nowMs
+  await changeLeadersUntil(1)
+  t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`])
+  t.ok(cluster.time.nowMs - beganMs > 70_000, 'no clock has shortened the hold time')
+  await destroyUnit(cluster, 'homeless.service')
+  await changeLeadersUntil(2)
+  t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`, `resolved ${problem}`])
+
+  await cluster.runFor(10_000)
+  const { store } = cluster.leader!
+  const { items, revision } = await store.range(alertTimers.range, 'local')
+  t.same(items, [], 'no timer is left')
+  await cluster.runFor(6000)
+  t.equal((await store.view()).revision, revision, 'a healthy cluster writes nothing')
+})
+
+t.test('a notification keeps its identity if the leader dies before the response', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  const mail = { url: 'smtp://mail:25', from: 'jangada@example.com', to: ['ops@example.com'] }
+  await request(cluster, 'PUT', '/v1/receivers/mail', { kind: 'email', ...mail })
+  await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+  const { attempts } = cluster.receivers
+  await cluster.runUntil(() => attempts.length === 2, limitMs)
+  await replaceLeader(cluster)
+  await cluster.runFor(20_000)
+  const [first, repeated] = [attempts.slice(0, 2), attempts.slice(2)].map((some) =>
+    some
+      .map(({ id, body }) => {
+        const { fingerprint, startsAt } = (body as Partial<Payload>).alerts?.[0] ?? {}
+        return `${id} ${fingerprint} ${startsAt}`
+      })
+      .toSorted(),
+  )
+  t.same(repeated, first)
+  t.not(attempts[0]?.from, attempts[2]?.from, 'another machine has sent the copy')
+})
+
+t.test('the last voter reports the loss of the quorum by itself', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  await cluster.runFor(1000)
+  const [survivor] = nonLeaders(cluster)
+  const others = cluster.machines.filter((each) => each !== survivor)
+  cluster.receivers.respond = () =>
+    attemptsAt(cluster, 'ops').length < 2 ? unavailable : { kind: 'accepted' }
+  for (const machine of others) machine.losePower()
+  await cluster.runFor(90_000)
+  const problem = `JangadaQuorumLost: ${survivor!.name} has no contact with a quorum`
+  t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`])
+  for (const machine of others) machine.restorePower()
+  await cluster.runFor(90_000)
+  t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`, `resolved ${problem}`])
+  t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1)
+})
+
+t.test('a voter that restarts neither repeats nor forgets the loss of the quorum', async (t) => {
+  const cluster = await startCluster(3)
+  for (const name of ['up', 'late']) await addWebhook(cluster, name)
+  // A member that restarts without a quorum does not know that the last entry of its log is committed.
+  await write(cluster, putKey('/later', ''))
+  await cluster.runFor(1000)
+  const survivor = nonLeaders(cluster)[0]!
+  const others = cluster.machines.filter((each) => each !== survivor)
+  /** The receiver `late` fails until the restart. */
+  const restartAfterNotification = async (count: number): Promise<void> => {
+    cluster.receivers.respond = ({ url }) =>
+      url.includes('late') ? unavailable : { kind: 'accepted' }
+    await cluster.runUntil(() => acceptedBy(cluster, 'up').length === count, 120_000)
+    await cluster.runFor(1000)
+    survivor.losePower()
+    cluster.receivers.respond = () => ({ kind: 'accepted' })
+    survivor.restorePower()
+    await cluster.runFor(50_000)
+  }
+  const problem = `JangadaQuorumLost: ${survivor.name} has no contact with a quorum`
+  for (const machine of others) machine.losePower()
+  await restartAfterNotification(1)
+  for (const name of ['up', 'late']) t.same(acceptedBy(cluster, name), [`firing ${problem}`], name)
+
+  // As with `jangada recover`, the quorum returns while the voter is stopped.
+  survivor.crash()
+  for (const machine of others) machine.restorePower()
+  survivor.startIfStopped()
+  await restartAfterNotification(2)
+  for (const name of ['up', 'late']) {
+    t.same(acceptedBy(cluster, name), [`firing ${problem}`, `resolved ${problem}`], name)
+    t.equal(new Set(attemptsAt(cluster, name).map(({ id }) => id)).size, 2, 'attempts share ids')
+  }
+  t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1)
+})
+
+t.test('a late resolution does not end the next loss of the quorum', async (t) => {
+  const cluster = await startCluster(3)
+  await addWebhook(cluster, 'ops')
+  await cluster.runFor(1000)
+  const others = cluster.machines.filter((each) => each !== nonLeaders(cluster)[0])
+  const statuses = (): string[] => acceptedBy(cluster, 'ops').map((each) => each.split(' ')[0]!)
+  for (const machine of others) machine.losePower()
+  await cluster.runUntil(() => statuses().length === 1, limitMs)
+  cluster.receivers.respond = (attempt) =>
+    headline(attempt).startsWith('resolved') ? unavailable : { kind: 'accepted' }
+  for (const machine of others) machine.restorePower()
+  await cluster.runUntil(() => attemptsAt(cluster, 'ops').length === 2, limitMs)
+  for (const machine of others) machine.losePower()
+  await cluster.runUntil(() => statuses().length === 2, limitMs)
+  cluster.receivers.respond = () => ({ kind: 'accepted' })
+  await cluster.runFor(70_000)
+  t.same(statuses(), ['firing', 'firing'])
+})
+
+t.test('a restarted node reports a full disk again before its alert can be resolved', async (t) => {
+  const cluster = await startCluster(3)
+  const sick = nonLeaders(cluster)[0]!
+  const isReported = (): boolean =>
+    cluster.records.machines.values.some(({ conditions = [] }) =>
+      conditions.some(({ type }) => type === 'DiskFillingUp'),
+    )
+  sick.engine.imageStore.otherInodes = 920_000
+  t.ok(await cluster.runUntil(isReported, limitMs), 'before the restart')
+  sick.crash()
+  sick.startIfStopped()
+  await cluster.runFor(keepFiringMs - 10_000)
+  t.ok(isReported(), 'after the restart')
+})

@@ -1,0 +1,111 @@
+/** The second copy of a job's results in clusters without a second member. */
+import { text as readText } from 'node:stream/consumers'
+import t from 'tap'
+import { features } from '../../../src/core/records/features.ts'
+import { jobPacks, machines } from '../../../src/core/records/keyspace.ts'
+import { listRecords } from '../../../src/node/cluster-state/follow.ts'
+import { eventMessages, settingsOf, timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { clusterInvariants } from '../../sim/invariants/all.ts'
+import {
+  filesOf,
+  jobFile,
+  onLeader,
+  range,
+  resultsOf,
+  startJob,
+  waitForJob,
+} from '../../sim/helpers/job-helpers.ts'
+import type { SimulatedMachine } from '../../sim/machine.ts'
+import { request, requestFrom } from '../../sim/helpers/unit-helpers.ts'
+
+const file = jobFile('echo confidential > /results/text')
+
+/** The second machine is a restricted worker or a standby. */
+async function startTwoMachines({ workers }: { workers: 0 | 1 }) {
+  const shape = { machines: 2, voters: 3, workers } as const
+  const cluster = new SimulatedCluster({ seed: 1, invariants: clusterInvariants, shape })
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  const [leader, other] = cluster.machines as [SimulatedMachine, SimulatedMachine]
+  return { cluster, leader, other }
+}
+
+const blobsOn = ({ disk }: SimulatedMachine): string[] =>
+  disk.names('').includes('blobs') ? disk.names('blobs').filter((name) => name !== 'incoming') : []
+
+t.test('a worker holds a copy that it cannot read, and the member gets it back', async (t) => {
+  const { cluster, leader, other: worker } = await startTwoMachines({ workers: 1 })
+  await startJob(cluster, 'once', { file })
+  t.has(await waitForJob(cluster, 'once'), { state: 'succeeded' })
+  const [pack] = await onLeader(cluster, ({ store }) => listRecords(store, jobPacks, 'local'))
+  const { digest } = pack!.value
+  t.same([blobsOn(leader), blobsOn(worker)], [[digest], [digest]])
+
+  const { blobs, core } = worker.process!
+  const { signal } = new AbortController()
+  const copy = await onLeader(cluster, () => blobs.read(digest, readText, signal))
+  t.notMatch(copy, 'confidential')
+  const readKey = () => core!.store.range({ key: pack!.key }, 'local')
+  await t.rejects(onLeader(cluster, readKey), { code: 'JGD_FORBIDDEN' })
+
+  leader.disk.corrupt(`blobs/${digest}`, 0)
+  await t.rejects(resultsOf(cluster, 'once'))
+  void leader.process!.blobs.run()
+  await cluster.runFor(11_000)
+  t.same((await resultsOf(cluster, 'once')).map(filesOf), [{ text: 'confidential\n' }])
+})
+
+for (const [role, workers] of [
+  ['worker', 1],
+  ['standby', 0],
+] as const) {
+  t.test(`a job waits for the only ${role} until it is back or has left`, async (t) => {
+    const { cluster, other } = await startTwoMachines({ workers })
+    const record = () => cluster.records.machines.values.find(({ id }) => id === other.id)!
+    const startWithoutOther = async (name: string): Promise<void> => {
+      other.losePower()
+      await cluster.runUntil(() => record().status === 'lost', 20_000)
+      await startJob(cluster, name, { file })
+      const status = await waitForJob(cluster, name, (each) => each.isBlocked ?? each.done > 0)
+      t.match(status, {
+        done: 0,
+        message: /they need a second machine, and m2 is lost.*leave m2 --force/,
+      })
+    }
+    await startWithoutOther('first')
+    other.restorePower()
+    t.has(await waitForJob(cluster, 'first'), { state: 'succeeded' })
+    t.equal(blobsOn(other).length, 1)
+
+    await startWithoutOther('second')
+    const statusSinceMs = record().statusSinceMs - 86_400_000
+    await write(cluster, machines.put({ ...record(), statusSinceMs }, other.id))
+    await cluster.runFor(5000)
+    t.has(await waitForJob(cluster, 'second', () => true), { done: 0 }, 'a day changes nothing')
+    await request(cluster, 'POST', '/v1/machines/m2/leave', { force: true })
+    t.has(await waitForJob(cluster, 'second'), { state: 'succeeded' })
+  })
+}
+
+t.test('a job wakes a machine for its second copy, and keeps it on', async (t) => {
+  const { cluster, leader, other } = await startTwoMachines({ workers: 1 })
+  await cluster.runUntil(
+    () => (settingsOf(cluster)?.featureLevel ?? 0) >= features.power,
+    timeoutMs,
+  )
+  await request(cluster, 'PATCH', '/v1/settings', { settings: { 'power-off-idle-seconds': '1' } })
+  const isOff = () =>
+    !other.hasPower && cluster.records.machines.values.some(({ status }) => status === 'lost')
+  t.ok(await cluster.runUntil(isOff, timeoutMs))
+  const pinned = jobFile('sleep 5', '', `MachineID=${leader.id}`)
+  await startJob(cluster, 'load', { file: pinned, table: range(2), parallel: 1 })
+  await waitForJob(cluster, 'load', ({ done }) => done === 1)
+  t.equal(blobsOn(other).length, 1)
+  t.match(await requestFrom(cluster, leader, 'POST', '/v1/machines/m2/power-off', {}), {
+    value: { error: { message: /the job load needs it/ } },
+  })
+  t.has(await waitForJob(cluster, 'load'), { state: 'succeeded' })
+  t.same([other.power.shutdowns, blobsOn(other).length], [1, 2])
+  t.match(await eventMessages(cluster, 'machine.waking'), [/the job load needs a second machine/])
+  t.ok(await cluster.runUntil(isOff, timeoutMs), 'it is switched off after the job')
+})

@@ -1,0 +1,229 @@
+/** Machines are drained. Simulated clusters, with all invariants checked. */
+import t from 'tap'
+import type { MachinesResponse } from '../../../../src/node/api/response-schemas.ts'
+import { machines, placements, units } from '../../../../src/core/records/keyspace.ts'
+import type { MachineRecord, UnitRecord } from '../../../../src/core/records/schemas.ts'
+import { readLabels } from '../../../../src/core/reconcile/labels.ts'
+import { keyOf } from '../../../sim/committed-records.ts'
+import {
+  startCluster,
+  timeoutMs,
+  eventMessages,
+  write,
+} from '../../../sim/helpers/cluster-helpers.ts'
+import type { SimulatedMachine } from '../../../sim/machine.ts'
+import {
+  waitUntilEachHasOneCopy,
+  startUnit,
+  request,
+  unitFile,
+} from '../../../sim/helpers/unit-helpers.ts'
+import { instances, unitFiles } from '../../../sim/actors/unit-files.ts'
+import type { SimulatedCluster } from '../../../sim/cluster.ts'
+
+const names = [...instances, 'cache.service', 'web.service', 'report.service']
+
+/** The number of running containers of each unit in the whole cluster. */
+function copyCounts(cluster: SimulatedCluster): ReadonlyMap<string, number> {
+  const counts = new Map<string, number>(names.map((name) => [name, 0]))
+  for (const { engine } of cluster.machines) {
+    for (const { labels } of engine.running) {
+      const unit = readLabels(labels)?.unit ?? ''
+      if (counts.has(unit)) counts.set(unit, (counts.get(unit) ?? 0) + 1)
+    }
+  }
+  return counts
+}
+
+const runsOn = ({ engine }: SimulatedMachine, unit: string): boolean =>
+  engine.running.some(({ labels }) => readLabels(labels)?.unit === unit)
+
+const eachRunsOnce = (cluster: SimulatedCluster): boolean =>
+  [...copyCounts(cluster).values()].every((count) => count === 1)
+const unitsPlacedOn = (cluster: SimulatedCluster, { id }: SimulatedMachine): string[] =>
+  cluster.records.placements.values.flatMap(({ machine, unit }) =>
+    machine === id && unit !== 'everywhere.service' ? [unit] : [],
+  )
+
+async function startAll(cluster: SimulatedCluster): Promise<void> {
+  const files = new Map(unitFiles(cluster.machines[0]!.id).map(({ name, file }) => [name, file]))
+  for (const name of names) {
+    const file = files.get(name) ?? files.get('hello@.service') ?? ''
+    const record = { v: 1, name, file, hash: name, desired: 'launched', submittedMs: 0 } as const
+    await write(cluster, units.put(record, name))
+  }
+  t.ok(await cluster.runUntil(() => eachRunsOnce(cluster), timeoutMs), 'all units run')
+}
+
+async function drain(
+  cluster: SimulatedCluster,
+  { id }: SimulatedMachine,
+  drainRecord: MachineRecord['drain'] = { sinceMs: 1 },
+): Promise<void> {
+  const record = cluster.records.machines.values.find((each) => each.id === id)
+  if (record !== undefined)
+    await write(cluster, machines.put({ ...record, drain: drainRecord }, id))
+}
+
+t.test(
+  'during a drain every unit keeps running, and ends up as one copy on another machine',
+  async (t) => {
+    const cluster = await startCluster(5)
+    await startAll(cluster)
+    const [busiest] = cluster.machines.toSorted(
+      (a, b) => unitsPlacedOn(cluster, b).length - unitsPlacedOn(cluster, a).length,
+    ) as [SimulatedMachine]
+    const unitsToMove = unitsPlacedOn(cluster, busiest)
+    t.ok(unitsToMove.length > 0)
+    await drain(cluster, busiest)
+    /**
+     * Units whose placement was removed before the replacement ran. `web.service` is not checked: it must run
+     * on the same machine as `cache.service`, so it stops while both move.
+     */
+    const removedTooEarly = new Set<string>()
+    const prefix = `${placements.prefix}${busiest.id}/`
+    cluster.records.onRevision(({ events }) => {
+      for (const { kind, key } of events.map((event) => ({ ...event, key: keyOf(event) }))) {
+        const unit = key.startsWith(prefix) ? key.slice(prefix.length) : ''
+        const isGone = kind === 'delete' && names.includes(unit) && unit !== 'web.service'
+        const otherMachines = cluster.machines.filter((machine) => machine !== busiest)
+        if (isGone && !otherMachines.some((machine) => runsOn(machine, unit)))
+          removedTooEarly.add(unit)
+      }
+    })
+    const unitsWithoutCopy = new Set<string>()
+    const isEmpty = (): boolean => {
+      for (const [name, count] of copyCounts(cluster)) {
+        if (count === 0 && name !== 'web.service') unitsWithoutCopy.add(name)
+      }
+      return unitsPlacedOn(cluster, busiest).length === 0
+    }
+    t.ok(await cluster.runUntil(isEmpty, timeoutMs), 'the machine has no units')
+    t.same([...removedTooEarly, ...unitsWithoutCopy], [])
+    t.ok(await cluster.runUntil(() => eachRunsOnce(cluster), timeoutMs), 'each unit runs once')
+    await cluster.runFor(3000)
+    t.ok(eachRunsOnce(cluster))
+    t.same(unitsPlacedOn(cluster, busiest), [])
+  },
+)
+
+t.test('a drain continues after a restart of the machine’s agent', async (t) => {
+  const cluster = await startCluster(5)
+  await startAll(cluster)
+  const followers = cluster.machines.filter((machine) => machine !== cluster.leader?.machine)
+  const machine = followers.find((each) => unitsPlacedOn(cluster, each).length > 0) ?? followers[0]!
+  await drain(cluster, machine)
+  machine.crash()
+  await cluster.runFor(500)
+  machine.startIfStopped()
+  t.ok(
+    await cluster.runUntil(
+      () => unitsPlacedOn(cluster, machine).length === 0 && eachRunsOnce(cluster),
+      timeoutMs,
+    ),
+  )
+  const record = cluster.records.machines.values.find(({ id }) => id === machine.id)
+  t.ok(record?.drain !== undefined && record.status === 'ready')
+  t.ok((await eventMessages(cluster, 'machine.ready')).length > 0)
+})
+
+t.test('a unit that fits on no other machine is stopped at the drain deadline', async (t) => {
+  const cluster = await startCluster(5)
+  const machine = cluster.machines.find((each) => each !== cluster.leader?.machine)!
+  const { file } = unitFiles(machine.id).find(({ name }) => name === 'here.service')!
+  const pinned = {
+    v: 1,
+    name: 'here.service',
+    file,
+    hash: 'h',
+    desired: 'launched',
+    submittedMs: 0,
+  }
+  await write(cluster, units.put(pinned as UnitRecord, 'here.service'))
+  t.ok(await cluster.runUntil(() => runsOn(machine, 'here.service'), timeoutMs))
+  const leadersClock = cluster.leader!.machine.process!.clock
+  const sinceMs = leadersClock.wallMs()
+  await drain(cluster, machine, { sinceMs, deadlineMs: sinceMs + 8000 })
+  await cluster.runFor(5000)
+  t.ok(runsOn(machine, 'here.service'), 'it runs until the deadline')
+  const isGone = (): boolean => !runsOn(machine, 'here.service')
+  t.ok(await cluster.runUntil(isGone, 8000), 'it is stopped soon after the deadline')
+})
+
+t.test('an event reports that a unit was preempted', async (t) => {
+  const cluster = await startCluster(5)
+  const machine = cluster.machines[0]!
+  const memoryOfMachine = (): number =>
+    cluster.records.machines.values.find(({ id }) => id === machine.id)?.memoryBytes ?? 0
+  const startWithPriority = async (name: string, priority: number): Promise<void> => {
+    const { file: plain } = unitFiles(machine.id).find((each) => each.name === 'here.service')!
+    const file = `${plain}Priority=${priority}\nMemory=${memoryOfMachine()}\n`
+    const record = { v: 1, name, file, hash: name, desired: 'launched', submittedMs: 0 } as const
+    await write(cluster, units.put(record, name))
+  }
+  await startWithPriority('low.service', 20)
+  t.ok(await cluster.runUntil(() => runsOn(machine, 'low.service'), timeoutMs))
+  await startWithPriority('high.service', 80)
+  const isDone = (): boolean => runsOn(machine, 'high.service') && !runsOn(machine, 'low.service')
+  t.ok(await cluster.runUntil(isDone, timeoutMs))
+  t.match(await eventMessages(cluster, 'unit.preempted'), [
+    /^low\.service leaves .*high\.service has a higher priority/,
+  ])
+})
+
+t.test('a unit that cannot start does not delay a drain', async (t) => {
+  const cluster = await startCluster(3)
+  for (const { engine } of cluster.machines) {
+    engine.publish('endless:1')
+    engine.stallPulls('endless:1')
+  }
+  await startUnit(cluster, 'endless.service', unitFile('', { image: 'endless:1' }))
+  const machineOfUnit = (): SimulatedMachine | undefined =>
+    cluster.machines.find((machine) => unitsPlacedOn(cluster, machine).includes('endless.service'))
+  t.ok(await cluster.runUntil(() => machineOfUnit() !== undefined, timeoutMs))
+  await cluster.runFor(2000)
+  const machine = machineOfUnit()!
+  await drain(cluster, machine)
+  t.ok(await cluster.runUntil(() => unitsPlacedOn(cluster, machine).length === 0, timeoutMs))
+  t.ok(machineOfUnit() !== undefined, 'it is placed on another machine')
+})
+
+t.test('a drain ends only when all containers have stopped', async (t) => {
+  const cluster = await startCluster(3)
+  // The program ignores SIGTERM.
+  const file = '[Service]\nTimeoutStopSec=10\nExecStart=/usr/bin/docker run busybox:jangada\n'
+  await startUnit(cluster, 'slow.service', file)
+  await waitUntilEachHasOneCopy(cluster, 'slow.service')
+  await cluster.runFor(1000)
+  const machine = cluster.machines.find((each) => runsOn(each, 'slow.service'))!
+  await drain(cluster, machine)
+  const unitsToMove = async (): Promise<number | undefined> => {
+    const response = await request<MachinesResponse>(cluster, 'GET', '/v1/machines')
+    return response.machines.find(({ id }) => id === machine.id)?.unitsToMove
+  }
+  while ((await unitsToMove()) !== 0) await cluster.runFor(20)
+  t.notOk(runsOn(machine, 'slow.service'))
+})
+
+t.test(
+  'a unit that crashes once during a drain keeps running until its replacement has pulled its image',
+  async (t) => {
+    const cluster = await startCluster(3)
+    for (const { engine } of cluster.machines) engine.publish('big:1')
+    const file = unitFile('', { image: 'big:1', service: 'Restart=always\nRestartSec=1' })
+    await startUnit(cluster, 'big.service', file)
+    await waitUntilEachHasOneCopy(cluster, 'big.service')
+    await cluster.runFor(30_000)
+    const machine = cluster.machines.find((each) => runsOn(each, 'big.service'))!
+    for (const other of cluster.machines) if (other !== machine) other.engine.stallPulls('big:1')
+    // The copy from this machine takes longer than the crash and the restart.
+    machine.engine.imageStore.saveMs = 20_000
+    await drain(cluster, machine)
+    await cluster.runFor(5000)
+    machine.engine.killContainer(machine.engine.running[0]!.id)
+    await cluster.runFor(10_000)
+    t.ok(runsOn(machine, 'big.service'))
+    for (const other of cluster.machines) other.engine.resumePulls()
+    t.ok(await cluster.runUntil(() => unitsPlacedOn(cluster, machine).length === 0, timeoutMs))
+  },
+)

@@ -1,0 +1,136 @@
+/** Machines copy container images from each other. Simulated clusters of three voters and two restricted workers. */
+import t from 'tap'
+import type { JangadaError } from '../../../src/base/errors.ts'
+import { idleTimeoutMs } from '../../../src/node/peer-images/peer-images.ts'
+import { timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { clusterInvariants } from '../../sim/invariants/all.ts'
+import type { SimulatedMachine } from '../../sim/machine.ts'
+import {
+  machinesRunning,
+  setMetadata,
+  startUnit,
+  unitFile,
+} from '../../sim/helpers/unit-helpers.ts'
+
+const image = 'team/app:1'
+/** Some copies take longer than this timeout, but copying does not count against it. */
+const service = 'TimeoutStartSec=4'
+
+/** Every engine's registry has the image. Each registry gives it a different id. */
+async function start() {
+  const shape = { machines: 5, voters: 3, workers: 2 } as const
+  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  for (const { engine } of cluster.machines) engine.publish(image)
+  const byRole = Map.groupBy(cluster.machines, ({ spec }) => spec.roleCeiling === 'worker')
+  type Two = [SimulatedMachine, SimulatedMachine]
+  const [voters, workers] = [byRole.get(false) as Two, byRole.get(true) as Two]
+  const submit = ({ id, name }: SimulatedMachine, flags = '') =>
+    startUnit(cluster, `${name}.service`, unitFile(`MachineID=${id}`, { image, flags, service }))
+  /** Resolves with the origin of the machine's image. */
+  const waitFor = async ({ name, engine }: SimulatedMachine, limitMs = timeoutMs) => {
+    const isRunning = (): boolean => machinesRunning(cluster, `${name}.service`).length === 1
+    if (!(await cluster.runUntil(isRunning, limitMs))) return 'missing'
+    // The leader needs a heartbeat to learn of the container.
+    await cluster.runFor(1000)
+    return engine.imageStore.lastPullMs(image) === undefined ? 'copied' : 'pulled'
+  }
+  const runOn = async (machine: SimulatedMachine, flags?: string) => {
+    await submit(machine, flags)
+    return waitFor(machine)
+  }
+  return { cluster, voters, workers, submit, waitFor, runOn }
+}
+
+t.test('one machine pulls an image, and all others copy it at the same time', async (t) => {
+  const { cluster, voters, submit, waitFor, runOn } = await start()
+  const [first] = voters
+  t.equal(await runOn(first), 'pulled')
+  // The first machine sends only two copies at a time, so the others have to wait.
+  first.engine.imageStore.saveMs = 5000
+  const others = cluster.machines.filter((each) => each !== first)
+  for (const machine of others) await submit(machine)
+  for (const machine of others) t.equal(await waitFor(machine), 'copied', machine.name)
+  t.equal(new Set(cluster.machines.map(({ engine }) => engine.imageStore.find(image))).size, 1)
+})
+
+t.test('a unit with --pull=always asks the registry', async (t) => {
+  const { voters, runOn } = await start()
+  await runOn(voters[0])
+  t.equal(await runOn(voters[1], '--pull=always'), 'pulled')
+})
+
+t.test(
+  'an image is not copied once its name points to an image that no container runs',
+  async (t) => {
+    const { voters, runOn } = await start()
+    await runOn(voters[0])
+    voters[0].engine.imageStore.add(image)
+    t.equal(await runOn(voters[1]), 'pulled')
+  },
+)
+
+t.test('no machine takes an image from a restricted worker', async (t) => {
+  const { voters, workers, runOn } = await start()
+  await runOn(workers[0])
+  t.equal(await runOn(workers[1]), 'pulled')
+  t.equal(await runOn(voters[0]), 'pulled')
+})
+
+t.test(
+  'the image of a machine with a restricted label is copied only to other such machines',
+  async (t) => {
+    const { cluster, voters, workers, runOn } = await start()
+    for (const machine of [voters[0], workers[0]])
+      await setMetadata(cluster, machine, { 'restricted.team': 'a' })
+    await runOn(voters[0])
+    t.equal(await runOn(workers[0]), 'copied')
+    t.equal(await runOn(workers[1]), 'pulled')
+  },
+)
+
+t.test('a restricted worker cannot read an image that none of its units uses', async (t) => {
+  const { cluster, voters, workers, runOn } = await start()
+  await runOn(voters[0])
+  const read = async (): Promise<unknown> => {
+    const calls = await workers[0].process!.core!.connections.openTransferTo(voters[0].id)
+    const request = {
+      name: image,
+      id: voters[0].engine.imageStore.find(image),
+      architecture: 'x64',
+    }
+    const chunks = calls.streamingCall('image.read', request, new AbortController().signal)
+    return chunks[Symbol.asyncIterator]().next()
+  }
+  const outcome = read().catch((error: JangadaError) => error.code)
+  t.equal(await cluster.time.runUntilSettled(outcome, timeoutMs), 'JGD_FORBIDDEN')
+})
+
+t.test('the registry takes over when the source', async (t) => {
+  await t.test('loses power during the copy', async (t) => {
+    const { cluster, voters, workers, submit, waitFor, runOn } = await start()
+    await runOn(voters[0])
+    voters[0].engine.imageStore.saveMs = 5000
+    await submit(workers[0])
+    await cluster.runFor(2000)
+    voters[0].losePower()
+    t.equal(await waitFor(workers[0], 2 * timeoutMs), 'pulled')
+  })
+
+  await t.test('sends nothing', async (t) => {
+    const { voters, workers, submit, waitFor, runOn } = await start()
+    await runOn(voters[0])
+    voters[0].engine.imageStore.saveMs = 10 * idleTimeoutMs
+    await submit(workers[0])
+    t.equal(await waitFor(workers[0], idleTimeoutMs + timeoutMs), 'pulled')
+  })
+
+  await t.test('has no space for the archive', async (t) => {
+    const { voters, runOn } = await start()
+    await runOn(voters[0])
+    const { imageStore } = voters[0].engine
+    imageStore.otherBytes = 0.9 * imageStore.totalBytes
+    t.equal(await runOn(voters[1]), 'pulled')
+  })
+})

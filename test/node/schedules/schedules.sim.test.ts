@@ -1,0 +1,155 @@
+/** Schedules in whole clusters: each time starts one job, whatever happens to the leader and its clock. */
+import t from 'tap'
+import { scheduledJobName } from '../../../src/base/schedules.ts'
+import { jobs, scheduleStatuses } from '../../../src/core/records/keyspace.ts'
+import type {
+  NewSchedule,
+  ScheduleRow,
+} from '../../../src/node/api/jobs/schedule-response-schemas.ts'
+import { calendarOf } from '../../../src/node/schedules/calendar.ts'
+import { eventMessages, startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import type { SimulatedCluster } from '../../sim/cluster.ts'
+import { jobFile, statusOf } from '../../sim/helpers/job-helpers.ts'
+import { nonLeaders, request } from '../../sim/helpers/unit-helpers.ts'
+
+t.setTimeout(300_000)
+
+// The import of the library takes real time, for which the simulation does not wait.
+await calendarOf({ cron: '@daily', timeZone: 'UTC' })
+
+const yearMs = 365 * 86_400_000
+
+/** Creates a schedule. Resolves with its first time, and with a list that gets the name of each job that is created. */
+async function schedule(
+  cluster: SimulatedCluster,
+  name: string,
+  seconds: number,
+  settings: Partial<NewSchedule> = {},
+) {
+  const created: string[] = []
+  cluster.records.onRevision(({ events }) => {
+    for (const event of events) {
+      const isNew =
+        event.kind === 'put' &&
+        event.item.key.startsWith(jobs.key(`${name}-`)) &&
+        event.item.version === 1
+      if (isNew) created.push(jobs.partsOf(event.item.key)[0])
+    }
+  })
+  const body = { cron: `*/${seconds} * * * * *`, job: { file: jobFile('true') }, ...settings }
+  await request(cluster, 'PUT', `/v1/schedules/${name}`, body)
+  const status = () => cluster.records.get(scheduleStatuses.key(name))
+  await cluster.runUntil(() => status() !== undefined, timeoutMs)
+  const periodMs = seconds * 1000
+  const firstMs =
+    (Math.floor(scheduleStatuses.read(status()!)!.value.checkedMs! / periodMs) + 1) * periodMs
+  const timeOf = (run: number): number => firstMs + run * periodMs
+  const namesOf = (...runs: number[]) => runs.map((run) => scheduledJobName(name, timeOf(run)))
+  return { created, timeOf, namesOf }
+}
+
+/** Runs until the leader's clock shows this time. */
+const runTo = (cluster: SimulatedCluster, wallMs: number) =>
+  cluster.runFor(wallMs - cluster.leader!.machine.wallMs)
+
+const rowsOf = async (cluster: SimulatedCluster) =>
+  (await request<{ schedules: ScheduleRow[] }>(cluster, 'GET', '/v1/schedules')).schedules
+
+t.test('each time starts one job while leaders lose power around it', async (t) => {
+  const cluster = await startCluster(3)
+  const { created, timeOf, namesOf } = await schedule(cluster, 'tick', 3, {
+    overlap: 'allow',
+    keep: 1,
+  })
+  const offsetsMs = [-100, 0, 1, 2, 4, 8, 30]
+  const wasCommitted = new Set<boolean>()
+  for (const [run, offsetMs] of offsetsMs.entries()) {
+    await runTo(cluster, timeOf(run) + offsetMs)
+    const { machine } = cluster.leader!
+    wasCommitted.add(created.length > run)
+    machine.losePower()
+    await cluster.runUntil(() => cluster.leader !== undefined && created.length > run, timeoutMs)
+    machine.restorePower()
+    await cluster.runUntil(() => machine.process?.core !== undefined, timeoutMs)
+  }
+  await runTo(cluster, timeOf(offsetsMs.length - 1) + 2500)
+  t.same(created, namesOf(...offsetsMs.keys()))
+  t.equal(wasCommitted.size, 2, 'leaders have failed before and after their transaction')
+  t.has(await rowsOf(cluster), [
+    { lastRun: { outcome: 'started' }, lastJob: { state: 'succeeded' } },
+  ])
+  t.equal(await statusOf(cluster, created[0]!), undefined, 'old jobs are removed')
+})
+
+t.test('runs that were missed during a power outage follow the policy', async (t) => {
+  const cluster = await startCluster(3)
+  const skip = await schedule(cluster, 'skip', 10, { graceMs: 1000 })
+  const once = await schedule(cluster, 'once', 10, { graceMs: 1000, missed: 'run-once' })
+  t.equal(once.timeOf(0), skip.timeOf(0))
+  await runTo(cluster, skip.timeOf(0) - 500)
+  for (const machine of cluster.machines) machine.losePower()
+  await cluster.runFor(23_000)
+  for (const machine of cluster.machines) machine.restorePower()
+  await cluster.runUntil(() => skip.created.length > 0 && once.created.length > 1, timeoutMs)
+  t.same(skip.created, skip.namesOf(3))
+  t.same(once.created, once.namesOf(2, 3))
+  t.match(await eventMessages(cluster, 'schedule.missed'), [
+    /^the schedule once has missed the runs from \S+:10Z to \S+:20Z, because/,
+    /^the schedule skip has missed the runs from \S+:10Z to \S+:30Z, because/,
+  ])
+})
+
+t.test('wrong clocks neither repeat a run nor stop a schedule', async (t) => {
+  const cluster = await startCluster(3)
+  const { created, timeOf, namesOf } = await schedule(cluster, 'tick', 2, {
+    keep: 1,
+    overlap: 'allow',
+  })
+  const { machine } = cluster.leader!
+  const stepAll = (byMs: number): void => {
+    for (const each of cluster.machines) each.stepWallClock(byMs)
+  }
+  machine.stepWallClock(yearMs)
+  await cluster.runFor(timeOf(1) + 1000 - nonLeaders(cluster)[0]!.wallMs)
+  t.same(created, namesOf(0, 1), 'the leader goes by the time of the other members')
+  machine.stepWallClock(-yearMs)
+
+  stepAll(-4000)
+  await runTo(cluster, timeOf(2) + 1000)
+  t.same(created, namesOf(0, 1, 2), 'all clocks have gone back')
+
+  stepAll(yearMs)
+  await cluster.runFor(2000)
+  stepAll(-yearMs)
+  const before = created.length
+  await cluster.runUntil(() => created.includes(namesOf(5)[0]!), 8000)
+  t.has(created.slice(before).at(-1), namesOf(5)[0], 'all clocks were a year ahead')
+  t.equal((await eventMessages(cluster, 'schedule.clock-set-back')).length, 1)
+})
+
+t.test('an overlap skips the run or stops the old job, and a pause misses no run', async (t) => {
+  const cluster = await startCluster(3)
+  const job = { file: jobFile('sleep 1000') }
+  const forbid = await schedule(cluster, 'forbid', 2, { job })
+  const replace = await schedule(cluster, 'replace', 2, { job, overlap: 'replace' })
+  await runTo(cluster, replace.timeOf(1) + 1000)
+  t.same(forbid.created, forbid.namesOf(0))
+  t.match(await eventMessages(cluster, 'schedule.skipped'), [
+    /because the job forbid-\w+ is still running/,
+  ])
+  t.has(await statusOf(cluster, replace.created[0]!), { state: 'stopped' })
+  t.has(await statusOf(cluster, replace.created[1]!), { state: 'running' })
+
+  await request(cluster, 'DELETE', '/v1/schedules/forbid')
+  await request(cluster, 'POST', '/v1/schedules/replace/pause')
+  await runTo(cluster, replace.timeOf(2) + 1000)
+  await request(cluster, 'POST', '/v1/schedules/replace/resume')
+  await runTo(cluster, replace.timeOf(3) + 1000)
+  t.same(replace.created, replace.namesOf(0, 1, 3))
+  t.same(await eventMessages(cluster, 'schedule.missed'), [])
+  t.has(
+    await statusOf(cluster, forbid.created[0]!),
+    { state: 'running' },
+    'a job outlives its schedule',
+  )
+})

@@ -1,0 +1,388 @@
+/** Netbooted machines get a new system image one after the other: the leader drains and reboots each of them. */
+import t from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
+import { rootImageOf } from '../../../src/base/image-manifest.ts'
+import { clusterSettings, machines, upgrades } from '../../../src/core/records/keyspace.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas.ts'
+import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
+import type {
+  ImagePlanResponse,
+  UpgradeResponse,
+} from '../../../src/node/api/operation-response-schemas.ts'
+import { readImageToBoot } from '../../../src/node/cluster-state/image-versions.ts'
+import { imageUpgradeMethod } from '../../../src/node/upgrade/messages.ts'
+import { callApi } from '../../support/call-api.ts'
+import {
+  eventMessages,
+  hasAllVoters,
+  settingsOf,
+  timeoutMs,
+  write,
+} from '../../sim/helpers/cluster-helpers.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { clusterInvariants } from '../../sim/invariants/all.ts'
+import { jobFile, startCount, startJob, waitForJob } from '../../sim/helpers/job-helpers.ts'
+import type { SimulatedMachine } from '../../sim/machine.ts'
+import { SimulatedSystem } from '../../sim/ports/running-system.ts'
+import { type PlainImage, plainImage } from '../../sim/system-images.ts'
+import {
+  machinesRunning,
+  request,
+  startUnit,
+  unitFile,
+  waitUntilEachHasOneCopy,
+} from '../../sim/helpers/unit-helpers.ts'
+
+const memberSizes = { segmentBytes: 65_536 }
+const limitMs = 120_000
+const filled = (byte: number): Uint8Array => new Uint8Array(100).fill(byte)
+const imageWith = (byte: number): PlainImage =>
+  plainImage({ vmlinuz: filled(7), 'initrd.img': filled(8), 'root.squashfs': filled(byte) })
+const [old, next] = [imageWith(1), imageWith(2)]
+const [oldRoot, nextRoot] = [rootImageOf(old.manifest)!, rootImageOf(next.manifest)!]
+
+const systemOf = ({ system }: SimulatedMachine): SimulatedSystem => system!
+const runs = (root: string) => (machine: SimulatedMachine) => systemOf(machine).rootImage === root
+
+/**
+ * The first machine is a boot node, and the last one is a worker. `netbooted` lists the indexes of the netbooted
+ * machines.
+ */
+async function startCluster(
+  seed: number,
+  size: number,
+  netbooted: readonly number[],
+  prepare: (cluster: SimulatedCluster) => void = () => undefined,
+): Promise<SimulatedCluster> {
+  const shape = { machines: size, voters: 3, workers: 1, memberSizes } as const
+  const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
+  for (const [index, machine] of cluster.machines.entries()) {
+    if (netbooted.includes(index))
+      machine.system = new SimulatedSystem(machine, cluster.time, oldRoot)
+  }
+  cluster.machines[0]!.bootBinary = filled(9)
+  prepare(cluster)
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  await upload(cluster, '/v1/images?', old)
+  return cluster
+}
+
+async function upload(
+  cluster: SimulatedCluster,
+  path: string,
+  { archive, sha256 }: PlainImage,
+): Promise<void> {
+  async function* body(): AsyncGenerator<Uint8Array> {
+    yield archive
+  }
+  const { api } = cluster.machines[0]!.process!.server!
+  const call = callApi(api, { method: 'POST', url: `${path}sha256=${sha256}`, body: body() })
+  const { status, value } = await cluster.time.runUntilSettled(call, timeoutMs)
+  if (status >= 300) throw new Error(JSON.stringify(value))
+}
+
+const startUpgrade = (cluster: SimulatedCluster): Promise<void> =>
+  upload(cluster, '/v1/upgrade/image?name=jangada&interval=0&', next)
+
+const read = (cluster: SimulatedCluster): Promise<UpgradeResponse> =>
+  request(cluster, 'GET', '/v1/upgrade')
+
+/** Runs until the upgrade is in this state. Calls `check` after each event of the simulation. */
+async function waitFor(
+  cluster: SimulatedCluster,
+  state: string,
+  check = (): void => undefined,
+): Promise<UpgradeResponse> {
+  const endMs = cluster.time.nowMs + limitMs
+  while (cluster.time.nowMs < endMs) {
+    const response = await read(cluster).catch(() => undefined)
+    if (response?.upgrade?.state === state) return response
+    await cluster.runUntil(() => {
+      check()
+      return false
+    }, 500)
+  }
+  throw new Error(`the upgrade is not ${state}: ${JSON.stringify(await read(cluster))}`)
+}
+
+const recordOf = (cluster: SimulatedCluster, { id }: SimulatedMachine): MachineRecord =>
+  machines.read(cluster.records.get(machines.key(id))!)!.value
+
+async function listImages(cluster: SimulatedCluster): Promise<readonly string[]> {
+  const { images } = await request<{ images: ImageRow[] }>(cluster, 'GET', '/v1/images')
+  return images.map(({ name, version }) => `${name} ${version}`)
+}
+
+/** The name of the image that a boot node would give the machine now. */
+function imageToBoot(cluster: SimulatedCluster, machine: SimulatedMachine): Promise<string> {
+  const reading = readImageToBoot(cluster.leader!.store, 'jangada', {
+    mac: machine.facts().macs[0]!,
+  })
+  return cluster.time.runUntilSettled(reading, timeoutMs)
+}
+
+t.test('every machine, even the leader, drains and reboots once, and can roll back', async (t) => {
+  const cluster = await startCluster(31, 4, [0, 1, 2, 3])
+  const [, second, , worker] = cluster.machines as [
+    SimulatedMachine,
+    SimulatedMachine,
+    SimulatedMachine,
+    SimulatedMachine,
+  ]
+  await startUnit(cluster, 'web.service', unitFile(''))
+  await startUnit(cluster, 'pinned.service', unitFile(`MachineID=${worker.id}`))
+  await startUnit(cluster, 'data.service', unitFile('', { flags: '-v data:/data' }))
+  await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
+  await waitUntilEachHasOneCopy(cluster, 'web.service', 'pinned.service', 'data.service')
+  await cluster.runUntil(() => machinesRunning(cluster, 'everywhere.service').length === 4, limitMs)
+  const dataMachines = machinesRunning(cluster, 'data.service')
+  await request(cluster, 'POST', `/v1/machines/${second.id}/drain`, {})
+  const plan = await request<ImagePlanResponse>(
+    cluster,
+    'GET',
+    `/v1/upgrade/image?name=jangada&root=${nextRoot}`,
+  )
+  t.same(plan.machines.flatMap(({ unmovableUnits }) => unmovableUnits).toSorted(), [
+    'data.service',
+    'pinned.service',
+  ])
+  t.same(await listImages(cluster), ['jangada version-1'], 'the plan changes nothing')
+
+  const check = (): void => {
+    if (cluster.machines.filter(({ hasPower }) => !hasPower).length > 1)
+      throw new Error('two machines reboot at the same time')
+    if (machinesRunning(cluster, 'web.service').length === 0)
+      throw new Error('a unit that can move is down')
+  }
+  await startUpgrade(cluster)
+  await waitFor(cluster, 'done', check)
+  t.ok(cluster.machines.every(runs(nextRoot)))
+  t.same(
+    cluster.machines.map((each) => systemOf(each).reboots),
+    [1, 1, 1, 1],
+  )
+  t.same(
+    cluster.machines
+      .filter((each) => recordOf(cluster, each).drain !== undefined)
+      .map(({ name }) => name),
+    [second.name],
+    "the operator's drain stays",
+  )
+  t.same(machinesRunning(cluster, 'pinned.service'), [worker.name])
+  t.same(machinesRunning(cluster, 'data.service'), dataMachines)
+  t.equal(machinesRunning(cluster, 'everywhere.service').length, 4)
+  t.same(await listImages(cluster), ['jangada version-2', 'jangada.previous version-1'])
+
+  await request(cluster, 'POST', '/v1/upgrade/back')
+  t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-2'])
+  await waitFor(cluster, 'done', check)
+  t.ok(cluster.machines.every(runs(oldRoot)))
+})
+
+t.test('a machine reboots only after the instance of a job has finished there', async (t) => {
+  const cluster = await startCluster(31, 4, [3])
+  const worker = cluster.machines[3]!
+  await startJob(cluster, 'long', { file: jobFile('sleep 10', '', `MachineID=${worker.id}`) })
+  await waitUntilEachHasOneCopy(cluster, 'long@1.service')
+  await startUpgrade(cluster)
+  t.ok(await cluster.runUntil(() => recordOf(cluster, worker).drain !== undefined, 8000))
+  t.ok(recordOf(cluster, worker).drain?.jobsDeadlineMs, 'the wait has a time limit')
+  await waitFor(cluster, 'done')
+  t.has(await waitForJob(cluster, 'long'), { state: 'succeeded', interruptions: 0 })
+  t.equal(startCount(cluster), 1)
+})
+
+t.test('a machine that comes back with the old image stops the upgrade', async (t) => {
+  const cluster = await startCluster(32, 4, [1, 2, 3])
+  const netbooted = cluster.machines.slice(1)
+  for (const machine of netbooted) systemOf(machine).chooseImage = () => oldRoot
+  await startUpgrade(cluster)
+  const { upgrade, machines: rows } = await waitFor(cluster, 'failed')
+  const failed = netbooted.find(({ id }) => rows.some((row) => row.id === id && row.isCurrent))!
+  t.equal(upgrade?.reason, `${failed.name} has come back without the new image`)
+  t.equal((await eventMessages(cluster, 'upgrade.failed')).length, 1)
+  await cluster.runFor(5000)
+  const reboots = (): number => netbooted.reduce((sum, each) => sum + systemOf(each).reboots, 0)
+  t.equal(reboots(), 1, 'no machine reboots again')
+  t.ok(recordOf(cluster, failed).drain, 'the machine stays drained')
+  t.equal(await imageToBoot(cluster, failed), 'jangada.next')
+  t.equal(
+    await imageToBoot(cluster, netbooted.at(-1)!),
+    'jangada',
+    'an unplanned reboot does not spread the new image',
+  )
+
+  systemOf(failed).storeError = new JangadaError('JGD_DISK_FULL', 'no space')
+  await request(cluster, 'POST', '/v1/upgrade/resume')
+  t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /cannot store .*no space/)
+  t.equal(reboots(), 1, 'a machine that cannot store its boot slot does not reboot')
+
+  await request(cluster, 'POST', '/v1/upgrade/back')
+  await waitFor(cluster, 'done')
+  t.equal(recordOf(cluster, failed).drain, undefined)
+  t.equal(await imageToBoot(cluster, failed), 'jangada')
+  t.equal(reboots(), 1)
+})
+
+t.test(
+  'a new leader resumes a reboot, and no other machine reboots while one stays off',
+  async (t) => {
+    const cluster = await startCluster(33, 5, [3, 4])
+    const [standby, worker] = cluster.machines.slice(3) as [SimulatedMachine, SimulatedMachine]
+    systemOf(standby).staysOff = true
+    await startUpgrade(cluster)
+    t.ok(await cluster.runUntil(() => systemOf(standby).reboots > 0, limitMs))
+    const leader = cluster.leader!.machine
+    leader.crash()
+    await cluster.runFor(3000)
+    leader.start()
+    await cluster.runFor(8000)
+    t.match((await read(cluster)).upgrade, {
+      state: 'running',
+      reason: /is not back from its reboot/,
+    })
+    t.equal(systemOf(worker).reboots, 0)
+    standby.restorePower()
+    await waitFor(cluster, 'done')
+    t.same(
+      [standby, worker].map((each) => systemOf(each).reboots),
+      [1, 1],
+    )
+  },
+)
+
+t.test(
+  'even the only voter reboots, but a machine that would need admission again is skipped',
+  async (t) => {
+    const cluster = await startCluster(34, 4, [0, 1, 2, 3], ({ machines: all }) => {
+      systemOf(all[3]!).hasDisk = false
+    })
+    const worker = cluster.machines[3]!
+    await write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, voters: 1 }, 'cluster'))
+    t.ok(await cluster.runUntil(() => hasAllVoters(cluster, 1), limitMs))
+    await startUpgrade(cluster)
+    const { machines: rows } = await waitFor(cluster, 'done')
+    t.equal(rows.at(-1)?.skipReason, 'an operator must admit it after each reboot')
+    t.same(
+      cluster.machines.map((each) => systemOf(each).reboots),
+      [1, 1, 1, 0],
+    )
+    t.match(await eventMessages(cluster, 'upgrade.done'), [
+      new RegExp(`reboot them: ${worker.name}$`),
+    ])
+  },
+)
+
+t.test(
+  'a worker cannot make a machine reboot, and neither can a request for an earlier boot',
+  async (t) => {
+    const cluster = await startCluster(35, 4, [1])
+    const [voter, target, , worker] = cluster.machines as SimulatedMachine[]
+    const ask = async (from: SimulatedMachine, bootId: string): Promise<unknown> => {
+      const body = { rootImage: nextRoot, attempt: 1, bootId, action: 'reboot' }
+      const send = async (): Promise<unknown> => {
+        const calls = await from.process!.core!.connections.callStreamTo(target!.id)
+        // The first request only prepares the machine.
+        await calls.call(imageUpgradeMethod, body, timeoutMs)
+        return calls.call(imageUpgradeMethod, body, timeoutMs)
+      }
+      return cluster.time.runUntilSettled(
+        send().catch((error: unknown) => error),
+        timeoutMs,
+      )
+    }
+    t.match(await ask(worker!, target!.bootId), { code: 'JGD_FORBIDDEN' })
+    await ask(voter!, 'an earlier boot')
+    t.equal(systemOf(target!).reboots, 0)
+    await ask(voter!, target!.bootId)
+    await ask(voter!, target!.bootId)
+    t.equal(systemOf(target!).reboots, 1)
+  },
+)
+
+t.test('a machine does not reboot while the other machines are drained', async (t) => {
+  const cluster = await startCluster(36, 4, [3])
+  const worker = cluster.machines[3]!
+  for (const { id } of cluster.machines.slice(0, 3))
+    await request(cluster, 'POST', `/v1/machines/${id}/drain`, {})
+  await startUnit(cluster, 'web.service', unitFile(''))
+  await waitUntilEachHasOneCopy(cluster, 'web.service')
+  await startUpgrade(cluster)
+  await cluster.runFor(5000)
+  t.match((await read(cluster)).upgrade, { reason: /web.service has not moved away/ })
+  t.equal(systemOf(worker).reboots, 0)
+})
+
+t.test('a diskless machine is skipped if a reboot would delete its %H volume', async (t) => {
+  const cluster = await startCluster(37, 4, [3], ({ machines: all }) => {
+    systemOf(all[3]!).hasDisk = false
+  })
+  const file = unitFile('Global=true', { flags: '-v data-%H:/data' })
+  await startUnit(cluster, 'data.service', file)
+  await cluster.runUntil(() => machinesRunning(cluster, 'data.service').length === 4, limitMs)
+  const path = `/v1/upgrade/image?name=jangada&root=${nextRoot}`
+  const plan = await request<ImagePlanResponse>(cluster, 'GET', path)
+  t.match(plan.machines, [{ skipReason: /would delete its volume for data.service/ }])
+})
+
+t.test('a rollback waits for a rebooting machine, and then reboots it again', async (t) => {
+  const cluster = await startCluster(38, 4, [3])
+  const worker = cluster.machines[3]!
+  systemOf(worker).staysOff = true
+  await startUpgrade(cluster)
+  t.ok(await cluster.runUntil(() => !worker.hasPower, limitMs))
+  await cluster.runFor(5000)
+  await request(cluster, 'POST', '/v1/upgrade/back')
+  await cluster.runFor(3000)
+  t.match((await read(cluster)).upgrade, { state: 'running', reason: /is not back/ })
+  systemOf(worker).staysOff = false
+  worker.restorePower()
+  await waitFor(cluster, 'done')
+  t.match(systemOf(worker), { rootImage: oldRoot, reboots: 2 })
+})
+
+t.test('a binary upgrade ends a drain left over from an image upgrade', async (t) => {
+  const cluster = await startCluster(39, 4, [3])
+  const worker = cluster.machines[3]!
+  const drain = { sinceMs: 1, byUpgrade: true } as const
+  await write(cluster, machines.put({ ...recordOf(cluster, worker), drain }, worker.id))
+  const to = { sha256: nextRoot, size: 1, version: '0.2.0', featureLevel: 5 }
+  const progress = { state: 'running' as const, reason: '', attempt: 1, absent: [] }
+  const times = { intervalMs: 0, startedMs: 1 }
+  const record = { v: 1 as const, to, from: to, source: worker.id, ...progress, ...times }
+  await write(cluster, upgrades.put(record, 'current'))
+  t.ok(await cluster.runUntil(() => recordOf(cluster, worker).drain === undefined, 5000))
+})
+
+t.test('a file that changes only the initramfs is refused, and is not stored', async (t) => {
+  const cluster = await startCluster(40, 4, [3])
+  const file = plainImage({
+    vmlinuz: filled(7),
+    'initrd.img': filled(6),
+    'root.squashfs': filled(1),
+  })
+  await t.rejects(upload(cluster, '/v1/upgrade/image?name=jangada&', file), /jangada image import/)
+  t.same(await listImages(cluster), ['jangada version-1'])
+})
+
+t.test('units stop before the reboot, and start again if the reboot fails', async (t) => {
+  const cluster = await startCluster(41, 4, [3])
+  const worker = cluster.machines[3]!
+  await startUnit(
+    cluster,
+    'db.service',
+    unitFile(`MachineID=${worker.id}`, { service: 'Restart=no' }),
+  )
+  await waitUntilEachHasOneCopy(cluster, 'db.service')
+  systemOf(worker).rebootError = new Error('systemd does not answer')
+  await startUpgrade(cluster)
+  t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /cannot reboot/)
+  t.equal(systemOf(worker).containersAtReboot, 0)
+  await waitUntilEachHasOneCopy(cluster, 'db.service')
+
+  systemOf(worker).rebootError = undefined
+  await request(cluster, 'POST', '/v1/upgrade/resume')
+  await waitFor(cluster, 'done')
+  t.match(systemOf(worker), { containersAtReboot: 0, reboots: 1 })
+  await waitUntilEachHasOneCopy(cluster, 'db.service')
+})

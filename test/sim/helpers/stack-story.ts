@@ -1,0 +1,207 @@
+/** A project with one spread service in a simulated cluster, and a scripted series of updates under faults. */
+import { readLabels } from '../../../src/core/reconcile/labels.ts'
+import type {
+  ProjectRow,
+  ProjectsResponse,
+} from '../../../src/node/api/projects/response-schemas.ts'
+import { SimulatedCluster } from '../cluster.ts'
+import { timeoutMs } from './cluster-helpers.ts'
+import { clusterInvariants } from '../invariants/all.ts'
+import { assertHolds } from '../invariants/invariant.ts'
+import type { SimulatedMachine } from '../machine.ts'
+import { machinesRunning, request, unitFile } from './unit-helpers.ts'
+
+type Order = 'start-first' | 'stop-first'
+
+/** The version `unhealthy` fails its health check, and `crashing` exits. All others become healthy after a second. */
+const fileOf = (version: string, order: Order): string =>
+  unitFile(
+    `OrderScope=cluster\nOverlayNetwork=shop:web\nServicePort=80:8000\nUpdateOrder=${order}\nUpdateDelay=1s`,
+    {
+      flags: `--label version=${version} --health-cmd "sleep 1; ${version !== 'unhealthy'}"`,
+      ...(version === 'unpullable' && { image: 'busybox:mistyped' }),
+      command: version === 'crashing' ? 'false' : '',
+    },
+  )
+
+export class Stack {
+  readonly cluster: SimulatedCluster
+  /**
+   * If true, every address in each machine's tables must belong to a healthy container. This holds only without
+   * faults.
+   */
+  checksTables = false
+  readonly #order: Order
+  #replicas = 3
+  /**
+   * At least this many containers must be healthy at all times. It is 0 until they have started, and after a power
+   * cut.
+   */
+  #healthyMin = 0
+  /** The values that the last check read. Most events change none of them. */
+  #checkedInputs: readonly unknown[] = []
+
+  private constructor(seed: number, order: Order) {
+    this.#order = order
+    const invariant = () => ({ name: 'stack', always: () => this.#check() })
+    this.cluster = new SimulatedCluster({ seed, invariants: [...clusterInvariants, invariant] })
+  }
+
+  static async start(seed: number, order: Order = 'start-first'): Promise<Stack> {
+    const stack = new Stack(seed, order)
+    if (!(await stack.cluster.start())) throw new Error('the cluster does not start')
+    await stack.deploy('v1')
+    await stack.waitUntilRuns('v1')
+    return stack
+  }
+
+  async deploy(
+    version: string,
+    options: { replicas?: number; rollsBack?: boolean; canaryOf?: string } = {},
+  ): Promise<void> {
+    const { replicas = this.#replicas, rollsBack = true, canaryOf } = options
+    this.#healthyMin = Math.max(0, this.#healthyMin - Math.max(0, this.#replicas - replicas))
+    this.#replicas = replicas
+    const canary = canaryOf && { replicas: 1, otherFile: fileOf(canaryOf, this.#order) }
+    const service = { name: 'web', file: fileOf(version, this.#order), replicas, ports: [] }
+    const basedOn = (await this.project())?.number ?? 0
+    await request(this.cluster, 'PUT', '/v1/projects/shop', {
+      services: [{ ...service, ...(canary && { canary }) }],
+      start: ['web'],
+      basedOn,
+      ...(rollsBack && { rollsBack: { services: ['web'], monitorMs: 1000 } }),
+    })
+  }
+
+  async project(): Promise<ProjectRow | undefined> {
+    return (await request<ProjectsResponse>(this.cluster, 'GET', '/v1/projects')).projects[0]
+  }
+
+  losePower(machine: SimulatedMachine): void {
+    this.#healthyMin = 0
+    machine.losePower()
+  }
+
+  machineOf(unit: string): SimulatedMachine {
+    return this.cluster.machineNamed(machinesRunning(this.cluster, unit)[0] ?? '')!
+  }
+
+  healthyVersions(): readonly string[] {
+    return this.#healthy()
+      .map(({ labels }) => labels['version'] ?? '')
+      .toSorted()
+  }
+
+  /**
+   * Waits until exactly these versions run, and every machine has their addresses. A single version stands for all
+   * instances.
+   */
+  async waitUntilRuns(...versions: readonly string[]): Promise<void> {
+    const { cluster } = this
+    const wanted = versions.length > 1 ? versions : Array(this.#replicas).fill(versions[0])
+    const isSettled = (): boolean => {
+      const addresses = this.#healthyAddresses().toSorted().join()
+      const running = cluster.machines.flatMap(({ engine }) => engine.running)
+      return (
+        this.healthyVersions().join() === wanted.join() &&
+        running.length === wanted.length &&
+        cluster.machines.every((each) => !each.hasPower || this.#isKnownOn(each, addresses))
+      )
+    }
+    // Checks twice: before a rollback, the first check may pass because the update has not changed a container yet.
+    for (let round = 0; round < 2; round += 1) {
+      await cluster.runFor(2500)
+      if (await cluster.runUntil(isSettled, 4 * timeoutMs)) continue
+      const tables = cluster.machines.map((each) => backendsOn(each).join())
+      throw new Error(
+        `wanted ${wanted.join()}, found ${this.healthyVersions().join()}; tables: ${tables.join(' | ')}`,
+      )
+    }
+    this.#healthyMin = this.#replicas - (this.#order === 'start-first' ? 0 : 1)
+  }
+
+  #isKnownOn(machine: SimulatedMachine, addresses: string): boolean {
+    const own = machine.engine.running.flatMap(
+      ({ labels }) => readLabels(labels)?.overlay?.address ?? [],
+    )
+    const names = own.map((from) => machine.overlay.resolve('web', from)?.toSorted().join())
+    return (
+      backendsOn(machine).toSorted().join() === addresses &&
+      names.every((each) => each === addresses)
+    )
+  }
+
+  #healthy() {
+    const running = this.cluster.machines.flatMap(({ engine }) => engine.running)
+    return running.filter(({ health }) => health?.status === 'healthy')
+  }
+
+  #healthyAddresses(): readonly string[] {
+    return this.#healthy().flatMap(({ labels }) => readLabels(labels)?.overlay?.address ?? [])
+  }
+
+  #check(): void {
+    const inputs: unknown[] = [this.#healthyMin, this.checksTables]
+    for (const { engine, overlay } of this.cluster.machines)
+      inputs.push(engine.running, overlay.tables)
+    if (inputs.every((input, at) => input === this.#checkedInputs[at])) return
+    this.#checkedInputs = inputs
+    const units = new Set(this.#healthy().map(({ labels }) => readLabels(labels)?.unit))
+    assertHolds(units.size >= this.#healthyMin, 'stack', `only ${units.size} instances are healthy`)
+    if (!this.checksTables) return
+    const healthy = this.#healthyAddresses()
+    for (const machine of this.cluster.machines) {
+      const backends = backendsOn(machine)
+      const isCorrect = backends.length > 0 && backends.every((each) => healthy.includes(each))
+      assertHolds(
+        isCorrect,
+        'stack',
+        `${machine.name} sends requests to ${backends.join() || 'nobody'}`,
+      )
+    }
+  }
+}
+
+const backendsOn = ({ overlay }: SimulatedMachine): readonly string[] =>
+  overlay.tables?.ports[0]?.backends.map(({ address }) => address) ?? []
+
+export const drain = (cluster: SimulatedCluster, { id }: SimulatedMachine): Promise<unknown> =>
+  request(cluster, 'POST', `/v1/machines/${id}/drain`, {})
+
+/** Each fault starts on a machine, and returns the function that ends it. */
+const faults: readonly ((stack: Stack, machine: SimulatedMachine) => () => void)[] = [
+  (_, machine) => {
+    machine.crash()
+    return () => machine.startIfStopped()
+  },
+  ({ cluster: { network, machines } }, { host }) => {
+    network.partition(
+      [host],
+      machines.flatMap((each) => (each.host === host ? [] : each.host)),
+    )
+    return () => network.healAll()
+  },
+  (stack, machine) => {
+    stack.losePower(machine)
+    return () => machine.restorePower()
+  },
+]
+
+/** Deploys good and bad versions, each with a fault in the middle of its update. Throws when an invariant breaks. */
+export async function runStory(seed: number): Promise<void> {
+  const stack = await Stack.start(seed)
+  const { cluster } = stack
+  const random = cluster.random.fork()
+  let good = 'v1'
+  for (const version of random.shuffle(['v2', 'v3', 'unhealthy', 'crashing'])) {
+    await stack.deploy(version)
+    if (version.startsWith('v')) good = version
+    await cluster.runFor(random.integer(0, 4000))
+    const victim =
+      random.pick([cluster.leader?.machine, random.pick(cluster.machines)]) ?? cluster.machines[0]!
+    const end = random.pick([...faults, ...faults.slice(0, 2)])(stack, victim)
+    await cluster.runFor(random.integer(500, 5000))
+    end()
+    await stack.waitUntilRuns(good)
+  }
+}

@@ -1,0 +1,77 @@
+/**
+ * The connection of an agent's process to the engine of its machine. The engine executes each request even if
+ * the process ends. A paused process receives the response when it resumes.
+ */
+import type { ContainerFacts, Containers } from '../../../../src/ports/containers.ts'
+import type { SimulatedEngine } from './engine.ts'
+
+/** An agent's request to stop, signal or remove a running container. */
+export interface ContainerStop {
+  readonly container: ContainerFacts
+  /** The other containers that ran at that moment, of all units. */
+  readonly otherContainers: readonly ContainerFacts[]
+}
+
+export interface ConnectionOptions {
+  readonly engine: SimulatedEngine
+  /** Resolves when the process is not paused. Never resolves after the process has ended. */
+  readonly untilRunning: () => Promise<void>
+  readonly onStop: (stop: ContainerStop) => void
+}
+
+export function connectEngine({ engine, untilRunning, onStop }: ConnectionOptions): Containers {
+  const call = async <T>(response: Promise<T>): Promise<T> => {
+    try {
+      return await response
+    } finally {
+      await untilRunning()
+    }
+  }
+  const stream = async function* <T>(items: AsyncIterable<T>): AsyncGenerator<T> {
+    for await (const item of items) {
+      await untilRunning()
+      yield item
+    }
+    await untilRunning()
+  }
+  const reportStop = (id: string): void => {
+    const container = engine.running.find((each) => each.id === id)
+    if (container === undefined) return
+    onStop({ container, otherContainers: engine.running.filter((each) => each.id !== id) })
+  }
+  return {
+    info: () => call(engine.info()),
+    instance: () => call(engine.instance()),
+    findUnansweredCommand: () => call(engine.findUnansweredCommand()),
+    list: (label, value) => call(engine.list(label, value)),
+    events: (label, value, signal) => stream(engine.events(label, value, signal)),
+    create: (name, spec) => call(engine.create(name, spec)),
+    start: (id) => call(engine.start(id)),
+    sendSignal: (id, signal) => {
+      reportStop(id)
+      return call(engine.sendSignal(id, signal))
+    },
+    stop: (id, signal, graceMs, abort) => {
+      reportStop(id)
+      return call(engine.stop(id, signal, graceMs, abort))
+    },
+    remove: (id) => {
+      reportStop(id)
+      return call(engine.remove(id))
+    },
+    removeStopped: (id) => call(engine.removeStopped(id)),
+    rename: (id, name) => call(engine.rename(id, name)),
+    volume: (name) => call(engine.volume(name)),
+    usage: (ids) => call(engine.usage(ids)),
+    imageId: (reference) => call(engine.imageId(reference)),
+    pull: (reference, options) => call(engine.pull(reference, options)),
+    images: () => call(engine.images()),
+    removeImage: (id, names) => call(engine.removeImage(id, names)),
+    diskSpace: () => call(engine.diskSpace()),
+    attach: () => call(engine.attach()),
+    exec: () => call(engine.exec()),
+    logs: (id, options, signal) => stream(engine.logs(id, options, signal)),
+    watchLogs: (id, listener, signal) =>
+      call(engine.watchLogs(id, () => void untilRunning().then(listener), signal)),
+  }
+}

@@ -1,0 +1,161 @@
+/** The images of a simulated engine, the registry from which it pulls, and the disk that the images fill. */
+import { assert } from '../../../../src/base/assert.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import type { SeededRandom } from '../../../../src/base/random.ts'
+import type { ImageArchives } from '../../../../src/ports/blobs.ts'
+import { type Clock, sleep } from '../../../../src/ports/clock.ts'
+import type { DiskSpace, ImageFacts } from '../../../../src/ports/images.ts'
+
+const mebibyte = 2 ** 20
+/** The image size, unless a test sets one. */
+const defaultBytes = 4 * mebibyte
+/** Large enough that the disk is never full unless a test sets its size. */
+const diskBytes = 100_000 * mebibyte
+
+/** The number of inodes of each simulated image. */
+export const inodesPerImage = 1000
+
+interface Image {
+  readonly id: string
+  readonly names: Set<string>
+  readonly sizeBytes: number
+}
+
+export class SimulatedImages {
+  readonly #random: SeededRandom
+  readonly #images = new Map<string, Image>()
+  /** The registry: for each name, the image that a pull returns. An image gets its id at its first pull. */
+  readonly #registry = new Map<string, { id: string | undefined; readonly sizeBytes: number }>()
+  totalBytes = diskBytes
+  /** Disk space used by anything other than images. */
+  otherBytes = 0
+  /** Each image takes `inodesPerImage` inodes. */
+  totalInodes = 1_000_000
+  otherInodes = 0
+  /** True when the engine refuses to remove any image. */
+  refusesRemoval = false
+  /** True after a disk error: nothing can be created, but the engine still answers. */
+  isReadOnly = false
+  /**
+   * The time until a pull first reports progress, and its total time. By default, the first report is immediate
+   * and the whole pull takes 0.2 to 3 s.
+   */
+  registryTimes: { readonly firstProgressMs: number; readonly totalMs: number } | undefined
+
+  /** Images whose pulls begin and never finish. */
+  readonly stalled = new Set<string>()
+
+  /** The time to first byte of `docker save`. */
+  saveMs = 300
+
+  /** The time of the last successful pull of each name. */
+  readonly #lastPullMs = new Map<string, number>()
+
+  constructor(random: SeededRandom, registry: readonly string[]) {
+    this.#random = random
+    for (const name of registry) this.publish(name)
+  }
+
+  /** Publishes a new image in the registry. From now on a pull of `name` returns it. */
+  publish(name: string, sizeBytes = defaultBytes): void {
+    this.#registry.set(withTag(name), { id: undefined, sizeBytes })
+  }
+
+  /** Same as `docker load`. */
+  add(name: string, sizeBytes = defaultBytes, id = this.#newId()): string {
+    for (const image of this.#images.values()) image.names.delete(withTag(name))
+    const image = this.#images.get(id) ?? { id, names: new Set(), sizeBytes }
+    image.names.add(withTag(name))
+    this.#images.set(id, image)
+    return id
+  }
+
+  /** `docker save` and `docker load`. An archive has two chunks: the image's id and its size. */
+  archives(clock: Clock): Pick<ImageArchives, 'save' | 'load'> {
+    const [images, saveMs] = [this.#images, (): number => this.saveMs]
+    return {
+      async *save(id, signal) {
+        await sleep(clock, saveMs(), signal)
+        for (const part of [id, images.get(id)?.sizeBytes]) {
+          signal.throwIfAborted()
+          yield Buffer.from(String(part))
+          await sleep(clock, 100, signal)
+        }
+      },
+      load: async (archive, name) => {
+        const parts: string[] = []
+        for await (const chunk of archive) parts.push(Buffer.from(chunk).toString())
+        const [id, size] = parts
+        if (size === undefined)
+          throw new JangadaError('JGD_IMAGE_PULL', 'the archive is incomplete')
+        this.add(name, Number(size), id)
+      },
+    }
+  }
+
+  /** Same as `docker tag`. */
+  tag(id: string, name: string): void {
+    assert(this.#images.has(id), 'only an existing image can be tagged')
+    this.add(name, 0, id)
+  }
+
+  /** True when the registry has the same image as this machine, so that a pull downloads nothing. */
+  isUpToDate(name: string): boolean {
+    const localId = this.find(name)
+    return localId !== undefined && this.#registry.get(withTag(name))?.id === localId
+  }
+
+  /** The simulated time of the last pull; undefined when the name was never pulled. */
+  lastPullMs(name: string): number | undefined {
+    return this.#lastPullMs.get(withTag(name))
+  }
+
+  /** Returns false when the registry does not have the image. */
+  pull(name: string, nowMs = 0): boolean {
+    const found = this.#registry.get(withTag(name))
+    if (found === undefined) return false
+    found.id ??= this.#newId()
+    this.#lastPullMs.set(withTag(name), nowMs)
+    this.add(name, found.sizeBytes, found.id)
+    return true
+  }
+
+  /** Finds an image by a name or an id. */
+  find(reference: string): string | undefined {
+    if (this.#images.has(reference)) return reference
+    const name = withTag(reference)
+    return [...this.#images.values()].find(({ names }) => names.has(name))?.id
+  }
+
+  list(used: ReadonlySet<string>): ImageFacts[] {
+    return [...this.#images.values()].map(({ id, names, sizeBytes }) => {
+      return { id, names: [...names], sizeBytes, isInUse: used.has(id) }
+    })
+  }
+
+  /** Same as `Images.removeImage`. `used`: the ids of the images that containers use. */
+  remove(id: string, names: readonly string[], used: ReadonlySet<string>): void {
+    const image = this.#images.get(id)
+    if (image === undefined) return
+    const hasOtherNames = [...image.names].some((name) => !names.includes(name))
+    if (hasOtherNames || used.has(id) || this.refusesRemoval) {
+      throw new JangadaError('JGD_CONFLICT', `the image ${id} is in use`)
+    }
+    this.#images.delete(id)
+  }
+
+  get disk(): DiskSpace {
+    const images = [...this.#images.values()].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
+    const freeBytes = Math.max(0, this.totalBytes - this.otherBytes - images)
+    const { totalBytes, totalInodes, otherInodes } = this
+    const usedInodes = otherInodes + this.#images.size * inodesPerImage
+    const freeInodes = Math.max(0, totalInodes - usedInodes)
+    return { path: '/var/lib/docker', totalBytes, freeBytes, totalInodes, freeInodes }
+  }
+
+  #newId(): string {
+    return `sha256:${Buffer.from(this.#random.bytes(32)).toString('hex')}`
+  }
+}
+
+const withTag = (name: string): string => (/[:@][^/]*$/.test(name) ? name : `${name}:latest`)

@@ -1,0 +1,46 @@
+/** The networks of a simulated engine. */
+import type { NetworkSpec } from '../../../../src/base/container-spec.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import type { AgentBlobs } from '../../../../src/node/agent/unit-blobs.ts'
+import type { NetworkFacts, Networks } from '../../../../src/ports/networks.ts'
+
+export class SimulatedNetworks implements Networks {
+  /** Keyed by name. */
+  readonly specs = new Map<string, NetworkSpec>()
+  /** The names of the networks that running containers use. */
+  readonly inUse = new Set<string>()
+
+  async list(): Promise<readonly NetworkFacts[]> {
+    return [...this.specs.values()].map(({ Name, Labels }) => ({
+      id: Name,
+      name: Name,
+      labels: Labels,
+    }))
+  }
+
+  async create(spec: NetworkSpec): Promise<void> {
+    if (this.specs.has(spec.Name)) throw new JangadaError('JGD_CONFLICT', `${spec.Name} exists`)
+    this.specs.set(spec.Name, spec)
+  }
+
+  async remove(id: string): Promise<boolean> {
+    if (this.inUse.has(id)) return false
+    this.specs.delete(id)
+    return true
+  }
+}
+
+const refuse = (): Promise<never> =>
+  Promise.reject(new JangadaError('JGD_NOT_FOUND', 'there are no blobs'))
+
+/** For an agent whose units use no blobs. */
+export const noBlobs: AgentBlobs = {
+  read: refuse,
+  loadImage: refuse,
+  directories: {
+    list: async () => [],
+    pathOf: (digest) => digest,
+    unpack: refuse,
+    removeUnchanged: refuse,
+  },
+}

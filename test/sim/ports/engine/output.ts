@@ -1,0 +1,65 @@
+/** The output of one simulated container or host unit. */
+import { lastItems, type OutputLine } from '../../../../src/base/output-lines.ts'
+import type { LogOptions } from '../../../../src/ports/containers.ts'
+
+/** Like a socket, a stream delivers a long output in pieces. */
+const linesPerBatch = 500
+
+export class SimulatedOutput {
+  #lines: OutputLine[] = []
+  #printed = 0
+  readonly #listeners = new Set<() => void>()
+
+  print(text: string, wallMs: number, stream: OutputLine['stream'] = 'stdout'): void {
+    this.#printed += 1
+    this.#lines.push({ timeUs: Math.floor(wallMs * 1000), serial: this.#printed, stream, text })
+    this.wakeReaders()
+  }
+
+  /** Deletes all but the last lines, as the rotation of a log file does. */
+  rotate(keptLines: number): void {
+    this.#lines = lastItems(this.#lines, keptLines)
+  }
+
+  /** Must be called when the result of `mayContinue` changes. */
+  wakeReaders(): void {
+    for (const listener of Array.from(this.#listeners)) listener()
+  }
+
+  /** Calls `listener` once. */
+  watch(listener: () => void, signal: AbortSignal): void {
+    const forget = (): void => {
+      this.#listeners.delete(notify)
+      signal.removeEventListener('abort', forget)
+    }
+    const notify = (): void => {
+      forget()
+      listener()
+    }
+    this.#listeners.add(notify)
+    signal.addEventListener('abort', forget)
+  }
+
+  /** With `follow`, it waits for lines while `mayContinue` returns true. */
+  async *read(
+    { tail = Infinity, sinceUs = 0, follow }: LogOptions,
+    signal: AbortSignal,
+    mayContinue: () => boolean,
+  ): AsyncGenerator<readonly OutputLine[]> {
+    let lastSerial = Math.max(0, this.#printed - tail)
+    while (!signal.aborted) {
+      const lines = lastItems(this.#lines, this.#printed - lastSerial).slice(0, linesPerBatch)
+      lastSerial = lines.at(-1)?.serial ?? this.#printed
+      const recent = lines.filter(({ timeUs }) => timeUs >= sinceUs)
+      if (recent.length > 0) yield recent
+      if (lastSerial < this.#printed) continue
+      if (!follow || !mayContinue() || signal.aborted) return
+      const { promise, resolve } = Promise.withResolvers<void>()
+      const wake = (): void => resolve()
+      this.watch(wake, signal)
+      signal.addEventListener('abort', wake)
+      await promise
+      signal.removeEventListener('abort', wake)
+    }
+  }
+}

@@ -1,0 +1,17 @@
+/** Implements `ports/Entropy` with the seed, so that every run of a seed has the same keys and nonces. */
+import type { SeededRandom } from '../../../src/base/random.ts'
+import type { Entropy } from '../../../src/ports/entropy.ts'
+
+export function seededEntropy(random: SeededRandom): Entropy {
+  return {
+    bytes: (length) => random.bytes(length),
+    integer: (min, max) => wideInteger(random, min, max),
+  }
+}
+
+/** `SeededRandom.integer` supports 32 bits. The port allows ranges of up to 48 bits. */
+function wideInteger(random: SeededRandom, min: number, max: number): number {
+  if (max - min < 0x1_0000_0000) return random.integer(min, max)
+  const fraction = (random.uint32() * 0x1_0000 + random.integer(0, 0xffff)) / 2 ** 48
+  return min + Math.floor(fraction * (max - min + 1))
+}

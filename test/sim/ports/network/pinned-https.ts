@@ -1,0 +1,89 @@
+/**
+ * `ports/PinnedHttps` between simulated machines. A request reaches the API if the network paths in both
+ * directions work and the pin matches.
+ */
+import { fromUtf8, utf8 } from '../../../../src/base/bytes.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import type { Api } from '../../../../src/node/api/api.ts'
+import type { Clock } from '../../../../src/ports/clock.ts'
+import type {
+  PinnedHttps,
+  PinnedRequest,
+  PinnedResponse,
+} from '../../../../src/ports/pinned-https.ts'
+import { callApi } from '../../../support/call-api.ts'
+import type { SimulatedNetwork } from './network.ts'
+
+export interface HttpsServer {
+  readonly api: Api
+  /** The hashes of the keys of the cluster's current CA and of its earlier CAs. */
+  readonly pins: () => readonly string[]
+  /** False after its process has ended. */
+  readonly isAlive: () => boolean
+}
+
+export interface SimulatedHttpsOptions {
+  /** The machine of the process that sends the request. */
+  readonly host: string
+  /** False after that process has ended. */
+  readonly isAlive: () => boolean
+  readonly clock: Clock
+  readonly network: SimulatedNetwork
+  readonly serverAt: (host: string) => HttpsServer | undefined
+}
+
+export function simulatedHttps(options: SimulatedHttpsOptions): PinnedHttps {
+  return {
+    request: (target, request) =>
+      new Promise((resolve, reject) => {
+        const unreachable = (why: string): void =>
+          reject(new JangadaError('JGD_UNREACHABLE', `${target.host}: ${why}`))
+        const timer = options.clock.after(request.timeoutMs, () => unreachable('no response'))
+        deliverMessage(options, target.host, () => {
+          const server = options.serverAt(target.host)
+          if (server === undefined) return unreachable('connection refused')
+          if (!server.pins().includes(target.pin)) {
+            timer.cancel()
+            return reject(new JangadaError('JGD_PIN_MISMATCH', 'the server has another CA'))
+          }
+          void respond(options, server, request, target.host).then((response) => {
+            if (!server.isAlive()) return
+            deliverMessage({ ...options, host: target.host }, options.host, () => {
+              if (!options.isAlive()) return
+              timer.cancel()
+              resolve(response)
+            })
+          })
+        })
+      }),
+  }
+}
+
+/**
+ * Delivers a message in one direction. On a cut path the message is lost, and the caller's timeout expires.
+ */
+function deliverMessage(
+  { host, network }: SimulatedHttpsOptions,
+  to: string,
+  arrive: () => void,
+): void {
+  network.time.after(network.delayMs(host, to), () => {
+    if (network.canReach(host, to) && !network.isPaused(to)) arrive()
+  })
+}
+
+async function respond(
+  { host }: SimulatedHttpsOptions,
+  { api }: HttpsServer,
+  request: PinnedRequest,
+  localAddress: string,
+): Promise<PinnedResponse> {
+  const { status, value } = await callApi(api, {
+    method: request.method,
+    url: request.path,
+    headers: request.headers ?? {},
+    ...(request.body && { body: JSON.parse(fromUtf8(request.body)) }),
+    client: { listener: 'tls', address: host, localAddress },
+  })
+  return { status, headers: {}, body: utf8(JSON.stringify(value)) }
+}

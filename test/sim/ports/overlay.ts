@@ -1,0 +1,61 @@
+/** A simulated overlay device. It remembers the last tables, and lets a test query the name server. */
+import type { Subnet } from '../../../src/base/ipv4.ts'
+import type { OverlayTables } from '../../../src/base/overlay.ts'
+import type { EncryptionSetup, OverlayDevice, ResolveName } from '../../../src/ports/overlay.ts'
+
+export class SimulatedOverlay implements OverlayDevice {
+  tables: OverlayTables | undefined
+  resolve: ResolveName = () => undefined
+  #encryption: EncryptionSetup = { reason: 'no-kernel-support', cause: 'Unknown device type' }
+  #isIntact = true
+  /** If set, the setup of the WireGuard device fails with this error. */
+  setupError: Error | undefined
+  /** The device switches to this key if another machine has its current key. If unset, the key never changes. */
+  spareKey: string | undefined
+  /** The networks to which the machine has routes of its own. */
+  routes: readonly Subnet[] = []
+
+  /** Acts as if another program had removed the WireGuard device. The re-created device gets this key. */
+  replaceDevice(encryption: EncryptionSetup): void {
+    this.#encryption = encryption
+    this.#isIntact = false
+  }
+
+  /** Acts as if another program had removed the firewall rules. */
+  flush(): void {
+    this.tables = undefined
+    this.#isIntact = false
+  }
+
+  async setUpEncryption(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup> {
+    if (this.setupError !== undefined) throw this.setupError
+    const isTaken = 'publicKey' in this.#encryption && takenKeys.has(this.#encryption.publicKey)
+    if (isTaken && this.spareKey !== undefined) this.#encryption = { publicKey: this.spareKey }
+    return this.#encryption
+  }
+
+  async apply(tables: OverlayTables): Promise<void> {
+    // Like the real device, this one notices missing rules only in `isIntact`.
+    if (this.#isIntact) this.tables = tables
+  }
+
+  async isIntact(): Promise<boolean> {
+    const wasIntact = this.#isIntact
+    this.#isIntact = true
+    return wasIntact
+  }
+
+  async listeningPorts(): Promise<ReadonlySet<string>> {
+    return new Set()
+  }
+
+  async otherRoutes(): Promise<readonly Subnet[]> {
+    return this.routes
+  }
+
+  async prepareBridge(): Promise<void> {}
+
+  async serveNames(_address: string, resolve: ResolveName): Promise<void> {
+    this.resolve = resolve
+  }
+}

@@ -1,0 +1,65 @@
+/** The power supply and the network card of a simulated machine. */
+import type { Link } from '../../../src/ports/datagrams.ts'
+import type { Power } from '../../../src/ports/power.ts'
+import type { SimulatedTime } from './clock.ts'
+import type { SimulatedMachine } from '../machine.ts'
+
+/** The time from the request until the node stops. */
+const shutdownMs = 500
+
+export class SimulatedPower implements Power {
+  /** The time from the magic packet until the node starts. */
+  bootMs = 3000
+  /** The response of `enableWakeOnLan`. */
+  problem: string | undefined
+  /** If true, the card is enabled, but the firmware does not react. */
+  ignoresPackets = false
+  /** If true, the node answers that it has sent packets for other machines, and sends none. */
+  shouldDropWakePackets = false
+  /** `powerOff` fails with this error. */
+  powerOffError: Error | undefined
+  /** The number of magic packets for this machine. */
+  packets = 0
+  shutdowns = 0
+  /** The number of running containers at the last `powerOff`. */
+  containersAtShutdown = 0
+  #isEnabled = false
+  readonly #machine: SimulatedMachine
+  readonly #time: SimulatedTime
+
+  constructor(machine: SimulatedMachine, time: SimulatedTime) {
+    this.#machine = machine
+    this.#time = time
+  }
+
+  links(): readonly Link[] {
+    const { macs, address } = this.#machine.facts()
+    return [{ name: 'eth0', index: 2, mac: macs[0]!, address, prefixLength: 16, mtuBytes: 1500 }]
+  }
+
+  async enableWakeOnLan(): Promise<string | undefined> {
+    this.#isEnabled = this.problem === undefined
+    return this.problem
+  }
+
+  async powerOff(): Promise<void> {
+    if (this.powerOffError !== undefined) throw this.powerOffError
+    this.shutdowns += 1
+    this.containersAtShutdown = this.#machine.engine.running.length
+    this.#time.after(shutdownMs, () => void this.#shutDown())
+  }
+
+  /** Magic packets for these cards pass on the link. */
+  receive(macs: readonly string[]): void {
+    if (!this.links().some(({ mac }) => macs.includes(mac))) return
+    this.packets += 1
+    if (this.#machine.hasPower || !this.#isEnabled || this.ignoresPackets) return
+    this.#isEnabled = false
+    this.#time.after(this.bootMs, () => this.#machine.restorePower())
+  }
+
+  async #shutDown(): Promise<void> {
+    await this.#machine.process?.stop({ isShuttingDown: true })
+    if (this.#machine.hasPower) this.#machine.losePower()
+  }
+}

@@ -1,0 +1,111 @@
+/** The `jangada` binary of a simulated machine. Any bytes work, unless a test marks their digest as broken. */
+import { concat, fromUtf8 } from '../../../src/base/bytes.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
+import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
+import { chunkBytesMax } from '../../../src/node/assets/stream-file.ts'
+import { readTrial, trialMs, writeTrial } from '../../../src/node/upgrade/trial.ts'
+import type {
+  Program,
+  ProgramFile,
+  ProgramInfo,
+  StoredProgram,
+} from '../../../src/ports/program.ts'
+import type { SimulatedTime } from './clock.ts'
+import type { SimulatedMachine } from '../machine.ts'
+import { sha256Of } from '../system-images.ts'
+
+/** The delay before the service restarts the node. */
+const restartAfterMs = 500
+
+export class SimulatedProgram implements Program {
+  /** The digest of a binary that exits immediately after it starts. */
+  brokenSha256: string | undefined
+  /** `stage` fails with this error. */
+  stageError: JangadaError | undefined
+  readonly #machine: SimulatedMachine
+  readonly #time: SimulatedTime
+  #current: StoredProgram
+  #previous: StoredProgram | undefined
+  #staged: StoredProgram | undefined
+  /** The binary of the running process. */
+  #running: StoredProgram
+
+  constructor(machine: SimulatedMachine, time: SimulatedTime, binary: Uint8Array) {
+    this.#machine = machine
+    this.#time = time
+    this.#current = stored(binary)
+    this.#running = this.#current
+  }
+
+  /** The digest of the running binary. */
+  get sha256(): string {
+    return this.#running.sha256
+  }
+
+  /** Called when a process starts. Returns false if it exits immediately. */
+  startProcess(): boolean {
+    this.#running = this.#current
+    return this.sha256 !== this.brokenSha256
+  }
+
+  async running(): Promise<StoredProgram> {
+    return this.#running
+  }
+
+  async find(sha256: string): Promise<StoredProgram | undefined> {
+    return [this.#running, this.#previous, this.#staged].find((each) => each?.sha256 === sha256)
+  }
+
+  async stage(chunks: AsyncIterable<Uint8Array>, { sha256 }: ProgramFile): Promise<ProgramInfo> {
+    const parts: Uint8Array[] = []
+    for await (const chunk of chunks) parts.push(chunk)
+    if (this.stageError !== undefined) throw this.stageError
+    const bytes = concat(parts)
+    const staged = stored(bytes)
+    if (staged.sha256 !== sha256) throw new JangadaError('JGD_DIGEST_MISMATCH', 'other bytes')
+    this.#staged = staged
+    return { version: `release ${bytes[0]}`, featureLevel: binaryFeatureLevel }
+  }
+
+  async activate(): Promise<void> {
+    this.#previous = this.#current
+    this.#current = this.#staged ?? this.#current
+    this.#staged = undefined
+    this.#time.after(trialMs, () => void this.#endTrial())
+  }
+
+  restart(): void {
+    const { process } = this.#machine
+    void this.#machine.stop().then(() => {
+      if (this.#machine.process !== process) return this.#startLater()
+      return undefined
+    })
+  }
+
+  /** The service always restarts the node. */
+  #startLater(): void {
+    this.#time.after(restartAfterMs, () => this.#machine.startIfStopped())
+  }
+
+  async #endTrial(): Promise<void> {
+    if (!this.#machine.disk.names('').includes('upgrade.json')) return
+    const text = fromUtf8(this.#machine.disk.contentOf('upgrade.json'))
+    if ((JSON.parse(text) as { state: string }).state !== 'trial' || !this.#machine.hasPower) return
+    this.#machine.crash()
+    this.#current = this.#previous ?? this.#current
+    const disk = this.#machine.disk.mount()
+    const trial = await readTrial(disk)
+    if (trial !== undefined) await writeTrial(disk, { ...trial, state: 'returned' })
+    this.#startLater()
+  }
+}
+
+const stored = (bytes: Uint8Array): StoredProgram => ({
+  sha256: sha256Of(bytes),
+  size: bytes.length,
+  read: async function* (offset) {
+    for (let start = offset; start < bytes.length; start += chunkBytesMax) {
+      yield bytes.subarray(start, start + chunkBytesMax)
+    }
+  },
+})

@@ -1,0 +1,64 @@
+/** The operating system of a simulated netbooted machine. Each boot may start a different image. */
+import type { JangadaError } from '../../../src/base/errors.ts'
+import type { RunningSystem } from '../../../src/ports/running-system.ts'
+import type { SimulatedTime } from './clock.ts'
+import type { SimulatedMachine } from '../machine.ts'
+
+/** The time from the reboot request until the node stops. The node still answers requests meanwhile. */
+const shutdownMs = 1500
+/** How long the machine stays off during a reboot. */
+const bootMs = 3000
+
+export class SimulatedSystem implements RunningSystem {
+  /** The digest of the running root image. */
+  rootImage: string
+  /** The root image that the machine starts from its disk. */
+  bootSlot: string
+  /** If false, the machine reports that it has no disk, although the simulation still keeps its state. */
+  hasDisk = true
+  /** The number of requests to reboot. */
+  reboots = 0
+  /** If true, the machine does not come back from a reboot. */
+  staysOff = false
+  /** `storeBootSlot` fails with this error. */
+  storeError: JangadaError | undefined
+  /** `reboot` fails with this error. */
+  rebootError: Error | undefined
+  /** The number of running containers at the last reboot request. */
+  containersAtReboot = 0
+  /** The root image of the next boot. By default, the machine starts from its disk. */
+  chooseImage = (): string => this.bootSlot
+  readonly #machine: SimulatedMachine
+  readonly #time: SimulatedTime
+
+  constructor(machine: SimulatedMachine, time: SimulatedTime, rootImage: string) {
+    this.#machine = machine
+    this.#time = time
+    this.rootImage = rootImage
+    this.bootSlot = rootImage
+  }
+
+  async storeBootSlot(rootImage: string): Promise<boolean> {
+    if (this.storeError !== undefined) throw this.storeError
+    this.bootSlot = rootImage
+    return true
+  }
+
+  async reboot(): Promise<void> {
+    this.containersAtReboot = this.#machine.engine.running.length
+    if (this.rebootError !== undefined) throw this.rebootError
+    this.reboots += 1
+    this.#time.after(shutdownMs, () => void this.#shutDown())
+  }
+
+  /** Called when the machine gets power. */
+  boot(): void {
+    this.rootImage = this.chooseImage()
+  }
+
+  async #shutDown(): Promise<void> {
+    await this.#machine.process?.stop({ isShuttingDown: true })
+    if (this.#machine.hasPower) this.#machine.losePower()
+    if (!this.staysOff) this.#time.after(bootMs, () => this.#machine.restorePower())
+  }
+}

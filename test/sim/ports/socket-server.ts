@@ -1,0 +1,29 @@
+/** A simulated cluster socket. It serves only the most recent unit to listen. Tests send requests with `get`. */
+import type { DockerResponse } from '../../../src/base/docker-api.ts'
+import type { SocketHandler, SocketServer } from '../../../src/ports/cluster-socket.ts'
+
+export class SimulatedSocketServer implements SocketServer {
+  readonly directoryOf = (unit: string): string => `/run/jangada/cluster-socket/${unit}`
+  /** The events that the requests to `/events` have received. */
+  readonly events: unknown[] = []
+  #listening: { readonly handler: SocketHandler; readonly signal: AbortSignal } | undefined
+
+  async listen(_unit: string, handler: SocketHandler, signal: AbortSignal): Promise<void> {
+    this.#listening = { handler, signal }
+  }
+
+  /** Called when the listening process crashes. */
+  close(): void {
+    this.#listening = undefined
+  }
+
+  async linkInContainer(): Promise<void> {}
+
+  /** Undefined if no node listens. */
+  get(path: string): DockerResponse | 'streaming' | undefined {
+    if (this.#listening?.signal.aborted !== false) return undefined
+    const { handler, signal } = this.#listening
+    const send = (event: unknown): void => void this.events.push(event)
+    return handler({ method: 'GET', path, filters: undefined }, { send, signal })
+  }
+}

@@ -1,8 +1,0 @@
-import type { Volumes } from '../../src/ports/volumes.ts'
-
-/** For an agent whose images declare no volumes. */
-export const noVolumes: Volumes = {
-  declaredBy: async () => [],
-  list: async () => [],
-  remove: async () => true,
-}
