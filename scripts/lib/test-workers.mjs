@@ -18,9 +18,14 @@ const env = {
   // tap's root test has no time limit here, because each file has one.
   TAP_TIMEOUT: '0',
 }
-// Most objects of a simulation soon become garbage. With a large young generation, V8 collects them less
-// often.
-const command = [pinnedNode, '--max-semi-space-size=32', inRoot('scripts/lib/test-worker.mjs')]
+const v8Flags = [
+  // Most objects of a simulation soon become garbage. With a large young generation, V8 collects them less often.
+  '--max-semi-space-size=32',
+  // Otherwise a test with large buffers causes many full collections, which mark the modules of all earlier files.
+  '--external-memory-accounted-in-global-limit',
+  '--initial-old-space-size=512',
+]
+const command = [pinnedNode, ...v8Flags, inRoot('scripts/lib/test-worker.mjs')]
 /** The variable tells test/support/loop-disk.ts that the namespace exists. */
 const inOwnMounts = [
   'unshare',
