@@ -134,7 +134,7 @@ t.test('a result that only its machine holds survives a restart of every node', 
   await cluster.runUntil(() => false, 3000)
   for (const machine of cluster.machines) machine.start()
   t.has(await waitForJob(cluster, 'once'), { state: 'succeeded' })
-  t.same((await resultsOf(cluster, 'once')).map(filesOf), [{ response: '42\n' }])
+  t.same((await resultsOf(cluster, 'once')).map(filesOf), [{ answer: '42\n' }])
   t.equal(startCount(cluster), 1)
 })
 

@@ -1,6 +1,6 @@
 /**
  * A machine gets a copy of another machine's disk. It also gets the same hardware UUID, as the copy of a
- * virtual machine does, unless `hardware` is false. Simulated clusters, with all invariants checked.
+ * virtual machine does, unless `copyUuid` is false. Simulated clusters, with all invariants checked.
  */
 import t from 'tap'
 import {
