@@ -10,14 +10,14 @@ export interface HostUnitOwner {
   readonly systemdRequires: readonly string[]
   /** Only with `Fencing=stop`. `id` has 64 hex digits, so that the fencer finds it in a cgroup's name. */
   readonly fence?: { readonly id: string; readonly graceMs: number }
-  /** Present from the agent's start of the unit until its stop. */
+  /** Set when the agent starts the unit, and cleared when the agent stops it. */
   readonly start?: HostUnitStart
 }
 
 export interface HostUnitStart {
   /** The generation of the placement. */
   readonly generation: number
-  /** The value of `lastRunUs` before the start. The unit has run once the two differ. */
+  /** The value of `lastRunUs` before the start. If `lastRunUs` differs from it, the unit has run. */
   readonly previousRunUs: number
 }
 

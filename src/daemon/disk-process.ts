@@ -21,7 +21,7 @@ const paths = {
   engine: '/var/lib/docker',
 } as const
 const engineUnits = ['docker.socket', 'docker.service'] as const
-const engineMsMax = 120_000
+const systemctlTimeoutMs = 120_000
 
 export async function runDiskProcess(): Promise<void> {
   const { log, flush } = await openLog({ level: 'info' })
@@ -53,19 +53,19 @@ export async function runLateDiskProcess(): Promise<void> {
   if (await hasLateDisk(setup, known)) await withoutEngine(runDiskProcess)
 }
 
-/** Rejects when the engine already has containers, because they would lose their data. */
+/** Stops the engine while `work` runs. Rejects if the engine already has containers, because they would lose their data. */
 async function withoutEngine(work: () => Promise<void>): Promise<void> {
   if ((await namesIn(`${paths.engine}/containers`)).length > 0) {
     throw new JangadaError('JGD_CONFLICT', 'the container engine already has containers', {
       hint: 'restart the machine',
     })
   }
-  await runCommand('systemctl', ['stop', ...engineUnits], { timeoutMs: engineMsMax })
+  await runCommand('systemctl', ['stop', ...engineUnits], { timeoutMs: systemctlTimeoutMs })
   try {
     await work()
   } finally {
     // The engine starts only after this process has ended, so this process must not wait for it.
     const start = ['--no-block', 'start', ...engineUnits]
-    await runCommand('systemctl', start, { timeoutMs: engineMsMax })
+    await runCommand('systemctl', start, { timeoutMs: systemctlTimeoutMs })
   }
 }

@@ -26,13 +26,13 @@ export async function ownBootLink(): Promise<string | undefined> {
   }
   const link = findBootLink(networkLinks(), origin)
   // A machine that started from its disk may have been moved to another network, where it must not serve DHCP.
-  const [lastAddress, prefix] = ((await kernelArgument('address')) ?? '').split('/')
-  const last = parseIpv4(lastAddress ?? '')
+  const [previousAddressText, prefix] = ((await kernelArgument('address')) ?? '').split('/')
+  const previousAddress = parseIpv4(previousAddressText ?? '')
   const currentAddress = parseIpv4(link?.address ?? '')
   const isMoved =
-    last !== undefined &&
+    previousAddress !== undefined &&
     currentAddress !== undefined &&
-    !isHostIn({ address: last, prefixLength: Number(prefix) }, currentAddress)
+    !isHostIn({ address: previousAddress, prefixLength: Number(prefix) }, currentAddress)
   return isMoved ? undefined : link?.name
 }
 
@@ -46,7 +46,7 @@ export interface BootOthersOptions {
   readonly serve: (link: string, signal: AbortSignal) => void
 }
 
-/** Calls `serve` whenever the setting begins to allow it. Runs until `signal` aborts. Never rejects. */
+/** Calls `serve` each time `boot-nodes` becomes `all`. Runs until `signal` aborts. Never rejects. */
 export async function bootOthersWhileAllowed(options: BootOthersOptions): Promise<void> {
   const { store, clock, log, signal, findLink, serve } = options
   let serving: AbortController | undefined

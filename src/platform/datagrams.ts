@@ -71,7 +71,7 @@ function readInterfaceNumber(name: string, file: 'ifindex' | 'mtu'): number | un
  * shared socket, a few hundred responses to a machine that has disappeared would delay every broadcast behind
  * them.
  *
- * Opening the first socket briefly writes a file to `codeDirectory`. Its file system must allow programs.
+ * Opening the first socket writes a temporary file to `codeDirectory`. Its file system must allow programs.
  */
 export function udpDatagrams(codeDirectory: string): Datagrams {
   let drain: DatagramDrain | undefined

@@ -37,8 +37,8 @@ export class LinkSocketError extends Error {
 }
 
 /**
- * Returns the descriptor of a bound socket. Throws a `LinkSocketError`. The first call loads koffi, for which
- * it briefly writes a file to `codeDirectory`.
+ * Returns the descriptor of a bound socket. Throws a `LinkSocketError`. The first call loads koffi through
+ * a temporary file in `codeDirectory`.
  */
 export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions): number {
   const { device, address, port, shared, peer } = options

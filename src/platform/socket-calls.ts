@@ -50,7 +50,7 @@ export function encodeSocketAddress(address: string, port: number): Uint8Array {
 
 let loaded: SocketCalls | undefined
 
-/** The first call loads koffi, for which it briefly writes a file to `codeDirectory`. */
+/** The first call loads the FFI library koffi through a temporary file in `codeDirectory`. */
 export function loadSocketCalls(codeDirectory: string): SocketCalls {
   if (loaded !== undefined) return loaded
   const koffi = loadKoffi(codeDirectory)

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { HeldBytes, requestOverheadBytes } from '../../src/platform/held-bytes.ts'
 
-function portFor(requests: number) {
+function withRequestCapacity(requests: number) {
   const closed: string[] = []
   const held = new HeldBytes(requests * requestOverheadBytes, () => undefined)
   return {
@@ -11,7 +11,7 @@ function portFor(requests: number) {
 }
 
 t.test('a flood of requests loses its own newest ones', async (t) => {
-  const { open, closed } = portFor(4)
+  const { open, closed } = withRequestCapacity(4)
   open('10.0.0.1', 'watch')
   for (let at = 1; at <= 5; at += 1) open('10.0.0.9', `flood ${at}`)
   open('10.0.0.2', 'newcomer')
@@ -19,7 +19,7 @@ t.test('a flood of requests loses its own newest ones', async (t) => {
 })
 
 t.test('an unread response is closed before the small requests of its address', async (t) => {
-  const { open, closed } = portFor(10)
+  const { open, closed } = withRequestCapacity(10)
   const unread = open('127.0.0.1', 'unread')
   unread.hold(8 * requestOverheadBytes)
   open('127.0.0.1', 'first')
@@ -30,7 +30,7 @@ t.test('an unread response is closed before the small requests of its address', 
 })
 
 t.test('a released request counts no more', async (t) => {
-  const { open, closed } = portFor(1)
+  const { open, closed } = withRequestCapacity(1)
   for (let at = 0; at < 3; at += 1) open('127.0.0.1', 'request').release()
   t.same(closed, [])
 })

@@ -35,15 +35,15 @@ const tlsOrigin = `https://${address}:7381`
 const plain = overCurl(rack, 'n2', `http://${address}:7380`)
 const tls = overCurl(rack, 'n2', tlsOrigin)
 
-/** Repeats a call until `fits` accepts its response. A response that differs from the document ends the wait. */
+/** Repeats a call until `isExpected` accepts its response. A response that differs from the document ends the wait. */
 async function callUntil(
   id: string,
   call: Call,
-  fits: (response: Value) => boolean,
+  isExpected: (response: Value) => boolean,
 ): Promise<Value> {
-  const result = await waitFor(rack, `${id}: ${fits.toString()}`, () =>
+  const result = await waitFor(rack, `${id}: ${isExpected.toString()}`, () =>
     api.call(id, call).then(
-      (response) => fits(response) && { response },
+      (response) => isExpected(response) && { response },
       (error: unknown) => ({ error }),
     ),
   )
@@ -276,7 +276,7 @@ await t.test('credentials', async (t) => {
 })
 
 await t.test('each operation refuses a client without the scope that it declares', async (t) => {
-  const lowerTokens: Readonly<Record<string, string>> = {
+  const insufficientTokenByScope: Readonly<Record<string, string>> = {
     read: await tokenOf('monitor'),
     deploy: await tokenOf('read'),
     admin: await tokenOf('deploy'),
@@ -284,7 +284,7 @@ await t.test('each operation refuses a client without the scope that it declares
   for (const { operationId, security } of api.operations) {
     const scope = security[0]?.['token']?.[0]
     if (scope === undefined) continue
-    const token = lowerTokens[scope]
+    const token = insufficientTokenByScope[scope]
     const credential =
       token === undefined ? { token: 'forged', status: 401 } : { token, status: 403 }
     await api.call(operationId, { path: ['x'], ...credential })

@@ -172,13 +172,13 @@ t.test('`placement rules` allows old placements of moved units to end one by one
     },
   ]
   /** Checks the deletion of the placement of cache.service, while web.service stays placed. */
-  const deleteCache = (remaining: object) => (): void => {
+  const deleteCache = (webPlacementFields: object) => (): void => {
     const web = { unit: 'web.service', machine: machine.id, desired: 'launched', hash: 'h' }
     const records = {
       newestRevision: 7,
       machines: { values: [machine], items: new Map() },
       units: { values: units },
-      placements: { values: [{ ...web, ...remaining }] },
+      placements: { values: [{ ...web, ...webPlacementFields }] },
       crashes: { values: [] },
     }
     const key = `/jangada/placements/${machine.id}/cache.service`

@@ -15,7 +15,7 @@ export const byPlacementOrder = (a: SchedulerUnit, b: SchedulerUnit): number =>
 interface QueueEntry {
   readonly unit: SchedulerUnit
   /** The unit is on no machine. */
-  readonly isNew: boolean
+  readonly isUnplaced: boolean
   /** False once the unit needs no machine, or has a newer entry. */
   isWaiting: boolean
 }
@@ -23,8 +23,8 @@ interface QueueEntry {
 const isWaiting = (entry: QueueEntry): boolean => entry.isWaiting
 
 /** Entries of a lower rank come first. Among entries of equal rank, the name decides. */
-const rankOf = ({ unit, isNew }: QueueEntry): number =>
-  (isNew ? 1 : 0) + (unit.isJobInstance ? 2 : 0) - 4 * unit.rules.priority
+const rankOf = ({ unit, isUnplaced }: QueueEntry): number =>
+  (isUnplaced ? 1 : 0) + (unit.isJobInstance ? 2 : 0) - 4 * unit.rules.priority
 
 const byQueueOrder = (a: QueueEntry, b: QueueEntry): number =>
   rankOf(a) - rankOf(b) || byPlacementOrder(a.unit, b.unit)
@@ -52,9 +52,9 @@ export class WaitingUnits {
     return this.#entries.keys()
   }
 
-  add(unit: SchedulerUnit, isNew: boolean): void {
+  add(unit: SchedulerUnit, isUnplaced: boolean): void {
     this.delete(unit)
-    const entry = { unit, isNew, isWaiting: true }
+    const entry = { unit, isUnplaced, isWaiting: true }
     this.#entries.set(unit, entry)
     this.#added.push(entry)
   }
@@ -68,7 +68,7 @@ export class WaitingUnits {
 
   /** The queue of one pass over the units. Use only one queue at a time. */
   *queue(): Generator<undefined, PlacementQueue> {
-    yield* this.#dropPassed()
+    yield* this.#dropVisited()
     const added = this.#added
     this.#added = []
     if (added.length > 0) {
@@ -84,17 +84,17 @@ export class WaitingUnits {
    * Drops the entries that the last queue returned, most of which are placed by now. Entries that are still waiting
    * move to the front of the remaining entries.
    */
-  *#dropPassed(): Generator<undefined> {
-    const passedCount = Math.min(this.#queue?.position ?? 0, this.#sorted.length)
-    const waiting = yield* filterYielding(this.#sorted.slice(this.#start, passedCount), isWaiting)
-    this.#start = passedCount - waiting.length
+  *#dropVisited(): Generator<undefined> {
+    const visitedCount = Math.min(this.#queue?.position ?? 0, this.#sorted.length)
+    const waiting = yield* filterYielding(this.#sorted.slice(this.#start, visitedCount), isWaiting)
+    this.#start = visitedCount - waiting.length
     for (const [at, entry] of waiting.entries()) this.#sorted[this.#start + at] = entry
   }
 }
 
 /**
  * Sorts like `byQueueOrder`, but faster, because it sorts the templates first. No other name sorts between
- * two instances of a template: only their names begin with `TEMPLATE@`.
+ * two instances of a template: only its instances have names that begin with `TEMPLATE@`.
  */
 function* sortEntries(entries: readonly QueueEntry[]): Generator<undefined, QueueEntry[]> {
   /** Keyed by `rankOf`, then by template. */
@@ -132,7 +132,7 @@ export class PlacementQueue {
   #at: number
   /** All entries that were added since the queue was created. */
   readonly #added: readonly QueueEntry[]
-  #handledCount = 0
+  #nextAddedIndex = 0
   #inserted: QueueEntry[] = []
   #last: QueueEntry | undefined
 
@@ -166,12 +166,12 @@ export class PlacementQueue {
   }
 
   #insertAdded(): void {
-    if (this.#added.length === this.#handledCount) return
+    if (this.#added.length === this.#nextAddedIndex) return
     const last = this.#last
     const later = this.#added
-      .slice(this.#handledCount)
+      .slice(this.#nextAddedIndex)
       .filter((entry) => last === undefined || byQueueOrder(entry, last) > 0)
-    this.#handledCount = this.#added.length
+    this.#nextAddedIndex = this.#added.length
     if (later.length === 0) return
     this.#inserted = [...this.#inserted, ...later].toSorted((a, b) => byQueueOrder(b, a))
   }

@@ -25,7 +25,7 @@ export const defaults = {
 
 /**
  * The bounds of `replacementsPerSecond`. Less than one replacement in ten seconds would be useless, and no
- * cluster is faster than the maximum.
+ * cluster can replace more than 10,000 units a second.
  */
 const rateMin = 0.1
 const rateMax = 10_000
@@ -56,7 +56,7 @@ const oneOf = <const Word extends string>(words: readonly Word[], text: string):
   words.find((word) => word === text)
 
 /** See `docs/boot.md` for these policies. `sticky`: an operator admits each machine once. */
-const admissions = ['sticky', 'approve', 'auto'] as const
+const admissionPolicies = ['sticky', 'approve', 'auto'] as const
 const publicStatusModes = ['full', 'counts', 'off'] as const
 const bootNodeChoices = ['all', 'linked'] as const
 
@@ -121,11 +121,11 @@ function quotaSetting(subject: 'results' | 'tables'): Setting {
 export const settingsList: readonly Setting[] = [
   {
     name: 'admission',
-    values: admissions.join(', '),
+    values: admissionPolicies.join(', '),
     description: 'how a machine that boots over the network is admitted',
     read: ({ admission }) => admission,
     withValue: (settings, text) => {
-      const admission = oneOf(admissions, text === '' ? 'sticky' : text)
+      const admission = oneOf(admissionPolicies, text === '' ? 'sticky' : text)
       return admission === undefined ? undefined : { ...settings, admission }
     },
   },

@@ -1,6 +1,6 @@
 /**
  * The permissions of a restricted worker in the store. This is a machine that was admitted as a worker: it runs
- * units and nothing else. An attacker with root on a worker must get only that machine and its units. So a
+ * units and nothing else. An attacker with root on a worker must control only that machine and its units. So a
  * worker writes only facts about itself, and reads only the records that it needs to run its units. The
  * leader checks this with its own copy of the records. A worker forwards the requests of users to a voter,
  * with their tokens.
@@ -43,13 +43,13 @@ const readableByAll = [
   keyspace.endpoints,
 ] as const
 
-/** Exceeds the number of operations in a machine registration. */
+/** The limit for one transaction of a worker. A machine registration needs fewer operations. */
 const operationsMax = 8
 const recordBytesMax = 65_536
 
 /**
  * Whether a worker may watch this range. A watch continues after a unit has moved away, so a worker is not allowed to
- * watch unit files or descriptions.
+ * watch unit files or container descriptions.
  */
 export const mayWatch = (machine: MachineId, range: KeyRange, records: CurrentRecords): boolean =>
   [keyspace.units, keyspace.descriptions].every(({ prefix }) => !range.key.startsWith(prefix)) &&
@@ -66,8 +66,8 @@ export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRec
     { key: keyspace.labels.key(machine) },
   ]
   if (
-    [...readableByAll.map((kind) => kind.range), ...ownRanges].some((all) =>
-      coversRange(all, range),
+    [...readableByAll.map((kind) => kind.range), ...ownRanges].some((readable) =>
+      coversRange(readable, range),
     )
   ) {
     return true
@@ -89,12 +89,12 @@ export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRec
   return records.get(`${keyspace.placements.prefix}${machine}/${unit}`) !== undefined
 }
 
-/** Whether all keys of `part` are in `all`. */
-const coversRange = (all: KeyRange, part: KeyRange): boolean =>
-  all.rangeEnd === undefined
-    ? part.key === all.key && part.rangeEnd === undefined
-    : part.key >= all.key &&
-      (part.rangeEnd === undefined ? part.key < all.rangeEnd : part.rangeEnd <= all.rangeEnd)
+/** Whether all keys of `inner` are in `outer`. */
+const coversRange = (outer: KeyRange, inner: KeyRange): boolean =>
+  outer.rangeEnd === undefined
+    ? inner.key === outer.key && inner.rangeEnd === undefined
+    : inner.key >= outer.key &&
+      (inner.rangeEnd === undefined ? inner.key < outer.rangeEnd : inner.rangeEnd <= outer.rangeEnd)
 
 /**
  * Whether a worker may propose this command. A write that depends on the current record must also compare the
@@ -218,7 +218,7 @@ function isOwnName(machine: MachineId, name: string, records: CurrentRecords): b
   return all.kind === 'range' && !all.result.more && all.result.items.filter(hasName).length === 1
 }
 
-/** Whether the machine's record keeps the fields that only operators and the leader may change. */
+/** Whether the registration preserves the values of the fields that only operators and the leader may change. */
 function mayRegister(
   machine: MachineId,
   { before, after }: Changed<MachineRecord>,

@@ -58,7 +58,7 @@ export const matchesQuery = (
   (query.callerId === undefined || query.callerId === id) &&
   (query.unit === undefined || query.unit === unit)
 
-/** The newest `limit` entries, the oldest of them first. */
+/** The newest `limit` entries, in chronological order. */
 export const newestEntries = <T extends { readonly atMs: number }>(
   entries: readonly T[],
   limit: number,

@@ -33,12 +33,12 @@ const quotas = {
 /** The APIs for keys: Jangada's own, and those of etcd. */
 const keysUrl = /^\/(v1\/kv|v2\/|v3\/)/
 
-/** Requests with the same address, result and id are counted for this long before the count is written. */
+/** Requests with the same address, result and caller id are counted for this long before the count is written. */
 const countForMs = 600_000
 /** The number of different refusals that are counted separately in this time. */
-const countedMax = 100
+const repeatCountersMax = 100
 
-/** Entries may be out of order by this much, because the clock may have been set. */
+/** Entries may be out of order by this much, because the clock may have been set back. */
 const clockStepMs = 3_600_000
 
 const usesPath = 'audit/token-uses.json'
@@ -58,10 +58,10 @@ export class AuditLog {
   readonly #options: AuditLogOptions
   readonly #files: Readonly<Record<keyof typeof quotas, RotatedLines>>
   /**
-   * By address, result and id. Once there are `countedMax` keys, all further requests are counted under the key ''.
-   * Invariant: at most `countedMax` + 1.
+   * By address, result and caller id. Once there are `repeatCountersMax` keys, all further requests are counted under
+   * the key ''. Invariant: at most `repeatCountersMax` + 1.
    */
-  #counted = new Map<string, { readonly entry: AuditEntry; repeated: number }>()
+  #repeatCounters = new Map<string, { readonly entry: AuditEntry; repeated: number }>()
   /**
    * When each token and user was last seen on this node, the least recent first. Invariant: at most
    * `usesMax`.
@@ -84,7 +84,7 @@ export class AuditLog {
     }
   }
 
-  /** Resolves when the entry survives a crash of this process. Never rejects. */
+  /** Resolves once the entry is written and would survive a crash of this process. Never rejects. */
   record(entry: AuditEntry): Promise<void> {
     if (this.#isClosed) return Promise.resolve()
     const { changes, keys, failures } = this.#files
@@ -98,16 +98,16 @@ export class AuditLog {
     if (this.#isClosed) return
     const key = [entry.address, entry.result, entry.id].join(' ')
     const counter =
-      this.#counted.get(key) ??
-      (this.#counted.size >= countedMax ? this.#counted.get('') : undefined)
+      this.#repeatCounters.get(key) ??
+      (this.#repeatCounters.size >= repeatCountersMax ? this.#repeatCounters.get('') : undefined)
     if (counter !== undefined) {
       counter.repeated += 1
       return
     }
-    const isFull = this.#counted.size >= countedMax
+    const isFull = this.#repeatCounters.size >= repeatCountersMax
     const firstEntry = isFull ? { ...entry, address: 'other addresses' } : entry
     this.#countTimer ??= this.#options.clock.after(countForMs, () => this.#writeCounts())
-    this.#counted.set(isFull ? '' : key, { entry: firstEntry, repeated: 0 })
+    this.#repeatCounters.set(isFull ? '' : key, { entry: firstEntry, repeated: 0 })
     void this.#files.refusals.append(JSON.stringify(firstEntry))
     if (entry.result === 'ok') return
     const { address, method, url, result } = firstEntry
@@ -116,10 +116,10 @@ export class AuditLog {
 
   #writeCounts(): void {
     this.#countTimer = undefined
-    const counted = this.#counted
-    this.#counted = new Map()
+    const counters = this.#repeatCounters
+    this.#repeatCounters = new Map()
     const atMs = this.#options.clock.wallMs()
-    for (const { entry, repeated } of counted.values()) {
+    for (const { entry, repeated } of counters.values()) {
       if (repeated === 0) continue
       void this.#files.refusals.append(JSON.stringify({ ...entry, atMs, repeated }))
     }
@@ -139,7 +139,7 @@ export class AuditLog {
     await Promise.all([...files, hasUnsavedUses ? this.#saveUses() : undefined])
   }
 
-  /** The newest entries of this node that match, the oldest of them first. Rejects with a DiskError. */
+  /** Returns this node's most recent matching entries, in chronological order. Rejects with a DiskError. */
   async read(query: AuditQuery): Promise<AuditEntry[]> {
     const found = await Promise.all(
       Object.values(this.#files).map((file) => readMatching(file, query)),

@@ -15,7 +15,10 @@ export interface SlotImage {
 
 /** All functions, including those of a `SlotImage`, fail with JGD_ASSET_MISSING when a later attempt may succeed. */
 export interface SlotImages {
-  /** The root image that the machine would get from a boot node now. Undefined if its profile names no such image. */
+  /**
+   * The root image that the machine would get from a boot node now. Undefined if its profile names no Jangada system
+   * image.
+   */
   readonly nextRootImage: () => Promise<string | undefined>
   /** Undefined while the machine cannot read the image. */
   readonly find: (rootImage: string) => Promise<SlotImage | undefined>
@@ -37,7 +40,7 @@ export async function readNextImage(
   return manifest?.joins === false ? undefined : manifest
 }
 
-/** For a machine that may vote: it has copies of all images. */
+/** Reads the images locally. A machine that may vote has copies of all of them. */
 export const storedImages = (
   machineId: string,
   store: RecordReader,

@@ -18,7 +18,7 @@ export function instanceRange(job: string): KeyRange {
   return { key, rangeEnd: prefixEnd(key) }
 }
 
-/** The first attempt at `rows`. */
+/** Returns the instance that runs `rows` for the first time. */
 export const firstAttempt = (
   { name, spec }: { readonly name: string; readonly spec: JobSpec },
   id: string,
@@ -28,7 +28,7 @@ export const firstAttempt = (
   ...{ isBatch: spec.batch !== undefined, timeoutMs: spec.timeoutMs },
 })
 
-/** The record of an instance's unit. It does not check the file. */
+/** Builds the unit record for an instance, without validating the unit file. */
 export function unitOf(
   { file: jobFile }: JobSpec,
   name: string,
@@ -41,8 +41,8 @@ export function unitOf(
 }
 
 /**
- * Why this unit must not run. The values of a row become words of the `docker run` line. So each instance is checked like
- * a file that the job's owner has submitted.
+ * Returns the reason to refuse this unit, if any. The values of a row become words of the `docker run` line. So each
+ * instance is checked like a file that the job's owner has submitted.
  */
 export function findUnitProblem(
   { authorizeSubmit }: Pick<JobsContext, 'authorizeSubmit'>,

@@ -14,7 +14,7 @@ type GetSockOpt = (
 ) => number
 let getsockopt: GetSockOpt | undefined
 
-/** Returns the pid, or throws. The first call briefly writes a file to `codeDirectory`. */
+/** Returns the pid, or throws. The first call writes a temporary file to `codeDirectory`. */
 export function peerProcessOf(codeDirectory: string, socket: net.Socket): number {
   getsockopt ??= loadKoffi(codeDirectory)
     .load(null)

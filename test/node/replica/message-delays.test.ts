@@ -6,16 +6,16 @@ import { MessageDelays } from '../../../src/node/replica/message-delays.ts'
 const [leader, other] = [memberId(1), memberId(2)]
 const lateMs = 80
 
-/** Records heartbeats for `seconds`. Every fourth heartbeat is delayed by `late` milliseconds. */
+/** Records heartbeats for `seconds`. Every fourth heartbeat is delayed by `delayMs`. */
 function recordHeartbeats(
   delays: MessageDelays,
   seconds: number,
   fromMs: number,
-  late = lateMs,
+  delayMs = lateMs,
 ): number {
   let nowMs = fromMs
   for (let beat = 0; nowMs < fromMs + seconds * 1000; beat += 1) {
-    nowMs += raftHeartbeatMs + (beat % 4 === 0 ? late : 1)
+    nowMs += raftHeartbeatMs + (beat % 4 === 0 ? delayMs : 1)
     delays.recordMessage(leader, nowMs)
   }
   return nowMs

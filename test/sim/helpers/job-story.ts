@@ -26,7 +26,10 @@ const outageMsMax = 8000
 /** The story fails when no row has finished for this long. */
 const stallMsMax = 120_000
 
-/** Each hundredth row fails its first attempt. Throws unless every row ends with exactly one result, which is its own. */
+/**
+ * Each hundredth row fails its first attempt. Throws unless every row ends with exactly one result, containing its row
+ * number.
+ */
 export async function runJobWithFaults(cluster: SimulatedCluster, options: StoryOptions) {
   const { rows, parallel, seed, say = () => undefined } = options
   const random = new SeededRandom(seed)
@@ -59,10 +62,10 @@ export async function runJobWithFaults(cluster: SimulatedCluster, options: Story
   const tookMs = cluster.time.nowMs - startedMs
   await cluster.runFor(2 * outageMsMax)
   const results = await resultsOf(cluster, 'story')
-  const isOwn = results.every(
+  const resultsMatchRows = results.every(
     (each, at) => each.row === at + 1 && filesOf(each)['row'] === String(each.row),
   )
-  assert(results.length === rows && isOwn, 'every row has its own result, once')
+  assert(results.length === rows && resultsMatchRows, 'every row has its own result, once')
   const status = (await statusOf(cluster, 'story'))!
   return { status, tookMs, starts: startCount(cluster), faults: faults.count }
 }
@@ -78,7 +81,7 @@ class Faults {
     this.#random = random
   }
 
-  /** Hits the leader in one of four cases. A voter is hit only while all voters are up. */
+  /** Hits the leader 25 % of the time, otherwise a random machine. A voter is hit only while all voters are up. */
   hitOneMachine(): void {
     const { machines, leader, time } = this.#cluster
     const voters = votersOf(this.#cluster)

@@ -1,4 +1,4 @@
-/** The parts of the rack that need no processes. */
+/** Tests the parts of the rack (the local test cluster) that need no processes. */
 import t from 'tap'
 import { isJangadaError } from '../../../src/base/errors.ts'
 import { qemuArguments } from '../../../src/tools/rack/blank.ts'
@@ -53,8 +53,8 @@ await t.test('both cgroup versions are read, and the hybrid layout is version 1'
     '33 30 0:29 / /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct',
     '34 30 0:30 / /sys/fs/cgroup/freezer rw shared:9 - cgroup cgroup rw,freezer',
   ].join('\n')
-  const own = '4:name=systemd:/\n3:cpu,cpuacct:/\n2:freezer:/\n5:rdma:/\n0::/\n'
-  const hybrid = parseCgroupLayout(mounts, own)
+  const procSelfCgroup = '4:name=systemd:/\n3:cpu,cpuacct:/\n2:freezer:/\n5:rdma:/\n0::/\n'
+  const hybrid = parseCgroupLayout(mounts, procSelfCgroup)
   t.equal(hybrid.version, 1)
   t.same(hierarchyArguments(hybrid), [
     'systemd:none,name=systemd',
@@ -148,8 +148,16 @@ await t.test('only items with the name of the rack count as left behind', async 
 
 await t.test('hosts share the working directory, unless they need it for themselves', async (t) => {
   const shared = ['/home/ann/jangada', '/root', '/tmp/clone', '/usr/src/jangada', '/var/lib/ci/job']
-  const own = ['/', '/etc', '/etc/systemd', '/run/user/0', '/tmp', '/usr/local/bin', '/var/lib']
-  t.same([...shared, ...own].filter(canShare), shared)
+  const neededByHost = [
+    '/',
+    '/etc',
+    '/etc/systemd',
+    '/run/user/0',
+    '/tmp',
+    '/usr/local/bin',
+    '/var/lib',
+  ]
+  t.same([...shared, ...neededByHost].filter(canShare), shared)
 })
 
 await t.test('execQuote keeps systemd from expanding a word', async (t) => {

@@ -151,9 +151,9 @@ const ls = defineCommand({
       return
     }
     printTable(args, columns(environment.wallMs()), response.tokens)
-    const earlier = response.tokens.filter(({ namesEarlierCa }) => namesEarlierCa)
-    if (earlier.length > 0) {
-      const ids = earlier.map(({ id }) => id).join(', ')
+    const oldCaTokens = response.tokens.filter(({ namesEarlierCa }) => namesEarlierCa)
+    if (oldCaTokens.length > 0) {
+      const ids = oldCaTokens.map(({ id }) => id).join(', ')
       environment.stderr([
         `created before the CA was rotated: ${ids}; replace these tokens if the key of the old CA was stolen`,
       ])

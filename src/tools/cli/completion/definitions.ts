@@ -13,7 +13,7 @@ export interface Parameter extends Options {
 
 export interface Definition {
   readonly options: readonly Parameter[]
-  /** In the order of the usage. */
+  /** In command-line order. */
   readonly positionals: readonly Parameter[]
   readonly subcommands: readonly CommandModule[]
 }

@@ -12,7 +12,7 @@ const big = { memoryBytes: 3 * gib }
 
 const draining = machine(1, {}, 'ready', 'replacing')
 
-const single = unit('db.service', { fencing: 'stop' })
+const fencedUnit = unit('db.service', { fencing: 'stop' })
 
 const lost = machine(1, {}, 'lost')
 
@@ -21,7 +21,7 @@ const running = { isLeaving: false, hasStopped: false }
 const stoppedByFencer = { isLeaving: false, hasStopped: true }
 
 const placementOn = (n: number, fence: SchedulerPlacement['fence']): SchedulerPlacement => ({
-  unit: single.name,
+  unit: fencedUnit.name,
   machine: id(n),
   ...(fence === undefined ? {} : { fence }),
 })
@@ -29,26 +29,26 @@ const placementOn = (n: number, fence: SchedulerPlacement['fence']): SchedulerPl
 const planFor = (
   machines: readonly SchedulerMachine[],
   placements: readonly SchedulerPlacement[],
-  units = [single],
+  units = [fencedUnit],
 ) => {
   const snapshot = { machines, units, placements }
   const { decisions, unplaced } = plan(snapshot)
   t.same(checkPlan(snapshot, decisions), [], 'the verifier finds no violation')
   return {
     decisions: decisions.map(({ kind, machine: on }) => `${kind} ${Number.parseInt(on, 16)}`),
-    obstacles: unplaced.get(single.name),
+    obstacles: unplaced.get(fencedUnit.name),
   }
 }
 
 t.test('a fenced unit waits if the only machine with free memory has no fencer', (t) => {
-  const old = { ...machine(1), cannotFence: true as const }
+  const withoutFencer = { ...machine(1), cannotFence: true as const }
   const units = [
     // Too close to the default priority of 50 to be preempted.
     unit('low.service', { priority: 45 }, true, big),
     unit('single.service', { fencing: 'stop' }, true, big),
   ]
   const placements = [{ unit: units[0]!.name, machine: id(2) }]
-  t.same(applyPlan({ machines: [old, machine(2)], units, placements }).where, {
+  t.same(applyPlan({ machines: [withoutFencer, machine(2)], units, placements }).where, {
     'low.service': [2],
   })
   t.end()
@@ -74,10 +74,14 @@ t.test('a unit that follows a fenced unit moves with it', (t) => {
 })
 
 t.test('after its file changes, a fenced unit leaves a machine without a fencer', (t) => {
-  const old = { ...machine(1), cannotFence: true as const }
+  const withoutFencer = { ...machine(1), cannotFence: true as const }
   const db = unit('db.service', { fencing: 'stop' })
   const placement = { unit: db.name, machine: id(1), previousNeeds: noNeeds, fence: running }
-  const { decisions } = plan({ machines: [old, machine(2)], units: [db], placements: [placement] })
+  const { decisions } = plan({
+    machines: [withoutFencer, machine(2)],
+    units: [db],
+    placements: [placement],
+  })
   t.match(decisions, [{ kind: 'stopFirst', reason: { obstacle: { kind: 'noFencer' } } }])
   t.end()
 })
@@ -88,8 +92,8 @@ t.test('a unit on a lost machine moves only after its fencer has certainly stopp
   t.same(decisions, [])
   t.equal(describeObstacleCounts(obstacles), 'no machine fits: 1 earlier container not stopped')
   const [first] = whyUnit(
-    { machines, units: [single], placements: [placementOn(1, running)] },
-    single,
+    { machines, units: [fencedUnit], placements: [placementOn(1, running)] },
+    fencedUnit,
   )
   t.match(first?.text, /waits until its earlier container on 00000000 has certainly stopped/)
   t.same(planFor(machines, [placementOn(1, stoppedByFencer)]).decisions, ['move 2'])
@@ -166,9 +170,9 @@ t.test('a unit waits if it is launched again before it has stopped on its machin
 })
 
 t.test('no fenced unit is placed on a machine whose Jangada release has no fencer', (t) => {
-  const old = { ...machine(1), cannotFence: true } as const
-  t.same(planFor([old, machine(2)], []).decisions, ['place 2'])
-  const { decisions, obstacles = {} } = planFor([old], [])
+  const withoutFencer = { ...machine(1), cannotFence: true } as const
+  t.same(planFor([withoutFencer, machine(2)], []).decisions, ['place 2'])
+  const { decisions, obstacles = {} } = planFor([withoutFencer], [])
   t.same(decisions, [])
   t.equal(describeObstacleCounts(obstacles), 'no machine fits: 1 Fencing')
   t.end()
@@ -177,12 +181,12 @@ t.test('no fenced unit is placed on a machine whose Jangada release has no fence
 t.test('the verifier finds a second copy, and a deleted placement of a running unit', (t) => {
   const snapshot = {
     machines: threeMachines,
-    units: [single],
+    units: [fencedUnit],
     placements: [placementOn(1, running)],
   }
   const place = { kind: 'place', unit: unitName('db.service'), machine: id(2) } as const
   t.match(checkPlan(snapshot, [place]), [{ rule: 'old-copy' }])
   const unplace = { kind: 'unplace', machine: id(1), reason: { kind: 'notWanted' } } as const
-  t.match(checkPlan(snapshot, [{ ...unplace, unit: single.name }]), [{ rule: 'old-copy' }])
+  t.match(checkPlan(snapshot, [{ ...unplace, unit: fencedUnit.name }]), [{ rule: 'old-copy' }])
   t.end()
 })
