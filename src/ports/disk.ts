@@ -15,6 +15,7 @@ export interface Disk {
   /** The names in `path`, sorted. Empty when the directory is absent. */
   list(path: string): Promise<readonly string[]>
   exists(path: string): Promise<boolean>
+  /** Also creates missing parents. A new directory survives a power cut only after `syncDirectory` of its parent. */
   makeDirectory(path: string): Promise<void>
   rename(from: string, to: string): Promise<void>
   /** Removes a file, or a directory with its contents. Does nothing when `path` is absent. */

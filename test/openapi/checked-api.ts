@@ -67,7 +67,7 @@ export class CheckedApi {
   }
 
   /** The ids of the operations that have not succeeded yet. */
-  get withoutSuccess(): readonly string[] {
+  get operationsWithoutSuccess(): readonly string[] {
     return this.operations.flatMap(({ operationId: id }) => (this.#succeeded.has(id) ? [] : id))
   }
 

@@ -95,7 +95,7 @@ t.test('CheckedApi rejects responses that differ from the OpenAPI document', asy
   await t.rejects(answering('', 'text/plain').call('getNode'), /not in the document/)
   const event = answering('event: progress\ndata: {"revision":1,"more":1}\n\n', 'text/event-stream')
   await t.rejects(event.call('watchKeys'), /must NOT have additional properties/)
-  t.ok(event.withoutSuccess.includes('watchKeys'))
+  t.ok(event.operationsWithoutSuccess.includes('watchKeys'))
 })
 
 /**

@@ -10,7 +10,7 @@ function withRequestCapacity(requests: number) {
   }
 }
 
-t.test('a flood of requests loses its own newest ones', async (t) => {
+t.test('at the limit, the newest requests of the busiest address are closed', async (t) => {
   const { open, closed } = withRequestCapacity(4)
   open('10.0.0.1', 'watch')
   for (let at = 1; at <= 5; at += 1) open('10.0.0.9', `flood ${at}`)
@@ -29,7 +29,7 @@ t.test('an unread response is closed before the small requests of its address', 
   t.same(closed, ['unread'])
 })
 
-t.test('a released request counts no more', async (t) => {
+t.test('a released request no longer counts against the limit', async (t) => {
   const { open, closed } = withRequestCapacity(1)
   for (let at = 0; at < 3; at += 1) open('127.0.0.1', 'request').release()
   t.same(closed, [])

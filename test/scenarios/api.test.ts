@@ -376,7 +376,7 @@ await t.test('members and machines', async (t) => {
   await api.call('setRolePreference', { ...n2, body: { preference: 'worker' } })
   await waitFor(
     rack,
-    'n2 is no member',
+    'n2 is not a member',
     async () => (await api.call('listMembers')).members.length === 1,
   )
   await api.call('pauseUpgrade')
@@ -385,6 +385,6 @@ await t.test('members and machines', async (t) => {
 })
 
 await t.test('every operation has answered with success', async (t) => {
-  t.same(api.withoutSuccess, [], 'each operation needs a call in this file')
+  t.same(api.operationsWithoutSuccess, [], 'each operation needs a call in this file')
   t.comment(`${api.operations.length} operations`)
 })

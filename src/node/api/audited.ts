@@ -154,7 +154,7 @@ async function record(
   // An anonymous caller has an id only when a machine joins with a token. Success proves that the token is
   // valid.
   if (entry.id !== undefined && result === 'ok') context.audit.noteUse(entry.id)
-  return context.audit.recordCounted(entry)
+  return context.audit.recordDeduplicated(entry)
 }
 
 const entryOf = (
@@ -209,7 +209,7 @@ function claimedIdentity({ bearer, user }: ApiClient): Pick<AuditEntry, 'caller'
 export function recordRefusal(context: AuditContext, request: FailedRequest, error: unknown): void {
   const result = resultOf(error)
   const { client } = request
-  context.audit.recordCounted({
+  context.audit.recordDeduplicated({
     ...entryOf(context, request, result),
     ...(codesThatProveIdentity.has(result) && claimedIdentity(client)),
   })

@@ -680,7 +680,7 @@ const tokenRowSchema = component('TokenRow', 'A token, without its secret.', {
   }),
   ...permissionsFields,
   ...lifetimeFields,
-  namesEarlierCa: flag('The token pins a CA that has since been replaced. The token still works.'),
+  hasOldCaPin: flag('The token pins a CA that has since been replaced. The token still works.'),
 })
 export type TokenRow = Shape<typeof tokenRowSchema>
 

@@ -94,7 +94,7 @@ export class AuditLog {
   }
 
   /** Records a refusal, or a request without a verified sender. Repeated ones are only counted. */
-  recordCounted(entry: AuditEntry): void {
+  recordDeduplicated(entry: AuditEntry): void {
     if (this.#isClosed) return
     const key = [entry.address, entry.result, entry.id].join(' ')
     const counter =

@@ -17,7 +17,7 @@ export interface SystemResource {
   /** A readable description. */
   readonly label: string
   /** The item has the rack's name, or a process in the rack's cgroups holds it. */
-  readonly isOfRack: boolean
+  readonly belongsToRack: boolean
 }
 
 export type SystemSnapshot = readonly SystemResource[]
@@ -50,7 +50,7 @@ export function findLeftovers(
 ): readonly SystemResource[] {
   const key = (item: SystemResource): string => `${item.kind} ${item.id}`
   const known = new Set(before.map(key))
-  return after.filter((item) => !known.has(key(item)) && (scope === 'all' || item.isOfRack))
+  return after.filter((item) => !known.has(key(item)) && (scope === 'all' || item.belongsToRack))
 }
 
 interface ResolvedRack {
@@ -74,22 +74,22 @@ async function processItems(rack: ResolvedRack): Promise<SystemResource[]> {
     const reference = await processRef(Number(pid))
     if (reference === undefined) continue
     const cgroup = (await orUndefined(readFile(`/proc/${pid}/cgroup`, 'utf8'))) ?? ''
-    const isOfRack =
+    const belongsToRack =
       inRackCgroup(cgroup, rack.name) || (await hasWorkingDirectoryIn(pid, rack.stateDir))
     const foreign = (await namespacesOf(pid)).filter((namespace) => !ownNamespaces.has(namespace))
     for (const namespace of foreign) {
-      namespaces.set(namespace, isOfRack || namespaces.get(namespace) === true)
+      namespaces.set(namespace, belongsToRack || namespaces.get(namespace) === true)
     }
-    if (foreign.length === 0 && !isOfRack) continue
+    if (foreign.length === 0 && !belongsToRack) continue
     const command = (await orUndefined(readFile(`/proc/${pid}/comm`, 'utf8')))?.trim() ?? '?'
     const id = `${pid} since ${reference.startTicks}`
-    processes.push({ kind: 'process', id, label: `${command} (${pid})`, isOfRack })
+    processes.push({ kind: 'process', id, label: `${command} (${pid})`, belongsToRack })
   }
-  const namespaceItems = [...namespaces].map(([id, isOfRack]): SystemResource => ({
+  const namespaceItems = [...namespaces].map(([id, belongsToRack]): SystemResource => ({
     kind: 'namespace',
     id,
     label: id,
-    isOfRack,
+    belongsToRack,
   }))
   return [...processes, ...namespaceItems]
 }
@@ -121,9 +121,9 @@ async function mountItems(rack: ResolvedRack): Promise<SystemResource[]> {
   const lines = (await readFile('/proc/self/mountinfo', 'utf8')).trimEnd().split('\n')
   return lines.map((line) => {
     const [id = '', , , root = '', point = ''] = line.split(' ')
-    const isOfRack =
+    const belongsToRack =
       line.includes(rack.stateDir) || path.basename(point).startsWith(`${rack.name}-`)
-    return { kind: 'mount', id: `${id} ${point}`, label: `${root} on ${point}`, isOfRack }
+    return { kind: 'mount', id: `${id} ${point}`, label: `${root} on ${point}`, belongsToRack }
   })
 }
 
@@ -134,8 +134,8 @@ async function mountItems(rack: ResolvedRack): Promise<SystemResource[]> {
 async function interfaceItems(rack: ResolvedRack): Promise<SystemResource[]> {
   const names = (await orUndefined(readdir('/sys/class/net'))) ?? []
   return names.map((id) => {
-    const isOfRack = id.startsWith('p-') || id.startsWith(`${rack.name}-`)
-    return { kind: 'interface', id, label: id, isOfRack }
+    const belongsToRack = id.startsWith('p-') || id.startsWith(`${rack.name}-`)
+    return { kind: 'interface', id, label: id, belongsToRack }
   })
 }
 
@@ -149,6 +149,6 @@ async function cgroupItems(rack: ResolvedRack): Promise<SystemResource[]> {
   )
   return found.flat().map(([root = '', entry = '']) => {
     const id = path.join(root, entry)
-    return { kind: 'cgroup', id, label: id, isOfRack: entry.startsWith(`${rack.name}-`) }
+    return { kind: 'cgroup', id, label: id, belongsToRack: entry.startsWith(`${rack.name}-`) }
   })
 }

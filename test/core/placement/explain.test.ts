@@ -1,6 +1,6 @@
 /** Some obstacles clear by themselves. For the rest, the explanation suggests a remedy. */
 import t from 'tap'
-import { gib, machine, unit, whyUnit } from './fixture.ts'
+import { gib, machine, unit, placementReasons } from './fixture.ts'
 
 const nameOf = (): string => 'n0'
 
@@ -8,7 +8,8 @@ t.test('a remedy is suggested when a machine refuses a unit', async (t) => {
   const remedyOf = (rules: Parameters<typeof unit>[1], changes = {}): string | undefined => {
     const target = unit('a.service', rules)
     const machines = [{ ...machine(0), ...changes }]
-    return whyUnit({ machines, units: [target], placements: [] }, target, nameOf)[0]?.remedy
+    return placementReasons({ machines, units: [target], placements: [] }, target, nameOf)[0]
+      ?.remedy
   }
   t.equal(remedyOf({}, { drain: 'replacing' }), 'jangada undrain n0')
   t.equal(remedyOf({}, { status: 'lost' }), 'start n0 again')
@@ -27,7 +28,7 @@ t.test('a unit waits for a peer only if a machine can run the peer', async (t) =
     const dependent = unit('a.service', { machineOf: ['peer.service'] })
     const peer = unit('peer.service', {}, true, { memoryBytes })
     const snapshot = { machines: [machine(0)], units: [dependent, peer], placements: [] }
-    return whyUnit(snapshot, dependent)[0]?.isTemporary === true
+    return placementReasons(snapshot, dependent)[0]?.isTemporary === true
   }
   t.ok(isTemporary(gib))
   t.notOk(isTemporary(1000 * gib))
@@ -38,8 +39,8 @@ t.test('a unit waits for a container that is being stopped', async (t) => {
   const other = unit('b.service', {}, true, { memoryBytes: gib })
   const snapshot = { machines: [machine(0)], units: [target, other], placements: [] }
   const leaving = [{ unit: other.name, machine: machine(0).id, needs: other.needs }]
-  t.match(whyUnit({ ...snapshot, leaving }, target)[0], { isTemporary: true })
-  const [reason] = whyUnit(
+  t.match(placementReasons({ ...snapshot, leaving }, target)[0], { isTemporary: true })
+  const [reason] = placementReasons(
     { ...snapshot, placements: [{ unit: other.name, machine: machine(0).id }] },
     target,
   )

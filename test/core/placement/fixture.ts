@@ -66,7 +66,7 @@ export function applyPlan(snapshot: Snapshot): {
 }
 
 /** The result of `jangada why`, computed without yielding. */
-export const whyUnit = (
+export const placementReasons = (
   snapshot: Snapshot,
   target: SchedulerUnit,
   nameOf?: (machine: MachineId) => string,

@@ -4,7 +4,7 @@ import type { PlacementRules } from '../../../src/base/placement-rules.ts'
 import { noNeeds } from '../../../src/base/resources.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import type { SchedulerUnit } from '../../../src/core/placement/types.ts'
-import { gib, id, machine, applyPlan, threeMachines, unit, whyUnit } from './fixture.ts'
+import { gib, id, machine, applyPlan, threeMachines, unit, placementReasons } from './fixture.ts'
 
 /** Instances of `web@.service`, in the order in which the scheduler places them: by name. */
 const instances = (count: number, rules: Partial<PlacementRules>): SchedulerUnit[] =>
@@ -42,7 +42,7 @@ t.test('Spread: each zone gets its share, whatever else is on its machines', (t)
     'machines without a zone count as a zone',
   )
   const next = unit('web@7.service', { spread: ['zone'] })
-  const [best] = whyUnit(after, next)
+  const [best] = placementReasons(after, next)
   t.match(best?.text, /^the first choice: 2 instances of its template with zone=a, 1 unit$/)
   t.end()
 })
@@ -69,7 +69,7 @@ t.test('Prefer: the highest weight wins, and a preference excludes no machine', 
       'a.service': [3],
     },
   )
-  const why = whyUnit({ machines, units: [preferring], placements: [] }, preferring)
+  const why = placementReasons({ machines, units: [preferring], placements: [] }, preferring)
   t.same(
     why.map(({ text }) => text),
     [
@@ -107,7 +107,7 @@ t.test('a machine on which the unit failed recently is the last choice', async (
   const snapshot = { machines: threeMachines, units: [crashed, ...others], placements }
   t.same(applyPlan(snapshot).where['a.service'], [3], 'although other machines have fewer units')
   t.match(
-    whyUnit(snapshot, crashed).map(({ text }) => text),
+    placementReasons(snapshot, crashed).map(({ text }) => text),
     [
       /first choice: 0 instances/,
       /may run here: it failed here once recently/,
@@ -120,7 +120,7 @@ t.test('a machine on which the unit failed recently is the last choice', async (
   ] as const) {
     const delayed = { ...crashed, crashes: { ...crashed.crashes, hold } }
     t.same(plan({ ...snapshot, units: [delayed, ...others] }).decisions, [])
-    t.match(whyUnit(snapshot, delayed)[0]?.text, text)
+    t.match(placementReasons(snapshot, delayed)[0]?.text, text)
     const placed = [...placements, { unit: delayed.name, machine: id(1) }]
     const whileRunning = { ...snapshot, units: [delayed, ...others], placements: placed }
     t.same(plan(whileRunning).decisions, [], 'a running unit is left alone')
@@ -170,7 +170,7 @@ t.test('a machine short of disk space or memory is chosen last, not refused', as
   for (const each of [plain, packed, spread]) {
     const snapshot = { machines: [full, machine(2)], units: [...busy, each], placements }
     t.same(applyPlan(snapshot).where[each.name], [2], each.name)
-    t.match(whyUnit(snapshot, each)[1]?.text, /it may run here: DiskPressure/)
+    t.match(placementReasons(snapshot, each)[1]?.text, /it may run here: DiskPressure/)
     const onlyFullMachine = { machines: [full], units: [each], placements: [] }
     t.same(applyPlan(onlyFullMachine).where[each.name], [1], each.name)
   }

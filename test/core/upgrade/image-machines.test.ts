@@ -7,7 +7,7 @@ import {
   whyNotRebooted,
 } from '../../../src/core/upgrade/image-machines.ts'
 import { plainImage } from '../../sim/system-images.ts'
-import { id, machine as machineWith, unit, whyUnit } from '../placement/fixture.ts'
+import { id, machine as machineWith, unit, placementReasons } from '../placement/fixture.ts'
 
 t.test('the upgrade does not reboot a machine whose volumes are in memory', async (t) => {
   const risks = { needsApproval: false, volume: 'data' }
@@ -54,7 +54,7 @@ t.test('a reboot waits while a fault blocks a move, unless the unit has a volume
       units: [target],
       placements: [{ unit: target.name, machine: id(1) }],
     })
-    const reasons = whyUnit(snapshot, snapshot.units[0]!)
+    const reasons = placementReasons(snapshot, snapshot.units[0]!)
     return mustMoveBeforeReboot(reasons.filter((each) => each.machine !== id(1)))
   }
   const [web, data] = [unit('web.service'), unit('data.service', {}, true, { volumes: ['data'] })]

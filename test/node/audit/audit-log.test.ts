@@ -81,7 +81,7 @@ t.test('refused requests are counted, and cannot push a change out of the log', 
   const refusal = { ...change, caller: 'anonymous', result: 'JGD_TOKEN_INVALID' } as const
   for (let at = 0; at < 100_000; at += 1) {
     const address = `10.1.${(at >> 8) & 255}.${at & 255}`
-    log.recordCounted({ ...refusal, id: undefined as never, address })
+    log.recordDeduplicated({ ...refusal, id: undefined as never, address })
   }
   await advance(0)
   const before = await log.read(all)

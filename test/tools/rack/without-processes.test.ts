@@ -131,11 +131,11 @@ await t.test('QEMU gives a blank machine nothing to boot from but the network', 
 })
 
 await t.test('only items with the name of the rack count as left behind', async (t) => {
-  const cgroupItem = (id: string, isOfRack: boolean): SystemResource => ({
+  const cgroupItem = (id: string, belongsToRack: boolean): SystemResource => ({
     kind: 'cgroup',
     id,
     label: id,
-    isOfRack,
+    belongsToRack,
   })
   const before = [cgroupItem('/a', false), cgroupItem('/jgd-n9', true)]
   const after = [...before, cgroupItem('/b', false), cgroupItem('/jgd-n1', true)]

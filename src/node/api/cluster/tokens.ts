@@ -108,7 +108,7 @@ async function listWithUses(context: ApiContext): Promise<TokensResponse> {
   const caKeyHash = context.crypto.keyHashOf(ca.value.certificatePem)
   const tokens = (await listTokens(context.store)).map((record) => ({
     ...tokenRow(record),
-    ...(record.pin !== undefined && record.pin !== caKeyHash && { namesEarlierCa: true as const }),
+    ...(record.pin !== undefined && record.pin !== caKeyHash && { hasOldCaPin: true as const }),
     lastUsedMs: lastUsedMs(record.id),
   }))
   return { tokens, silentMachines }

@@ -151,7 +151,7 @@ const ls = defineCommand({
       return
     }
     printTable(args, columns(environment.wallMs()), response.tokens)
-    const oldCaTokens = response.tokens.filter(({ namesEarlierCa }) => namesEarlierCa)
+    const oldCaTokens = response.tokens.filter(({ hasOldCaPin }) => hasOldCaPin)
     if (oldCaTokens.length > 0) {
       const ids = oldCaTokens.map(({ id }) => id).join(', ')
       environment.stderr([

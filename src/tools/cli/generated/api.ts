@@ -3026,7 +3026,7 @@ export interface TokenRow {
   /** Accurate to the minute; null if no answering machine saw a use. In Unix milliseconds. */
   lastUsedMs: number | null
   /** The token pins a CA that has since been replaced. The token still works. */
-  namesEarlierCa?: true
+  hasOldCaPin?: true
 }
 
 /** All tokens. */

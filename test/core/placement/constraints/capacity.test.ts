@@ -8,7 +8,7 @@ import { unitName } from '../../../../src/base/ids.ts'
 import { noNeeds, type Needs } from '../../../../src/base/resources.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import { checkPlan } from '../../../../src/core/placement/verify.ts'
-import { gib, id, machine, applyPlan, threeMachines, unit, whyUnit } from '../fixture.ts'
+import { gib, id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 
 const leavingUnit = (name: string, n: number, needs: Partial<Needs>) => ({
   unit: unitName(name),
@@ -27,7 +27,7 @@ t.test('memory and processors are reserved, and placed units stay if the capacit
   t.same(first.where, { 'a.service': [1], 'b.service': [2], 'c.service': [3] })
   const d = unitName('d.service')
   t.same(plan(first.after).unplaced.get(d), { memoryBytes: 3 }, 'three machines lack memory')
-  const [why] = whyUnit(first.after, largeUnit('d.service'))
+  const [why] = placementReasons(first.after, largeUnit('d.service'))
   t.match(why?.text, 'it needs 3072 MiB of memory; 1024 MiB are free')
 
   const small = {
@@ -45,7 +45,7 @@ t.test('memory and processors are reserved, and placed units stay if the capacit
   const other = unit('other.service', {}, true, { nanoCpus: 1e9 })
   const withOneMachine = applyPlan({ machines: [machine(1)], units: [busy, other], placements: [] })
   t.same(withOneMachine.where, { 'busy.service': [1] })
-  const [reason] = whyUnit(withOneMachine.after, other)
+  const [reason] = placementReasons(withOneMachine.after, other)
   t.match(reason?.text, 'it needs 1 processor; 0.5 are free')
   t.end()
 })
@@ -63,7 +63,7 @@ t.test('a host port is reserved separately for each protocol and address', (t) =
   ]
   const { where, after } = applyPlan({ machines: [machine(1)], units, placements: [] })
   t.same(Object.keys(where).toSorted(), ['a.service', 'c.service', 'd.service', 'e.service'])
-  const [why] = whyUnit(after, unitWithPort('b.service', '80/tcp', '10.0.0.1'))
+  const [why] = placementReasons(after, unitWithPort('b.service', '80/tcp', '10.0.0.1'))
   t.match(why?.text, 'a.service uses port 80/tcp of the host there')
   t.end()
 })
@@ -166,7 +166,7 @@ t.test('the port, memory and processors of a stopping unit are not free for othe
   const reasonFor = (next: ReturnType<typeof unit>): string => {
     const snapshot = { machines, units: [next], placements: [], leaving }
     t.same(plan(snapshot).decisions, [], 'the new unit waits')
-    return whyUnit(snapshot, next)[0]?.text ?? ''
+    return placementReasons(snapshot, next)[0]?.text ?? ''
   }
   t.match(
     reasonFor(unit('port.service', {}, true, webPort)),

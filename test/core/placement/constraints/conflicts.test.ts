@@ -2,7 +2,7 @@ import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
 import { noNeeds } from '../../../../src/base/resources.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
-import { id, machine, applyPlan, threeMachines, unit, whyUnit } from '../fixture.ts'
+import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 
 t.test('of five units that conflict with each other on three machines, three run', (t) => {
   const units = [1, 2, 3, 4, 5].map((n) => unit(`x@${n}.service`, { conflicts: ['x@*.service'] }))
@@ -24,7 +24,7 @@ t.test('a conflict holds in both directions, and ends when one unit is destroyed
   const machines = [machine(1)]
   const first = applyPlan({ machines, units: [loud, shy], placements: [] })
   t.same(first.where, { 'loud.service': [1] })
-  const reasons = whyUnit(first.after, shy)
+  const reasons = placementReasons(first.after, shy)
   t.match(reasons[0]?.text, /loud.service is there \(pattern loud\.\* of this unit\)/)
   const second = applyPlan({ ...first.after, units: [shy] })
   t.same(second.where, { 'shy.service': [1] })

@@ -4,7 +4,7 @@ import { unitName } from '../../../../src/base/ids.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import type { Snapshot } from '../../../../src/core/placement/types.ts'
 import { checkPlacements } from '../../../../src/core/placement/verify.ts'
-import { id, machine, applyPlan, rebalance, unit, whyUnit } from '../fixture.ts'
+import { id, machine, applyPlan, rebalance, unit, placementReasons } from '../fixture.ts'
 
 /** Sets whether the unit of each placement runs. */
 const withRunState = (snapshot: Snapshot, isRunning: boolean): Snapshot => ({
@@ -37,7 +37,7 @@ t.test('a draining machine keeps a unit until its replacement runs', (t) => {
   const later = applyPlan({ ...done.after, units: [...units, unit('new.service')] })
   t.notSame(later.where['new.service'], [1], 'no new unit is placed there')
   t.match(
-    whyUnit(later.after, unit('next.service')).map(({ text }) => text),
+    placementReasons(later.after, unit('next.service')).map(({ text }) => text),
     ['the machine is being drained', /first choice/, /may run/],
   )
   t.end()
@@ -119,7 +119,7 @@ t.test('an instance of a job finishes on a draining machine', (t) => {
 
   const snapshot = { ...placed, machines: [draining, machine(2)] }
   t.equal(
-    whyUnit(snapshot, instance(1)).find(({ verdict }) => verdict === 'placed')?.text,
+    placementReasons(snapshot, instance(1)).find(({ verdict }) => verdict === 'placed')?.text,
     'it stays here until it has finished, although the machine is being drained',
   )
   const placements = [1, 2].map((n) => ({ unit: instance(1).name, machine: id(n) }))

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { gib, id, machine, applyPlan, unit, whyUnit } from '../fixture.ts'
+import { gib, id, machine, applyPlan, unit, placementReasons } from '../fixture.ts'
 
 t.test('no unit is placed on a machine whose container engine does not answer', async (t) => {
   const silent = { ...machine(1), engineDown: true as const }
@@ -7,7 +7,7 @@ t.test('no unit is placed on a machine whose container engine does not answer', 
   const snapshot = { machines: [silent, machine(2)], units, placements: [] }
   t.same(applyPlan(snapshot).where, { 'a.service': [2], 'b.service': [2] })
   t.same(applyPlan({ ...snapshot, machines: [silent] }).where, {}, 'not even if it is the only one')
-  t.match(whyUnit(snapshot, unit('a.service')), [
+  t.match(placementReasons(snapshot, unit('a.service')), [
     { verdict: 'refused', text: 'the container engine of the machine does not answer' },
     { verdict: 'possible' },
   ])
@@ -38,6 +38,8 @@ t.test('if the engine is down, running units stay and waiting units move', async
   ]
   const snapshot = { machines: [silent, machine(2)], units, placements }
   t.same(applyPlan(snapshot).where, { 'runs.service': [1], 'waits.service': [1, 2] })
-  const currentMachine = whyUnit(snapshot, units[0]!).find(({ verdict }) => verdict === 'placed')
+  const currentMachine = placementReasons(snapshot, units[0]!).find(
+    ({ verdict }) => verdict === 'placed',
+  )
   t.match(currentMachine?.text, /it is placed here, although the container engine/)
 })

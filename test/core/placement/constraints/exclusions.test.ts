@@ -1,7 +1,7 @@
 import t from 'tap'
 import { machineId } from '../../../../src/base/ids.ts'
 import { checkPlacements } from '../../../../src/core/placement/verify.ts'
-import { applyPlan, id, machine, unit, whyUnit } from '../fixture.ts'
+import { applyPlan, id, machine, unit, placementReasons } from '../fixture.ts'
 
 const machines = [machine(1, { zone: 'a' }), machine(2, { zone: 'b' }), machine(3)]
 const notZoneA = { excludedMetadata: [{ key: 'zone', value: 'a' }] }
@@ -43,7 +43,7 @@ t.test('"why" and the verifier name the exclusion', async (t) => {
   const web = unit('web.service', { ...notZoneA, excludedMachineIds: [id(2)] })
   const snapshot = { machines: machines.slice(0, 2), units: [web], placements: [] }
   t.same(
-    whyUnit(snapshot, web).map(({ text }) => text),
+    placementReasons(snapshot, web).map(({ text }) => text),
     ['ExcludeMetadata excludes machines with zone=a', 'ExcludeMachineID excludes this machine'],
   )
   const violationsOn = (n: number): string[] =>

@@ -6,7 +6,7 @@ import { describeObstacleCounts } from '../../../../src/core/placement/explain.t
 import { plan } from '../../../../src/core/placement/plan.ts'
 import type { SchedulerMachine, SchedulerPlacement } from '../../../../src/core/placement/types.ts'
 import { checkPlan } from '../../../../src/core/placement/verify.ts'
-import { gib, id, machine, applyPlan, threeMachines, unit, whyUnit } from '../fixture.ts'
+import { gib, id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 
 const big = { memoryBytes: 3 * gib }
 
@@ -91,7 +91,7 @@ t.test('a unit on a lost machine moves only after its fencer has certainly stopp
   const { decisions, obstacles = {} } = planFor(machines, [placementOn(1, running)])
   t.same(decisions, [])
   t.equal(describeObstacleCounts(obstacles), 'no machine fits: 1 earlier container not stopped')
-  const [first] = whyUnit(
+  const [first] = placementReasons(
     { machines, units: [fencedUnit], placements: [placementOn(1, running)] },
     fencedUnit,
   )

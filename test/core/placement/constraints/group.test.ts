@@ -11,7 +11,16 @@ import type {
   Snapshot,
 } from '../../../../src/core/placement/types.ts'
 import { afterPlan, checkPlan } from '../../../../src/core/placement/verify.ts'
-import { applyPlan, gib, id, machine, rebalance, threeMachines, unit, whyUnit } from '../fixture.ts'
+import {
+  applyPlan,
+  gib,
+  id,
+  machine,
+  rebalance,
+  threeMachines,
+  unit,
+  placementReasons,
+} from '../fixture.ts'
 import { compareSchedulers, histories, machineArbitrary, unitArbitrary } from '../histories.ts'
 
 const member = (name: string, needs: Partial<Needs> = {}, rules: Partial<PlacementRules> = {}) =>
@@ -30,7 +39,7 @@ const decisionsOf = (snapshot: Snapshot): string[] =>
   )
 
 const reasonOn = (n: number, snapshot: Snapshot, target: SchedulerUnit): string | undefined =>
-  whyUnit(snapshot, target, (each) => `n${Number.parseInt(each, 16)}`).find(
+  placementReasons(snapshot, target, (each) => `n${Number.parseInt(each, 16)}`).find(
     (each) => each.machine === id(n),
   )?.text
 

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { machineId, unitName } from '../../../../src/base/ids.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
-import { id, machine, applyPlan, threeMachines, unit, whyUnit } from '../fixture.ts'
+import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 
 t.test(
   'a short MachineID, as in fleet, allows exactly the machines whose ids begin with it',
@@ -9,7 +9,7 @@ t.test(
     const named = { ...machine(4), id: machineId('6d60378e'.padEnd(32, '0')) }
     const only = unit('only.service', { machineId: '6d60378e' })
     t.match(
-      whyUnit({ machines: threeMachines, units: [only], placements: [] }, only)[0]?.text,
+      placementReasons({ machines: threeMachines, units: [only], placements: [] }, only)[0]?.text,
       'MachineID requires 6d60378e, which is not a machine of this cluster',
     )
     const { after } = applyPlan({
@@ -18,7 +18,7 @@ t.test(
       placements: [],
     })
     t.match(after.placements, [{ unit: 'only.service', machine: named.id }])
-    t.equal(whyUnit(after, only).at(-1)?.text, 'it is placed here')
+    t.equal(placementReasons(after, only).at(-1)?.text, 'it is placed here')
     const lost = applyPlan({ ...after, machines: [...threeMachines, { ...named, status: 'lost' }] })
     t.match(lost.after.placements, [{ machine: named.id }], 'it waits for its machine')
     const any = unit('any.service', { machineId: '00000000' })

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { machine, applyPlan, unit, whyUnit } from '../fixture.ts'
+import { machine, applyPlan, unit, placementReasons } from '../fixture.ts'
 
 t.test('a machine must have one of the values of every metadata key', (t) => {
   const machines = [
@@ -11,7 +11,7 @@ t.test('a machine must have one of the values of every metadata key', (t) => {
   t.same(applyPlan({ machines, units: [fast], placements: [] }).where, { 'fast.service': [3] })
   const none = unit('none.service', { metadata: { gpu: ['yes'] } })
   t.match(
-    whyUnit({ machines, units: [none], placements: [] }, none)[0]?.text,
+    placementReasons({ machines, units: [none], placements: [] }, none)[0]?.text,
     /gpu=yes; gpu is not/,
   )
   const changed = [machine(1, { disk: 'ssd', zone: 'a' }), machine(2), machine(3, { disk: 'hdd' })]

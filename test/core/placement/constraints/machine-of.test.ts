@@ -1,7 +1,7 @@
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
 import type { SchedulerUnit } from '../../../../src/core/placement/types.ts'
-import { id, machine, applyPlan, threeMachines, unit, whyUnit } from '../fixture.ts'
+import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 
 t.test('a unit and its dependent are placed together, and move together', (t) => {
   // `S` sorts before `a`, so the scheduler visits each dependent before the unit that it follows.
@@ -42,7 +42,7 @@ t.test('`jangada why` shows a MachineOf cycle, starting at the given unit', (t) 
   ]
   const snapshot = { machines: threeMachines, units, placements: [] }
   const firstObstacleOf = (at: number): string | undefined =>
-    whyUnit(snapshot, units[at] as SchedulerUnit)[0]?.text
+    placementReasons(snapshot, units[at] as SchedulerUnit)[0]?.text
   t.match(
     firstObstacleOf(0),
     /forms a cycle, .*: a\.service follows b\.service follows c\.service follows a\.service$/,

@@ -4,7 +4,7 @@ import { unitName } from '../../../../src/base/ids.ts'
 import { noNeeds } from '../../../../src/base/resources.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import type { SchedulerUnit } from '../../../../src/core/placement/types.ts'
-import { id, machine, applyPlan, threeMachines, unit, whyUnit } from '../fixture.ts'
+import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 import { unitArbitrary, compareSchedulers, histories } from '../histories.ts'
 
 const web = (n: number, maxPerMachine?: number) => unit(`web@${n}.service`, { maxPerMachine })
@@ -26,7 +26,7 @@ t.test('of seven instances with MaxPerMachine=2 on three machines, six run', (t)
   t.same(first.where, where)
   t.same(plan(first.after).unplaced, new Map([[last.name, { maxPerMachine: 3 }]]))
   t.same(
-    whyUnit(first.after, last).map(({ text }) => text),
+    placementReasons(first.after, last).map(({ text }) => text),
     threeMachines.map(() => 'MaxPerMachine=2: the machine has 2 other instances of web@.service'),
   )
 
@@ -66,7 +66,7 @@ t.test('a limit set by one instance also applies to instances that set no limit'
   const { where, after } = applyPlan(snapshot)
   t.same(where, { 'web@1.service': [1] })
   t.equal(
-    whyUnit(after, older)[0]?.text,
+    placementReasons(after, older)[0]?.text,
     'MaxPerMachine=1 in the file of another instance: the machine has another instance of web@.service',
   )
   t.same(applyPlan({ ...snapshot, placements: placementsOn(1, [older]) }).where, {

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { applyPlan, id, machine, unit, whyUnit } from '../fixture.ts'
+import { applyPlan, id, machine, unit, placementReasons } from '../fixture.ts'
 
 t.test('a machine that is being switched off keeps its units, and gets no others', async (t) => {
   const machines = [{ ...machine(1), power: 'switchingOff' } as const]
@@ -15,7 +15,7 @@ t.test(
       ({ ...machine(n, metadata, 'lost'), power: 'off' }) as const
     const gpu = unit('gpu.service', { metadata: { gpu: ['yes'] } })
     const machines = [off(1, { gpu: 'yes' }), off(2)]
-    t.match(whyUnit({ machines, units: [gpu], placements: [] }, gpu), [
+    t.match(placementReasons({ machines, units: [gpu], placements: [] }, gpu), [
       { text: /^the machine is off/, isTemporary: true },
       { text: /gpu/, isTemporary: undefined },
     ])

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { applyPlan, machine, unit, whyUnit } from '../fixture.ts'
+import { applyPlan, machine, unit, placementReasons } from '../fixture.ts'
 
 t.test('a host unit is placed only on machines with systemd', async (t) => {
   const units = ['a.timer', 'b.timer'].map((name) => unit(name, { needsSystemd: true }))
@@ -7,5 +7,5 @@ t.test('a host unit is placed only on machines with systemd', async (t) => {
   const snapshot = { machines, units, placements: [] }
   t.same(applyPlan(snapshot).where, { 'a.timer': [2], 'b.timer': [2] })
   const withoutSystemd = { ...snapshot, machines: [machine(1)] }
-  t.match(whyUnit(withoutSystemd, units[0]!)[0]?.text, 'a host unit needs systemd')
+  t.match(placementReasons(withoutSystemd, units[0]!)[0]?.text, 'a host unit needs systemd')
 })

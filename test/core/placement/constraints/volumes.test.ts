@@ -4,7 +4,7 @@ import { unitName } from '../../../../src/base/ids.ts'
 import { noNeeds } from '../../../../src/base/resources.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import { checkPlan } from '../../../../src/core/placement/verify.ts'
-import { gib, id, machine, applyPlan, threeMachines, unit, whyUnit } from '../fixture.ts'
+import { gib, id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 
 const unitWithVolumes = (name: string, ...volumes: string[]) => unit(name, {}, true, { volumes })
 
@@ -90,7 +90,7 @@ t.test('a unit is placed where its volume is, and waits for that machine', (t) =
     { volume: 2 },
     'two machines are ready, but the volume is on another one',
   )
-  t.match(whyUnit(snapshot, db)[0]?.text, 'its volume data is on 00000000')
+  t.match(placementReasons(snapshot, db)[0]?.text, 'its volume data is on 00000000')
   const placements = [{ unit: db.name, machine: id(2) }]
   t.same(plan({ ...snapshot, placements }).decisions, [], 'its placement stays')
   t.same(
