@@ -10,7 +10,7 @@ import { signedLoadersDirectory } from './lib/loaders.mjs'
 import { downloadPackages } from '../src/tools/image/apt-download.ts'
 import { machineSources } from '../src/tools/image/build.ts'
 import { listArchives, packagesFile, sourceLines, unpack } from '../src/tools/image/packages.ts'
-import { writeText } from '../src/platform/file-tree.ts'
+import { writeText } from '../src/platform/files/file-tree.ts'
 
 /** The name of `signedLoadersRelease`. */
 const codenameOfLoaders = 'trixie'

@@ -24,6 +24,6 @@ await runMain(async () => {
     return 2
   }
   await setUp({ machine: true, tests: false })
-  const demo = inRoot('src/tools/rack/demo.ts')
+  const demo = inRoot('src/tools/rack/demo/demo.ts')
   return run(pinnedNode, [demo, ...process.argv.slice(2)], { signals: true })
 })

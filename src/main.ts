@@ -4,7 +4,7 @@
  * starts fast.
  */
 import path from 'node:path'
-import { escapeControlCharacters } from './base/control-characters.ts'
+import { escapeControlCharacters } from './base/text/control-characters.ts'
 import { describeError } from './base/errors.ts'
 import { version } from './platform/version.ts'
 import type { CliEnvironment } from './tools/cli/environment.ts'
@@ -16,7 +16,7 @@ async function main(argv: readonly string[]): Promise<number> {
   }
   // A hidden command: an agent starts it as a second process.
   if (argv.length === 2 && argv[0] === 'fencer') {
-    const { runFencer } = await import('./daemon/fencer-process.ts')
+    const { runFencer } = await import('./daemon/fencer/process.ts')
     await runFencer(argv[1] ?? '')
     return 0
   }
@@ -35,18 +35,18 @@ async function main(argv: readonly string[]): Promise<number> {
     return 0
   }
   if (argv.length === 3 && argv[0] === 'upgrade-trial') {
-    const { runTrialWatch } = await import('./daemon/upgrade-trial.ts')
+    const { runTrialWatch } = await import('./daemon/upgrade/trial.ts')
     await runTrialWatch(argv[1] ?? '', argv[2] ?? '')
     return 0
   }
   // Two hidden commands: systemd starts them on machines that run the system image.
   if (argv.length === 1 && argv[0] === 'disk') {
-    const { runDiskProcess } = await import('./daemon/disk-process.ts')
+    const { runDiskProcess } = await import('./daemon/machine/disk-process.ts')
     await runDiskProcess()
     return 0
   }
   if (argv.length === 1 && argv[0] === 'late-disk') {
-    const { runLateDiskProcess } = await import('./daemon/disk-process.ts')
+    const { runLateDiskProcess } = await import('./daemon/machine/disk-process.ts')
     await runLateDiskProcess()
     return 0
   }
@@ -55,10 +55,11 @@ async function main(argv: readonly string[]): Promise<number> {
 }
 
 async function environment(): Promise<CliEnvironment> {
-  const { openHttpClient } = await import('./platform/http-client.ts')
-  const { createPrivateFile, openFile, readTextIfExists } = await import('./platform/file-tree.ts')
+  const { openHttpClient } = await import('./platform/http/client.ts')
+  const { createPrivateFile, openFile, readTextIfExists } =
+    await import('./platform/files/file-tree.ts')
   const { systemClock } = await import('./platform/clock.ts')
-  const { userConfigFiles } = await import('./platform/config-files.ts')
+  const { userConfigFiles } = await import('./platform/files/config-files.ts')
   const { systemTerminal } = await import('./platform/terminal.ts')
   const config = await import('./daemon/config.ts')
   const { sleep } = await import('./ports/clock.ts')
@@ -92,19 +93,20 @@ async function environment(): Promise<CliEnvironment> {
     readFile: readTextIfExists,
     readDocumentation: async (page) => {
       const { embeddedAsset } = await import('./platform/assets.ts')
-      const { fromUtf8 } = await import('./base/bytes.ts')
+      const { fromUtf8 } = await import('./base/encoding/bytes.ts')
       return fromUtf8(embeddedAsset(`docs/${page}.md`))
     },
     createFile: createPrivateFile,
     createKey: async (name) => {
-      const { nodeCrypto } = await import('./platform/crypto.ts')
+      const { nodeCrypto } = await import('./platform/crypto/crypto.ts')
       const crypto = nodeCrypto()
       const key = await crypto.generateKey()
       return { privateKeyPem: key.privateKeyPem, csrPem: await crypto.createCsr(key, name) }
     },
     openFile,
-    saveFiles: async (...args) => (await import('./platform/save-files.ts')).saveFiles(...args),
-    projectFiles: async () => (await import('./platform/project-files.ts')).projectFiles(),
+    saveFiles: async (...args) =>
+      (await import('./platform/files/save-files.ts')).saveFiles(...args),
+    projectFiles: async () => (await import('./platform/files/project-files.ts')).projectFiles(),
     monotonicMs: () => clock.monotonicMs(),
     wallMs: () => clock.wallMs(),
     sleep: (ms) => sleep(clock, ms, signal),
@@ -128,12 +130,12 @@ async function environment(): Promise<CliEnvironment> {
       return acceptHardware(stateDirectory)
     },
     importImage: async (stateDirectory, chunks, sha256, name) => {
-      const { importIntoStateDirectory } = await import('./daemon/boot.ts')
+      const { importIntoStateDirectory } = await import('./daemon/boot/boot.ts')
       return importIntoStateDirectory(stateDirectory, chunks, sha256, name)
     },
     openBinary: async (file) => {
-      const { digestOfFile } = await import('./platform/digest.ts')
-      const { readProgramInfo } = await import('./daemon/program.ts')
+      const { digestOfFile } = await import('./platform/crypto/digest.ts')
+      const { readProgramInfo } = await import('./daemon/upgrade/program.ts')
       const { sha256 } = await digestOfFile(file)
       const readVersion = async (): Promise<string> =>
         (await readProgramInfo(path.resolve(file))).version
@@ -179,7 +181,7 @@ const imageBuild: CliEnvironment['imageBuild'] = async (options) => {
   const { buildImage, defaultCacheDirectory } = await import('./tools/image/build.ts')
   const { embeddedAsset } = await import('./platform/assets.ts')
   const { systemClock } = await import('./platform/clock.ts')
-  const { fromUtf8 } = await import('./base/bytes.ts')
+  const { fromUtf8 } = await import('./base/encoding/bytes.ts')
   return buildImage({
     output: options.output,
     cacheDirectory: options.cacheDirectory ?? defaultCacheDirectory,

@@ -26,8 +26,8 @@ t.test('each scenario names tests that exist', async (t) => {
     t.ok(names.length > 0, scenario)
     for (const name of names) t.ok(fileExists(name), `${name}.test.ts exists`)
     t.ok(
-      rack === '' || rack.includes('scenarios/'),
-      `${scenario}: the column "rack" names only tests in test/scenarios`,
+      rack === '' || rack.includes('scenarios/') || rack.includes('.rack`'),
+      `${scenario}: the column "rack" names only rack tests`,
     )
   }
 })

@@ -31,11 +31,11 @@ const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
  *   for a millisecond at a time.
  *
  * Most other flags make V8 reject the code cache of Node's built-in modules, which slows down every command. So
- * a node sets them at run time (`src/platform/large-heap.ts`, `src/platform/early-optimization.ts`).
+ * a node sets them at run time (`src/platform/runtime/large-heap.ts`, `src/platform/runtime/early-optimization.ts`).
  */
 export const v8Flags = ['--max-semi-space-size=8', '--no-concurrent-marking']
 
-/** A copy of `flagsOfNode` in `src/platform/large-heap.ts`, because this script cannot import TypeScript. */
+/** A copy of `flagsOfNode` in `src/platform/runtime/large-heap.ts`, because this script cannot import TypeScript. */
 export const flagsOfNode = [
   '--no-separate-gc-phases',
   '--external-memory-accounted-in-global-limit',

@@ -1,15 +1,18 @@
 /**
  * Maintains the firewall rules that block this machine's containers from reaching the cluster's own ports on its
- * machines. `platform/container-firewall.ts` writes the rules.
+ * machines. `platform/network/container-firewall.ts` writes the rules.
  */
 import { describeError } from '../base/errors.ts'
-import { parseIpv4 } from '../base/ipv4.ts'
+import { parseIpv4 } from '../base/network/ipv4.ts'
 import { machines, subnets } from '../core/records/keyspace.ts'
 import type { MachineRecord } from '../core/records/schemas.ts'
 import { follow } from '../node/cluster-state/follow.ts'
 import { RecordView } from '../node/cluster-state/record-view.ts'
 import type { StoreAccess } from '../node/replica/store-access.ts'
-import type { ContainerFirewall, ContainerFirewallConfig } from '../platform/container-firewall.ts'
+import type {
+  ContainerFirewall,
+  ContainerFirewallConfig,
+} from '../platform/network/container-firewall.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { Log } from '../ports/log.ts'
 

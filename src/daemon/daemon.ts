@@ -6,24 +6,24 @@ import { isJangadaError, type JangadaError } from '../base/errors.ts'
 import { checkAndRecordHardware } from '../node/enrol/hardware.ts'
 import { finishIdentityChange, type IdentityFiles } from '../node/enrol/identity-files.ts'
 import { systemClock } from '../platform/clock.ts'
-import { exitInTime } from '../platform/exit-deadline.ts'
-import { raisePriority, nameProcess, systemHost } from '../platform/host.ts'
-import { setFlagsOfNode, shortenCollectionsOfLargeHeap } from '../platform/large-heap.ts'
+import { exitInTime } from '../platform/runtime/exit-deadline.ts'
+import { raisePriority, nameProcess, systemHost } from '../platform/host/host.ts'
+import { setFlagsOfNode, shortenCollectionsOfLargeHeap } from '../platform/runtime/large-heap.ts'
 import { openLog } from '../platform/log.ts'
 import { version } from '../platform/version.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { Log } from '../ports/log.ts'
-import { applyCloudConfig } from './cloud-config.ts'
+import { applyCloudConfig } from './machine/cloud-config.ts'
 import type { UpConfig } from './config.ts'
-import { readDiskReport } from './disk-report.ts'
-import { waitForDiskRequest } from './disk-request.ts'
+import { readDiskReport } from './machine/disk-report.ts'
+import { waitForDiskRequest } from './machine/disk-request.ts'
 import {
   bootArguments,
   isStateDurable,
   kernelArgument,
   machineFacts,
   rebootMachine,
-} from './machine.ts'
+} from './machine/machine.ts'
 import {
   joinWithBootArguments,
   joinCluster,
@@ -32,9 +32,9 @@ import {
   spendBootNonce,
   storedIdentity,
 } from './membership.ts'
-import { installedProgram } from './program.ts'
+import { installedProgram } from './upgrade/program.ts'
 import { RunningNode } from './running-node.ts'
-import { resumeTrialWatch } from './upgrade-trial.ts'
+import { resumeTrialWatch } from './upgrade/trial.ts'
 
 const identityCheckMs = 500
 const addressRetryMs = 500
@@ -45,7 +45,7 @@ const cloudConfigMsMax = 30_000
 
 /**
  * Runs until `stop` aborts, or until the machine gets a new identity, in which case systemd restarts the node. The
- * process ends at most `exitMs` later (`platform/exit-deadline.ts`), even if some work has not finished. Rejects when
+ * process ends at most `exitMs` later (`platform/runtime/exit-deadline.ts`), even if some work has not finished. Rejects when
  * the machine cannot take part in the cluster at all.
  */
 export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<void> {

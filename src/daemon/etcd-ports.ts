@@ -1,6 +1,6 @@
 /** Opens and closes etcd's client ports as the setting `etcd` changes. */
 import { setMaxListeners } from 'node:events'
-import { CoalescedTask } from '../base/coalesced-task.ts'
+import { CoalescedTask } from '../base/concurrency/coalesced-task.ts'
 import { describeError } from '../base/errors.ts'
 import { clusterSettings } from '../core/records/keyspace.ts'
 import type { ApiContext } from '../node/api/context.ts'
@@ -10,8 +10,8 @@ import type { ClusterCore } from '../node/cluster-core.ts'
 import { follow } from '../node/cluster-state/follow.ts'
 import { RecordView } from '../node/cluster-state/record-view.ts'
 import type { CallMethods } from '../node/wire/calls.ts'
-import type { EtcdListener } from '../platform/etcd-listener.ts'
-import type { IdentityFiles } from '../platform/tls-identity.ts'
+import type { EtcdListener } from '../platform/etcd/listener.ts'
+import type { IdentityFiles } from '../platform/tls/identity.ts'
 import { sleep } from '../ports/clock.ts'
 import type { Entropy } from '../ports/entropy.ts'
 import type { Metrics } from '../ports/metrics.ts'
@@ -111,7 +111,7 @@ export class EtcdPorts {
     for (let isLogged = false; !signal.aborted; isLogged = true) {
       try {
         const listener = await (
-          await import('../platform/etcd-listener.ts')
+          await import('../platform/etcd/listener.ts')
         ).EtcdListener.open({ ...options, api: this.#forwarder.wrap(api), identity: identity() })
         if (signal.aborted) return listener.close()
         this.#listeners.add(listener)

@@ -2,16 +2,16 @@
  * Forwards requests that this node cannot answer itself to another node: enrolment, commands in units, transfer of
  * leadership and others.
  */
-import { toHex } from '../base/bytes.ts'
+import { toHex } from '../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../base/errors.ts'
 import { type MachineId, type MemberId, noMember } from '../base/ids.ts'
 import type { Boot } from '../core/netboot/boots/boot.ts'
 import type { NonceRequest } from '../core/netboot/nonce.ts'
 import { machines, registries } from '../core/records/keyspace.ts'
 import type { MachineRecord } from '../core/records/schemas.ts'
-import type { ExecCommand } from '../node/agent/exec.ts'
-import { type ExecInput, type ExecPeer, relayExec } from '../node/agent/exec-relay.ts'
-import { checkUsage, type UnitUsage } from '../node/agent/usage.ts'
+import type { ExecCommand } from '../node/agent/exec/exec.ts'
+import { type ExecInput, type ExecPeer, relayExec } from '../node/agent/exec/relay.ts'
+import { checkUsage, type UnitUsage } from '../node/agent/status/usage.ts'
 import type { AuditLog } from '../node/audit/audit-log.ts'
 import { checkAuditEntries, checkAuditQuery, checkLastUses } from '../node/audit/messages.ts'
 import { type BootsOfNode, checkBootsOfNode } from '../node/boot/boots-call.ts'
@@ -51,12 +51,12 @@ import {
 import { checkUserCertificateRequest, issueUserCertificate } from '../node/enrol/users.ts'
 import type { ApiContext } from '../node/api/context.ts'
 import { noQuorumError } from '../node/replica/errors.ts'
-import { SnapshotSaver } from '../node/replica/snapshot-save.ts'
+import { SnapshotSaver } from '../node/replica/store/snapshot-save.ts'
 import type { CallMethods } from '../node/wire/calls.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { Entropy } from '../ports/entropy.ts'
-import type { RegistryCredentials } from '../ports/registry-auth.ts'
-import type { PeerIdentity } from '../ports/streams.ts'
+import type { RegistryCredentials } from '../ports/engine/registry-auth.ts'
+import type { PeerIdentity } from '../ports/network/streams.ts'
 
 /** For calls to members: enrolment, certificates, credentials and transfers of the leadership. */
 const memberTimeoutMs = 8000

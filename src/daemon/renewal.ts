@@ -14,7 +14,7 @@ import type { RenewRequest } from '../node/enrol/messages.ts'
 import type { StoreAccess } from '../node/replica/store-access.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { CertificateFacts, Crypto, KeyPair } from '../ports/crypto.ts'
-import type { Disk } from '../ports/disk.ts'
+import type { Disk } from '../ports/files/disk.ts'
 import type { Entropy } from '../ports/entropy.ts'
 import type { Log } from '../ports/log.ts'
 

@@ -11,7 +11,7 @@ const plannedSilenceMs = 15_000
 /**
  * A stopping agent announces its stop to the members, and waits at most this long after SIGTERM for their
  * responses. This takes longest on a busy machine with a new address, which first has to connect again. The
- * rest of `exitMs` (`platform/exit-deadline.ts`) is reserved for closing the Raft log.
+ * rest of `exitMs` (`platform/runtime/exit-deadline.ts`) is reserved for closing the Raft log.
  */
 const announceStopMs = 750
 

@@ -13,22 +13,27 @@ import {
   type MemberId,
   memberId,
 } from '../base/ids.ts'
-import { CoalescedTask } from '../base/coalesced-task.ts'
-import type { RoleCeiling } from '../base/role-ceiling.ts'
+import { CoalescedTask } from '../base/concurrency/coalesced-task.ts'
+import type { RoleCeiling } from '../base/machines/role-ceiling.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import { machines, members } from '../core/records/keyspace.ts'
 import type { MachineRecord, MemberRecord } from '../core/records/schemas.ts'
 import type { MachineReport } from '../core/upgrade/image-turn.ts'
-import type { Broadcasts } from '../ports/broadcasts.ts'
+import type { Broadcasts } from '../ports/network/broadcasts.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { Crypto, KeyPair } from '../ports/crypto.ts'
-import type { Disk } from '../ports/disk.ts'
+import type { Disk } from '../ports/files/disk.ts'
 import type { Entropy } from '../ports/entropy.ts'
 import type { Log } from '../ports/log.ts'
 import type { Metrics } from '../ports/metrics.ts'
-import type { Notifier } from '../ports/notifier.ts'
-import type { KeyStatus, PeerIdentity, PeerStreams, StreamAddress } from '../ports/streams.ts'
-import type { HeartbeatTransport } from './agent/heartbeat.ts'
+import type { Notifier } from '../ports/network/notifier.ts'
+import type {
+  KeyStatus,
+  PeerIdentity,
+  PeerStreams,
+  StreamAddress,
+} from '../ports/network/streams.ts'
+import type { HeartbeatTransport } from './agent/status/heartbeat.ts'
 import { Alerting } from './alerts/alerting.ts'
 import { follow, listAll } from './cluster-state/follow.ts'
 import { decideAndCommit } from './cluster-state/record-access.ts'
@@ -38,7 +43,7 @@ import type { JobBlobs } from './jobs/context.ts'
 import { Jobs } from './jobs/jobs.ts'
 import { ScheduleController } from './schedules/controller.ts'
 import type { ControllerContext, LeaderTerm } from './leader/context.ts'
-import { type QuorumReport, quorumReportSchema } from './leader/quorum-report.ts'
+import { type QuorumReport, quorumReportSchema } from './leader/voters/quorum-report.ts'
 import { LeaderControllers } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
 import { Autoscaling, type AutoscalingOptions } from './api/autoscalers/autoscaling.ts'
@@ -55,7 +60,7 @@ import { restrictWorkers } from './enrol/worker-calls.ts'
 import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
 import { type KnownMember, toKnownMember } from './replica/member-directory.ts'
 import { noQuorumError } from './replica/errors.ts'
-import { transferLeadership } from './replica/leadership-transfer.ts'
+import { transferLeadership } from './replica/member/leadership-transfer.ts'
 import {
   checkIdentityResponse,
   checkIdentityRequest,
@@ -64,16 +69,16 @@ import {
   recordRunSinceBoot,
   requireUnusedIdentity,
 } from './replica/identity-check.ts'
-import type { Leadership } from './replica/member-options.ts'
-import type { MemberStore } from './replica/member-store.ts'
+import type { Leadership } from './replica/member/options.ts'
+import type { MemberStore } from './replica/store/member-store.ts'
 import { HeartbeatRelay } from './replica/heartbeat-relay.ts'
 import type { Heartbeat, AgentHeartbeatResponse } from './replica/heartbeat-messages.ts'
-import { RemoteStore } from './replica/remote-store.ts'
+import { RemoteStore } from './replica/store/remote-store.ts'
 import { leaveWhenRemoved } from './replica/removal.ts'
 import { type MemberSizes, LocalReplica } from './replica/local-replica.ts'
-import { storeMethods } from './replica/store-service.ts'
-import { FreshnessCheck, type RecordSource } from './replica/freshness-check.ts'
-import { SwitchingStore } from './replica/switching-store.ts'
+import { storeMethods } from './replica/store/service.ts'
+import { FreshnessCheck, type RecordSource } from './replica/store/freshness-check.ts'
+import { SwitchingStore } from './replica/store/switching-store.ts'
 import { checker } from './replica/wire-schemas.ts'
 import { askForSecret, askWhetherSecretMatches, secretMethods } from './secrets/calls.ts'
 import type { SecretComparison, SecretRequest } from './secrets/secrets.ts'
@@ -618,7 +623,7 @@ export class ClusterCore {
   /**
    * Transfers leadership to the best caught-up voter before this leader stops, and waits until that voter
    * leads. Resolves with the id of the new leader, or with undefined when this machine did not lead or no
-   * voter took over. Takes at most `transferMs` (`replica/leadership-transfer.ts`). Never rejects.
+   * voter took over. Takes at most `transferMs` (`replica/member/leadership-transfer.ts`). Never rejects.
    */
   async transferLeadership(): Promise<MemberId | undefined> {
     // Check this machine's address first: if it has just changed, messages on connections from the old

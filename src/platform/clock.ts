@@ -1,7 +1,7 @@
 /** Implements `ports/Clock` with the machine's clocks. */
 import os from 'node:os'
 import type { Clock, Timer } from '../ports/clock.ts'
-import { atEndOfLoopTurn } from './loop-turn.ts'
+import { atEndOfLoopTurn } from './runtime/loop-turn.ts'
 
 /** CLOCK_MONOTONIC: the same value for every process of the machine. */
 export const kernelMonotonicMs = (): number => Number(process.hrtime.bigint() / 1000n) / 1000

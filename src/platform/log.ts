@@ -1,6 +1,6 @@
 /** Implements `ports/Log` with pino: one JSON object on each line. */
 import type { DestinationStream } from 'pino'
-import { escapeTerminalControls } from '../base/control-characters.ts'
+import { escapeTerminalControls } from '../base/text/control-characters.ts'
 import { describeError } from '../base/errors.ts'
 import type { Log, LogFields } from '../ports/log.ts'
 

@@ -8,7 +8,7 @@ import {
   sendTimeoutMs,
   type SmtpServer,
   type WebhookRequest,
-} from '../ports/notifier.ts'
+} from '../ports/network/notifier.ts'
 
 /** `timeoutMs` limits each attempt as a whole, so a server that answers byte by byte cannot prolong it. */
 export const networkNotifier = (timeoutMs = sendTimeoutMs): Notifier => ({

@@ -5,8 +5,8 @@
  */
 import { promisify } from 'node:util'
 import { gzip, zstdDecompress } from 'node:zlib'
-import { fromUtf8 } from '../base/bytes.ts'
-import type { StaticFile, StaticFiles } from '../ports/static-files.ts'
+import { fromUtf8 } from '../base/encoding/bytes.ts'
+import type { StaticFile, StaticFiles } from '../ports/files/static-files.ts'
 import { embeddedAsset } from './assets.ts'
 
 interface IndexEntry extends Pick<StaticFile, 'type' | 'digest'> {

@@ -11,8 +11,8 @@ import {
   type SecureContext,
   type TLSSocket,
 } from 'node:tls'
-import type { SyslogServer } from '../base/syslog.ts'
-import type { Syslog, SyslogConnection } from '../ports/syslog.ts'
+import type { SyslogServer } from '../base/logs/syslog.ts'
+import type { Syslog, SyslogConnection } from '../ports/network/syslog.ts'
 
 /** The time limit for a connection attempt, and for a write to a server that does not read. */
 const timeoutMs = 30_000

@@ -1,4 +1,4 @@
-import type { RoleCeiling } from '../base/role-ceiling.ts'
+import type { RoleCeiling } from '../base/machines/role-ceiling.ts'
 
 /**
  * Keys and certificates. Keys are ECDSA P-256. A private key leaves this port only as PEM for the machine's

@@ -4,10 +4,10 @@
  */
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
-import { engineSocket } from '../../src/tools/rack/engine.ts'
-import { busyboxImage } from '../../src/tools/rack/images.ts'
+import { engineSocket } from '../../src/tools/rack/host/engine.ts'
+import { busyboxImage } from '../../src/tools/rack/lifecycle/images.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
-import { requestSocket } from '../../src/tools/rack/socket.ts'
+import { requestSocket } from '../../src/tools/rack/host/socket.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { startSwarm, swarmImage } from './failover-swarm.ts'
 import { type Figure, median } from './figures.ts'

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
-import { runOrThrow } from '../../src/tools/rack/processes.ts'
+import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
 
 const cacheDirectory = path.join(import.meta.dirname, '../../.cache/debian-programs')
 const fetchTimeoutMs = 300_000

@@ -3,8 +3,8 @@
  * failover that Jangada cannot reduce. It depends mostly on the machine.
  */
 import type { Rack } from '../../src/tools/rack/rack.ts'
-import { engineSocket } from '../../src/tools/rack/engine.ts'
-import { requestSocket } from '../../src/tools/rack/socket.ts'
+import { engineSocket } from '../../src/tools/rack/host/engine.ts'
+import { requestSocket } from '../../src/tools/rack/host/socket.ts'
 
 const timeoutMs = 60_000
 

@@ -22,7 +22,7 @@ import {
   votersOf,
 } from '../../src/tools/rack/demo/expected-state.ts'
 import { requestNode, containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
-import { containerStart } from '../../src/tools/rack/engine.ts'
+import { containerStart } from '../../src/tools/rack/host/engine.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { startAlone } from './engine-alone.ts'

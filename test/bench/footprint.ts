@@ -18,7 +18,7 @@ import {
   waitForStatus,
   votersOf,
 } from '../../src/tools/rack/demo/expected-state.ts'
-import { runOrThrow } from '../../src/tools/rack/processes.ts'
+import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { type Figure, median } from './figures.ts'
 import { withRack } from './rack.ts'

@@ -3,7 +3,7 @@
  * and compare the output with that of etcd.
  */
 import { assertPresent } from '../../src/base/assert.ts'
-import { utf8 } from '../../src/base/bytes.ts'
+import { utf8 } from '../../src/base/encoding/bytes.ts'
 import { noMember, type Index, type MemberId, type Term } from '../../src/base/ids.ts'
 import { emptyConfig, isVoter, memberIds } from '../../src/core/raft/config.ts'
 import { describeEntry, describeProgress, describeRole } from '../../src/core/raft/describe.ts'

@@ -2,10 +2,14 @@
  * Tests that every implementation of `ports/Containers` must pass. The containers run busybox programs.
  */
 import type { Test } from 'tap'
-import type { ContainerSpec } from '../../src/base/container-spec.ts'
+import type { ContainerSpec } from '../../src/base/units/container-spec.ts'
 import { allLines } from '../support/fixed-logs.ts'
 import { type Clock, sleep } from '../../src/ports/clock.ts'
-import type { ContainerEvent, ContainerFacts, Containers } from '../../src/ports/containers.ts'
+import type {
+  ContainerEvent,
+  ContainerFacts,
+  Containers,
+} from '../../src/ports/engine/containers.ts'
 import { pullOptions } from '../support/pull-options.ts'
 
 export interface ContainersFixture {

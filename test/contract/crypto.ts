@@ -1,6 +1,6 @@
 /** Tests that every implementation of `ports/Crypto` must pass. */
 import type { Test } from 'tap'
-import { fromUtf8, toHex, utf8 } from '../../src/base/bytes.ts'
+import { fromUtf8, toHex, utf8 } from '../../src/base/encoding/bytes.ts'
 import { issuerChain, joinPem } from '../../src/core/trust/ca.ts'
 import type { CertificateAuthority, Crypto } from '../../src/ports/crypto.ts'
 

@@ -1,8 +1,13 @@
 /** Tests that every implementation of `ports/Datagrams` must pass. */
 import type { Test } from 'tap'
 import { assertPresent } from '../../src/base/assert.ts'
-import { fromUtf8, utf8 } from '../../src/base/bytes.ts'
-import type { DatagramSocket, Datagrams, Endpoint, Link } from '../../src/ports/datagrams.ts'
+import { fromUtf8, utf8 } from '../../src/base/encoding/bytes.ts'
+import type {
+  DatagramSocket,
+  Datagrams,
+  Endpoint,
+  Link,
+} from '../../src/ports/network/datagrams.ts'
 
 export interface DatagramsFixture {
   readonly datagrams: Datagrams

@@ -1,8 +1,8 @@
 /** Tests that every implementation of `ports/Disk` must pass. No test injects a fault. */
 import type { Test } from 'tap'
-import { fromUtf8, utf8 } from '../../src/base/bytes.ts'
-import { replaceFile } from '../../src/ports/disk.ts'
-import type { Disk } from '../../src/ports/disk.ts'
+import { fromUtf8, utf8 } from '../../src/base/encoding/bytes.ts'
+import { replaceFile } from '../../src/ports/files/disk.ts'
+import type { Disk } from '../../src/ports/files/disk.ts'
 
 /** `makeDisk` returns a new, empty disk. */
 export function diskContract(t: Test, makeDisk: () => Promise<Disk>): void {

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { SeededRandom } from '../../src/base/random.ts'
-import { kernelEntropy } from '../../src/platform/entropy.ts'
+import { kernelEntropy } from '../../src/platform/crypto/entropy.ts'
 import { seededEntropy } from '../sim/ports/entropy.ts'
 import { entropyContract } from './entropy.ts'
 

@@ -1,6 +1,6 @@
 /** Tests that every implementation of `ports/Entropy` must pass. */
 import type { Test } from 'tap'
-import { toHex } from '../../src/base/bytes.ts'
+import { toHex } from '../../src/base/encoding/bytes.ts'
 import type { Entropy } from '../../src/ports/entropy.ts'
 
 export function entropyContract(t: Test, entropy: Entropy): void {

@@ -2,9 +2,9 @@
 import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
-import { fromUtf8, utf8 } from '../../src/base/bytes.ts'
-import { directorySecretFiles } from '../../src/platform/secret-files.ts'
-import type { SecretFile, SecretFiles } from '../../src/ports/secret-files.ts'
+import { fromUtf8, utf8 } from '../../src/base/encoding/bytes.ts'
+import { directorySecretFiles } from '../../src/platform/files/secret-files.ts'
+import type { SecretFile, SecretFiles } from '../../src/ports/files/secret-files.ts'
 import { SimulatedSecretFiles } from '../sim/ports/secret-files.ts'
 
 const secretFile = (name: string, text: string, changes: Partial<SecretFile> = {}): SecretFile => ({

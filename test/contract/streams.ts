@@ -1,7 +1,7 @@
 /** Tests that every implementation of `ports/Streams` must pass. */
 import type { Test } from 'tap'
-import { concat, fromUtf8, utf8 } from '../../src/base/bytes.ts'
-import type { PeerStreams, Stream, StreamHandlers } from '../../src/ports/streams.ts'
+import { concat, fromUtf8, utf8 } from '../../src/base/encoding/bytes.ts'
+import type { PeerStreams, Stream, StreamHandlers } from '../../src/ports/network/streams.ts'
 
 /** One machine with an identity. `streams` is the implementation under test: real or simulated. */
 export interface StreamsMachine {

@@ -12,7 +12,7 @@ import path from 'node:path'
 import { describeError } from '../../src/base/errors.ts'
 import type { ProjectRow } from '../../src/node/api/projects/response-schemas.ts'
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
-import { busyboxImage } from '../../src/tools/rack/images.ts'
+import { busyboxImage } from '../../src/tools/rack/lifecycle/images.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { withRack } from '../bench/rack.ts'
 import {

@@ -1,6 +1,6 @@
 /** Works out what a unit of the corpus needs to run: other units, programs, files and labels. */
 import { parseUnitName } from '../../src/core/units/names.ts'
-import { coreosServices, servicesOnEveryMachine } from '../../src/core/units/service.ts'
+import { coreosServices, servicesOnEveryMachine } from '../../src/core/units/sections/service.ts'
 import { type CorpusFile, type Unit, unitOf } from './fleet.ts'
 
 export interface Case {

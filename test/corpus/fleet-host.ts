@@ -5,9 +5,9 @@
  * could do harm are stubs, and containers run only the stub image. Still, read the units before you run them.
  */
 import path from 'node:path'
-import { engineSocket } from '../../src/tools/rack/engine.ts'
+import { engineSocket } from '../../src/tools/rack/host/engine.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
-import { requestSocket, requestTimeoutMs } from '../../src/tools/rack/socket.ts'
+import { requestSocket, requestTimeoutMs } from '../../src/tools/rack/host/socket.ts'
 import { orUndefined } from '../../src/tools/rack/until.ts'
 import { readHostFile, waitFor } from '../scenarios/rack-fixture.ts'
 import type { Case } from './fleet-cases.ts'

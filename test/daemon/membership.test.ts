@@ -1,6 +1,6 @@
 import t from 'tap'
 import { readSavedAddress, readSavedName } from '../../src/daemon/membership.ts'
-import { directoryDisk } from '../../src/platform/disk.ts'
+import { directoryDisk } from '../../src/platform/files/disk.ts'
 import { newCluster } from '../tools/offline/fixture.ts'
 
 t.test('the name and address given at init are used at later starts', async (t) => {

@@ -10,7 +10,7 @@ import t, { type Test } from 'tap'
 import type { JobStatusRecord } from '../../src/core/records/job-schemas.ts'
 import * as keyspace from '../../src/core/records/keyspace.ts'
 import { readLocalRecord } from '../../src/node/cluster-state/record-access.ts'
-import { openListener } from '../../src/platform/http-server.ts'
+import { openListener } from '../../src/platform/http/server.ts'
 import { embeddedStaticFiles } from '../../src/platform/static-files.ts'
 import {
   idOf,

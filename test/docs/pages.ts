@@ -1,7 +1,8 @@
 /** Finds the commands and the files that a Markdown page shows. CONTRIBUTING.md has the rules for authors. */
-import { existsSync, globSync, readFileSync } from 'node:fs'
+import { globSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import MarkdownIt from 'markdown-it'
+import { longTests } from '../long/list.ts'
 
 export const repository = path.join(import.meta.dirname, '../..')
 
@@ -44,9 +45,9 @@ export function isTestItself({ text }: Command): boolean {
   const [, script, name] =
     /^npm run (test:long|example|bench) -- ([\w-]+)[\w -]*(#.*)?$/.exec(text) ?? []
   if (name === undefined) return /^npm test *(#.*)?$/.test(text)
-  const inTests = (file: string): string => path.join(repository, 'test', file)
-  if (script !== 'bench') return existsSync(inTests(`long/${name}.ts`))
-  return readFileSync(inTests('bench/main.ts'), 'utf8').includes(`case '${name}':`)
+  if (script !== 'bench') return longTests.has(name)
+  const benchmarks = readFileSync(path.join(repository, 'test/bench/main.ts'), 'utf8')
+  return benchmarks.includes(`case '${name}':`)
 }
 
 const markdown = new MarkdownIt({ html: true })

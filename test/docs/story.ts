@@ -16,7 +16,7 @@ import {
 import path from 'node:path'
 import type { Test } from 'tap'
 import { systemClock } from '../../src/platform/clock.ts'
-import type { RunResult } from '../../src/tools/rack/processes.ts'
+import type { RunResult } from '../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { orUndefined, timeLimit, until } from '../../src/tools/rack/until.ts'
 import { type Command, isTestItself, readPage, repository } from './pages.ts'

@@ -4,8 +4,8 @@
  */
 import fc from 'fast-check'
 import t from 'tap'
-import { compareBytes, concat, toBase64, toLatin1, utf8 } from '../../src/base/bytes.ts'
-import { grpcCodes, GrpcError, grpcFrame, GrpcFrameReader } from '../../src/base/grpc.ts'
+import { compareBytes, concat, toBase64, toLatin1, utf8 } from '../../src/base/encoding/bytes.ts'
+import { grpcCodes, GrpcError, grpcFrame, GrpcFrameReader } from '../../src/base/protocols/grpc.ts'
 import { createEtcdApi } from '../../src/node/api/etcd/etcd.ts'
 import { binaryCodec, jsonCodec } from '../../src/node/api/etcd/v3/codecs.ts'
 import { covers, selectionOf } from '../../src/node/api/etcd/v3/keys.ts'

@@ -2,12 +2,12 @@
  * The code for DHCP and TFTP may refuse or ignore damaged packets, but must never throw an error.
  */
 import t from 'tap'
-import { concat, fromHex, utf8 } from '../../src/base/bytes.ts'
+import { concat, fromHex, utf8 } from '../../src/base/encoding/bytes.ts'
 import { SeededRandom } from '../../src/base/random.ts'
 import { decide } from '../../src/core/netboot/dhcp/decide.ts'
 import { decodePacket } from '../../src/core/netboot/dhcp/packet.ts'
 import { isRelayed } from '../../src/core/netboot/dhcp/reply.ts'
-import { formatIpv4, isHostIn, limitedBroadcast } from '../../src/base/ipv4.ts'
+import { formatIpv4, isHostIn, limitedBroadcast } from '../../src/base/network/ipv4.ts'
 import { negotiateOptions, allowedName } from '../../src/core/netboot/tftp/options.ts'
 import { decodeTftp } from '../../src/core/netboot/tftp/packet.ts'
 import { Transfer } from '../../src/core/netboot/tftp/transfer.ts'

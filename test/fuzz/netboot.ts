@@ -1,5 +1,5 @@
 /** Valid DHCP and TFTP packets, and functions that damage them. */
-import { concat, utf8 } from '../../src/base/bytes.ts'
+import { concat, utf8 } from '../../src/base/encoding/bytes.ts'
 import type { SeededRandom } from '../../src/base/random.ts'
 import { biosRom, ip, ipxe, ovmf, ovmfHttp, request } from '../core/netboot/clients.ts'
 import { requested, server, udhcpc } from '../core/netboot/clients.ts'

@@ -3,7 +3,7 @@
  * runs as in a node, but without a network.
  */
 import { timingSafeEqual } from 'node:crypto'
-import { fromHex, fromUtf8, utf8 } from '../../src/base/bytes.ts'
+import { fromHex, fromUtf8, utf8 } from '../../src/base/encoding/bytes.ts'
 import type { SeededRandom } from '../../src/base/random.ts'
 import { decide } from '../../src/core/netboot/dhcp/decide.ts'
 import { option } from '../../src/core/netboot/dhcp/options.ts'
@@ -11,7 +11,7 @@ import { encodeProbe, findOfferingServer } from '../../src/core/netboot/dhcp/pro
 import { makeNonce, nonceInScript, verifyNonce } from '../../src/core/netboot/nonce.ts'
 import { openTftpServer } from '../../src/node/boot/tftp-server.ts'
 import { Discovery } from '../../src/node/wire/discovery.ts'
-import type { DatagramOptions, Endpoint } from '../../src/ports/datagrams.ts'
+import type { DatagramOptions, Endpoint } from '../../src/ports/network/datagrams.ts'
 import { biosRom, bound, ip, ipxe, link, mac, ovmf, parse } from '../core/netboot/clients.ts'
 import { request, requested, server, udhcpc, uuid } from '../core/netboot/clients.ts'
 import { crypto, digestOf, kernelPath, makeBootNode, nonceKey } from '../node/boot/boot-http.ts'

@@ -1,14 +1,14 @@
 /** Fuzzes the parsers of unit files, because users write these files. */
 import fc from 'fast-check'
 import t from 'tap'
-import { dockerFlags } from '../../src/core/units/docker-flags.ts'
-import { parseEnvironmentFile, parseKeyValueFile } from '../../src/core/units/environment.ts'
-import { acceptedKeys } from '../../src/core/units/keys.ts'
+import { dockerFlags } from '../../src/core/units/docker/flags.ts'
+import { parseEnvironmentFile, parseKeyValueFile } from '../../src/core/units/syntax/environment.ts'
+import { acceptedKeys } from '../../src/core/units/sections/keys.ts'
 import { expandNames, parseUnitName } from '../../src/core/units/names.ts'
-import { formatOptions, parseOptions, unitHash } from '../../src/core/units/options.ts'
-import { parseTimeSpan } from '../../src/core/units/time-span.ts'
+import { formatOptions, parseOptions, unitHash } from '../../src/core/units/syntax/options.ts'
+import { parseTimeSpan } from '../../src/core/units/syntax/time-span.ts'
 import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
-import { splitWords } from '../../src/core/units/words.ts'
+import { splitWords } from '../../src/core/units/syntax/words.ts'
 import { onMachine } from '../core/units/helpers.ts'
 
 /** Enough runs to reach every branch. */

@@ -8,7 +8,7 @@ import t from 'tap'
 import { examplesDirectory, jangada } from '../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning, requestNode } from '../../src/tools/rack/demo/view.ts'
 import { forwardPort } from '../../src/tools/rack/forward.ts'
-import { inNetwork } from '../../src/tools/rack/network.ts'
+import { inNetwork } from '../../src/tools/rack/network/network.ts'
 import { confirm, fill, press, seeText, signIn } from '../dashboard/person.ts'
 import { startRack, unitsOn, waitFor } from '../scenarios/rack-fixture.ts'
 import {

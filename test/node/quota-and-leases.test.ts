@@ -1,6 +1,6 @@
 /** Lease expiry and the store quota, in a cluster of complete nodes that runs in simulated time. */
 import t from 'tap'
-import { utf8 } from '../../src/base/bytes.ts'
+import { utf8 } from '../../src/base/encoding/bytes.ts'
 import { events, quotaAlarm, quotaLimit } from '../../src/core/records/keyspace.ts'
 import type { Operation } from '../../src/core/store/types.ts'
 import { storeSamples } from '../../src/node/metrics/samples.ts'

@@ -1,9 +1,9 @@
-/** The API document, and the client that is generated from it. `test/scenarios/api.test.ts` checks real responses. */
+/** The API document, and the client that is generated from it. `test/node/api/api.rack.test.ts` checks real responses. */
 import { readFileSync } from 'node:fs'
 import { Validator } from '@seriousme/openapi-schema-validator'
 import t from 'tap'
 import * as Type from 'typebox'
-import { utf8 } from '../../src/base/bytes.ts'
+import { utf8 } from '../../src/base/encoding/bytes.ts'
 import type { MachinesResponse, StatusReport } from '../../src/node/api/response-schemas.ts'
 import type { UpgradeResponse } from '../../src/node/api/operation-response-schemas.ts'
 import type * as generated from '../../src/tools/cli/generated/api.ts'

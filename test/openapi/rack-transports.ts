@@ -1,7 +1,7 @@
 /** The ways in which a test reaches the API of a node in a rack. */
 import { once } from 'node:events'
 import { type IncomingMessage, request } from 'node:http'
-import { utf8 } from '../../src/base/bytes.ts'
+import { utf8 } from '../../src/base/encoding/bytes.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import type { Transport } from './checked-api.ts'
 

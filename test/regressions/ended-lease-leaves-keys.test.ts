@@ -4,7 +4,7 @@
  * client that revoked it disconnected between two steps.
  */
 import t from 'tap'
-import { utf8 } from '../../src/base/bytes.ts'
+import { utf8 } from '../../src/base/encoding/bytes.ts'
 import { maxOperationsPerTransaction } from '../../src/core/store/types.ts'
 import { stateMachineSafety } from '../sim/invariants/state-machine-safety.ts'
 import { SimulatedCluster } from '../sim/cluster.ts'

@@ -21,8 +21,13 @@ import {
   type ExpectedUnits,
 } from '../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning, statusOf } from '../../src/tools/rack/demo/view.ts'
-import { openRack, rackDown, type RackOptions, rackUp } from '../../src/tools/rack/lifecycle.ts'
-import { findLeftovers, snapshotSystem } from '../../src/tools/rack/leftovers.ts'
+import {
+  openRack,
+  rackDown,
+  type RackOptions,
+  rackUp,
+} from '../../src/tools/rack/lifecycle/lifecycle.ts'
+import { findLeftovers, snapshotSystem } from '../../src/tools/rack/lifecycle/leftovers.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { orUndefined, until } from '../../src/tools/rack/until.ts'
 import { rackDependencies } from '../tools/rack/dependencies.ts'

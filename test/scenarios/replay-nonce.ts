@@ -8,9 +8,9 @@
 import { isJangadaError } from '../../src/base/errors.ts'
 import { joinWithNonce } from '../../src/node/enrol/join.ts'
 import { systemClock } from '../../src/platform/clock.ts'
-import { nodeCrypto } from '../../src/platform/crypto.ts'
-import { kernelEntropy } from '../../src/platform/entropy.ts'
-import { nodePinnedHttps } from '../../src/platform/pinned-https.ts'
+import { nodeCrypto } from '../../src/platform/crypto/crypto.ts'
+import { kernelEntropy } from '../../src/platform/crypto/entropy.ts'
+import { nodePinnedHttps } from '../../src/platform/http/pinned-https.ts'
 
 const [, , host = '', nonce = '', pin = '', mac = '', uuid = '', address = ''] = process.argv
 const crypto = nodeCrypto()

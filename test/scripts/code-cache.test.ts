@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
 import t from 'tap'
-import { flagsOfNode } from '../../src/platform/large-heap.ts'
+import { flagsOfNode } from '../../src/platform/runtime/large-heap.ts'
 
 const library = path.join(import.meta.dirname, '../../scripts/lib/binary.mjs')
 const { writeCodeCache, ...build } = (await import(pathToFileURL(library).href)) as {

@@ -2,7 +2,7 @@
  * A simulated cluster in one process: its time, its network, its machines, and the invariants that are
  * checked while it runs.
  */
-import { toHex } from '../../src/base/bytes.ts'
+import { toHex } from '../../src/base/encoding/bytes.ts'
 import { machineId, type MemberId } from '../../src/base/ids.ts'
 import { SeededRandom } from '../../src/base/random.ts'
 import { clusterSettings, members } from '../../src/core/records/keyspace.ts'
@@ -11,7 +11,7 @@ import type { ApiClient } from '../../src/node/api/route.ts'
 import { writeIdentity, writePeers } from '../../src/node/enrol/identity-files.ts'
 import { createCluster } from '../../src/node/enrol/init.ts'
 import { createToken } from '../../src/node/enrol/tokens.ts'
-import type { MemberStore } from '../../src/node/replica/member-store.ts'
+import type { MemberStore } from '../../src/node/replica/store/member-store.ts'
 import { createFirstMember } from '../../src/node/replica/local-replica.ts'
 import { SimulatedClock, SimulatedTime } from './ports/clock.ts'
 import { CommittedRecords } from './committed-records.ts'

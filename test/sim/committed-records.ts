@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto'
 import { assert } from '../../src/base/assert.ts'
-import { bytesEqual } from '../../src/base/bytes.ts'
+import { bytesEqual } from '../../src/base/encoding/bytes.ts'
 import { revision } from '../../src/base/ids.ts'
 import { crashes, machines, placements, units } from '../../src/core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../src/core/records/record.ts'

@@ -2,7 +2,7 @@
  * Counts the effects of faults and of time in a simulation. A test checks that every effect occurred in at least one
  * of its seeds.
  */
-import type { Member } from '../../src/node/replica/member.ts'
+import type { Member } from '../../src/node/replica/member/member.ts'
 import type { SimulatedCluster } from './cluster.ts'
 
 export const effectKinds = [

@@ -1,6 +1,6 @@
 /** Tests that invariants detect violations. */
 import t from 'tap'
-import type { Member } from '../../src/node/replica/member.ts'
+import type { Member } from '../../src/node/replica/member/member.ts'
 import { committedEntries } from './invariants/committed-entries.ts'
 import type { Invariant } from './invariants/invariant.ts'
 import { leases } from './invariants/leases.ts'

@@ -2,10 +2,10 @@
  * Copies of the logs of all members, for the consensus invariants. A log is read again whenever its member
  * has applied an entry or changed its role.
  */
-import { bytesEqual } from '../../src/base/bytes.ts'
+import { bytesEqual } from '../../src/base/encoding/bytes.ts'
 import { index, type MemberId } from '../../src/base/ids.ts'
 import type { Entry, RaftStatus } from '../../src/core/raft/types.ts'
-import type { Member } from '../../src/node/replica/member.ts'
+import type { Member } from '../../src/node/replica/member/member.ts'
 
 export interface ObservedEntry {
   readonly index: number

@@ -1,9 +1,9 @@
 /** System images in a format that needs no decompression, because decompression would not be deterministic. */
 import { createHash } from 'node:crypto'
-import { concat, fromUtf8, utf8 } from '../../src/base/bytes.ts'
-import type { ImageManifest } from '../../src/base/image-manifest.ts'
+import { concat, fromUtf8, utf8 } from '../../src/base/encoding/bytes.ts'
+import type { ImageManifest } from '../../src/base/machines/image-manifest.ts'
 import type { NodeBinary } from '../../src/node/assets/image-copies.ts'
-import type { ArchiveEntry, Unpack } from '../../src/ports/archive.ts'
+import type { ArchiveEntry, Unpack } from '../../src/ports/files/archive.ts'
 
 export const sha256Of = (bytes: Uint8Array): string =>
   createHash('sha256').update(bytes).digest('hex')

@@ -1,6 +1,6 @@
 /** Calls the v2 API of a node without a socket. */
 import { text } from 'node:stream/consumers'
-import { utf8 } from '../../src/base/bytes.ts'
+import { utf8 } from '../../src/base/encoding/bytes.ts'
 import { machineId } from '../../src/base/ids.ts'
 import type { HttpResponse } from '../../src/node/api/etcd/exchange.ts'
 import { Keys } from '../../src/node/api/etcd/v2/keys.ts'

@@ -1,5 +1,5 @@
 /** Output of units for tests of the API and the commands, in which no agent runs. */
-import type { OutputLine } from '../../src/base/output-lines.ts'
+import type { OutputLine } from '../../src/base/logs/output-lines.ts'
 import type { LogAccess, LogBatch } from '../../src/node/logs/messages.ts'
 
 /** Returns a line for each text. `first` is the time of the first one in µs, and each further one is 1 µs later. */

@@ -1,6 +1,6 @@
 /** Certificates that no CA would issue. Their signatures are invalid, but a TLS client can send them. */
 import { generateKeyPairSync } from 'node:crypto'
-import { concat, fromHex, toBase64, utf8 } from '../../src/base/bytes.ts'
+import { concat, fromHex, toBase64, utf8 } from '../../src/base/encoding/bytes.ts'
 
 function der(tag: number, ...parts: Uint8Array[]): Uint8Array {
   const contents = concat(parts)

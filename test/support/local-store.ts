@@ -2,19 +2,19 @@
  * Implements `StoreAccess` with a real store and real watches, but without consensus: every write is
  * committed immediately. The test sets the leadership.
  */
-import { toHex } from '../../src/base/bytes.ts'
+import { toHex } from '../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../src/base/errors.ts'
 import { index, memberId, term } from '../../src/base/ids.ts'
 import { Store } from '../../src/core/store/store.ts'
 import type { ApplyResult, Command, Operation } from '../../src/core/store/types.ts'
 import { refusedCommandError } from '../../src/node/replica/errors.ts'
 import type { MemberView, StoreAccess } from '../../src/node/replica/store-access.ts'
-import { QuotaGate } from '../../src/node/replica/quota-gate.ts'
-import { rangeYielding } from '../../src/node/replica/range-yielding.ts'
+import { QuotaGate } from '../../src/node/replica/store/quota-gate.ts'
+import { rangeYielding } from '../../src/node/replica/store/range-yielding.ts'
 import { TimeSlices } from '../../src/ports/time-slices.ts'
-import { WatchHub } from '../../src/node/replica/watch-hub.ts'
+import { WatchHub } from '../../src/node/replica/member/watch-hub.ts'
 import { systemClock } from '../../src/platform/clock.ts'
-import { kernelEntropy } from '../../src/platform/entropy.ts'
+import { kernelEntropy } from '../../src/platform/crypto/entropy.ts'
 
 export class LocalStore implements StoreAccess {
   readonly store = new Store()

@@ -1,4 +1,4 @@
-import type { PullLimits, PullOptions } from '../../src/ports/images.ts'
+import type { PullLimits, PullOptions } from '../../src/ports/engine/images.ts'
 
 /** Options for a pull that has no limits other than the given ones. */
 export const pullOptions = (

@@ -8,15 +8,15 @@ import { writeFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { JangadaError } from '../../src/base/errors.ts'
 import { clusterId } from '../../src/base/ids.ts'
-import { utf8, fromUtf8 } from '../../src/base/bytes.ts'
+import { utf8, fromUtf8 } from '../../src/base/encoding/bytes.ts'
 import {
   createFirstMember,
   type MemberSizes,
   LocalReplica,
 } from '../../src/node/replica/local-replica.ts'
 import { systemClock } from '../../src/platform/clock.ts'
-import { directoryDisk } from '../../src/platform/disk.ts'
-import { kernelEntropy } from '../../src/platform/entropy.ts'
+import { directoryDisk } from '../../src/platform/files/disk.ts'
+import { kernelEntropy } from '../../src/platform/crypto/entropy.ts'
 import { openLog } from '../../src/platform/log.ts'
 import { sleep } from '../../src/ports/clock.ts'
 import type { StoreAccess } from '../../src/node/replica/store-access.ts'

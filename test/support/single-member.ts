@@ -1,10 +1,10 @@
 /** Runs the only member of a cluster in this process, on a real disk. */
 import { type ClusterId } from '../../src/base/ids.ts'
-import type { MemberStore } from '../../src/node/replica/member-store.ts'
+import type { MemberStore } from '../../src/node/replica/store/member-store.ts'
 import { LocalReplica } from '../../src/node/replica/local-replica.ts'
 import { systemClock } from '../../src/platform/clock.ts'
-import { directoryDisk } from '../../src/platform/disk.ts'
-import { kernelEntropy } from '../../src/platform/entropy.ts'
+import { directoryDisk } from '../../src/platform/files/disk.ts'
+import { kernelEntropy } from '../../src/platform/crypto/entropy.ts'
 import { openLog } from '../../src/platform/log.ts'
 import type { Log } from '../../src/ports/log.ts'
 import { sleep } from '../../src/ports/clock.ts'

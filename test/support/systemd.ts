@@ -13,8 +13,8 @@ import {
   killAll,
   readCgroupLayout,
   removeCgroups,
-} from '../../src/tools/rack/cgroups.ts'
-import { runOrThrow, run } from '../../src/tools/rack/processes.ts'
+} from '../../src/tools/rack/processes/cgroups.ts'
+import { runOrThrow, run } from '../../src/tools/rack/processes/processes.ts'
 import { rackDependencies } from '../tools/rack/dependencies.ts'
 
 export const cannotRunSystemd: string | false =

@@ -1,5 +1,5 @@
 /** A disk that passes every call to another disk, except where a test replaces a method. */
-import type { Disk, DiskFile } from '../../src/ports/disk.ts'
+import type { Disk, DiskFile } from '../../src/ports/files/disk.ts'
 
 /** `changes` returns the methods of an open file that the test replaces. */
 export function wrappedDisk(disk: Disk, changes: (file: DiskFile) => Partial<DiskFile>): Disk {

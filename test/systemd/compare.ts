@@ -2,7 +2,7 @@
 import { machineId } from '../../src/base/ids.ts'
 import { SeededRandom } from '../../src/base/random.ts'
 import { containerFor } from '../../src/core/units/container.ts'
-import { parseTimeSpan } from '../../src/core/units/time-span.ts'
+import { parseTimeSpan } from '../../src/core/units/syntax/time-span.ts'
 import type { ContainerUnitSpec } from '../../src/core/units/types.ts'
 import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { runSystemd, systemdHost } from '../support/systemd.ts'

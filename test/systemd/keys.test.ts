@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import t from 'tap'
-import { systemdKeys } from '../../src/core/units/host/systemd-keys.ts'
+import { systemdKeys } from '../../src/core/units/sections/systemd-keys.ts'
 
 t.test("the list of systemd's keys has no key that systemd does not know", async (t) => {
   const dump = execFileSync('/lib/systemd/systemd', ['--dump-configuration-items'], {

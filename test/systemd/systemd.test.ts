@@ -51,7 +51,7 @@ ExecStart=/usr/bin/sleep infinity
 ExecStop=/jangada/NODE /units/is-shutting-down.mjs
 StandardOutput=append:/out/answers
 `
-const printIsShuttingDown = `import { isShuttingDown } from '/jangada/src/daemon/machine.ts'
+const printIsShuttingDown = `import { isShuttingDown } from '/jangada/src/daemon/machine/machine.ts'
 console.log((await isShuttingDown()) ? 'shutdown' : 'restart')
 `
 

@@ -1,6 +1,6 @@
 /** Chooses the address that a machine announces to other machines. */
 
-import type { LocalAddress } from '../../base/local-address.ts'
+import type { LocalAddress } from '../../base/network/local-address.ts'
 
 export interface AddressInput {
   /**

@@ -1,6 +1,6 @@
 /** The alert rules about the quorum and about certificates. */
-import { statusOf } from '../../base/machine-status.ts'
-import { listNames } from '../../base/text.ts'
+import { statusOf } from '../../base/machines/status.ts'
+import { listNames } from '../../base/text/text.ts'
 import type { MachineRecord, UserRecord } from '../records/schemas.ts'
 import type { Problem, AlertRule } from './rule.ts'
 

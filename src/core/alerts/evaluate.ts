@@ -5,8 +5,8 @@
  * The alerts of a rule change in groups, and each group is one notification. The terms are those of Prometheus and
  * Alertmanager.
  */
-import { forEachYielding } from '../../base/parts.ts'
-import { cutText } from '../../base/text.ts'
+import { forEachYielding } from '../../base/concurrency/parts.ts'
+import { cutText } from '../../base/text/text.ts'
 import type { AlertRecord } from '../records/alert-schemas.ts'
 import type { Problem, AlertRule } from './rule.ts'
 

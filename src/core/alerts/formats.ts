@@ -1,8 +1,8 @@
 /** Renders a notification for each kind of receiver. */
-import { toHex, utf8 } from '../../base/bytes.ts'
-import { escapeControlCharacters } from '../../base/control-characters.ts'
-import { sha1 } from '../../base/sha1.ts'
-import { listNames } from '../../base/text.ts'
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
+import { escapeControlCharacters } from '../../base/text/control-characters.ts'
+import { sha1 } from '../../base/encoding/sha1.ts'
+import { listNames } from '../../base/text/text.ts'
 import type { AlertRecord, NotificationRecord } from '../records/alert-schemas.ts'
 
 export interface Envelope {

@@ -1,6 +1,6 @@
 /** The alert rules about jobs and schedules. The rules about units ignore instances, because single rows may fail or wait. */
-import { templateOfJob } from '../../base/jobs.ts'
-import { scheduledJobName } from '../../base/schedules.ts'
+import { templateOfJob } from '../../base/units/jobs.ts'
+import { scheduledJobName } from '../../base/units/schedules.ts'
 import type { JobFacts, Problem, AlertRule } from './rule.ts'
 
 const about = (job: string, state: string, details: string): Problem => ({

@@ -1,6 +1,6 @@
 /** The alert rules about machines. */
-import { machineArgument } from '../../base/machine-argument.ts'
-import { statusOf } from '../../base/machine-status.ts'
+import { machineArgument } from '../../base/machines/argument.ts'
+import { statusOf } from '../../base/machines/status.ts'
 import type { ConditionType, MachineRecord } from '../records/schemas.ts'
 import type { ClusterFacts, Problem, AlertRule } from './rule.ts'
 

@@ -1,6 +1,6 @@
 /** The keys `image` and `build` of a service. */
-import { fromUtf8 } from '../../base/bytes.ts'
-import { isImageReference } from '../units/docker-run.ts'
+import { fromUtf8 } from '../../base/encoding/bytes.ts'
+import { isImageReference } from '../units/docker/run.ts'
 import { resolvePath, resolveWithHome } from './paths.ts'
 import type { BuildPlan, ServiceContext } from './plan.ts'
 import { type Field, Report } from './values.ts'

@@ -1,6 +1,6 @@
 /** Finds the Compose files of a project, resolves `include` and `extends`, and merges the files. */
-import { fromUtf8 } from '../../base/bytes.ts'
-import { isProjectName, type LocalComputer } from '../../base/projects.ts'
+import { fromUtf8 } from '../../base/encoding/bytes.ts'
+import { isProjectName, type LocalComputer } from '../../base/units/projects.ts'
 import { mergeMappings, normalize, withoutResets } from './merge.ts'
 import { baseName, directoryOf, relativePath, resolvePath } from './paths.ts'
 import { Field, type Mapping, mappingOf, type Place, Report, type Value } from './values.ts'

@@ -4,10 +4,10 @@
  * A relative path never means a path of the machine that runs the container. If the path contains files, the client
  * uploads them. Otherwise the path becomes a volume for the container's data.
  */
-import type { BlobSource, FileAccess } from '../../base/blobs.ts'
-import { toHex, utf8 } from '../../base/bytes.ts'
-import { sha1 } from '../../base/sha1.ts'
-import type { LocalComputer } from '../../base/projects.ts'
+import type { BlobSource, FileAccess } from '../../base/units/blobs.ts'
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
+import { sha1 } from '../../base/encoding/sha1.ts'
+import type { LocalComputer } from '../../base/units/projects.ts'
 import { declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
 import type { LoadedProject } from './load.ts'

@@ -1,8 +1,8 @@
 /** The networking keys of a service: networks, names, ports, and the namespaces of other services. */
-import { isUserDefinedNetwork } from '../units/docker-setters.ts'
+import { isUserDefinedNetwork } from '../units/docker/setters.ts'
 import { parsePublish } from '../units/docker-values.ts'
-import { isNetworkName, parseNetworkCreate } from '../units/network-create.ts'
-import { parseServicePort, servicePortsMax } from '../units/overlay.ts'
+import { isNetworkName, parseNetworkCreate } from '../units/docker/network-create.ts'
+import { parseServicePort, servicePortsMax } from '../units/sections/overlay.ts'
 import { builtInNetworks, declarationOf, declaredName } from './declarations.ts'
 import {
   addFlag,

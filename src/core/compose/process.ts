@@ -1,7 +1,7 @@
 /** The keys that describe a service's process: command, variables, health check, and keys that map to one flag. */
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { parseDuration } from '../units/docker-values.ts'
-import { isVariableName } from '../units/environment.ts'
+import { isVariableName } from '../units/syntax/environment.ts'
 import { placeOfFile } from './load.ts'
 import { resolveWithHome } from './paths.ts'
 import { addFlag, joinFields, type ServiceContext } from './plan.ts'

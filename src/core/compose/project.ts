@@ -4,7 +4,7 @@
  * The services of a plain file run on one machine, as one group, on Docker networks of their own. The services of a
  * stack are spread over the machines (`spread.ts`). `docs/compose.md` describes what each key means.
  */
-import { unitsOfService } from '../../base/projects.ts'
+import { unitsOfService } from '../../base/units/projects.ts'
 import { parseContainerUnit } from '../units/container-unit.ts'
 import { readImage } from './build.ts'
 import { checkExclusions, readDeploy, readPullPolicy } from './deploy.ts'

@@ -1,5 +1,5 @@
 /** Writes the unit file of a service. All instances of the service have this file. */
-import { eachMachine } from '../../base/placement-rules.ts'
+import { eachMachine } from '../../base/units/placement-rules.ts'
 import {
   type BlobMountPlan,
   type BuildPlan,

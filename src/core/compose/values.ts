@@ -1,5 +1,5 @@
 /** The values of a Compose file, each with its file and line, and a reader that checks their types. */
-import { nearestWord } from '../../base/nearest.ts'
+import { nearestWord } from '../../base/text/nearest.ts'
 
 export interface Place {
   /** The path as messages show it. */

@@ -3,7 +3,7 @@
  * without this check a unit would start with empty data on the machine's own disk, and would not see its real
  * data after the file system is mounted.
  */
-import { listNames } from '../../base/text.ts'
+import { listNames } from '../../base/text/text.ts'
 import type { Finding } from './finding.ts'
 
 /**

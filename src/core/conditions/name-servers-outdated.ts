@@ -3,7 +3,7 @@
  * When DHCP gives the machine other name servers and the old ones disappear, the container resolves no names
  * until it restarts.
  */
-import { listedNamesMax, listNames } from '../../base/text.ts'
+import { listedNamesMax, listNames } from '../../base/text/text.ts'
 import type { Finding } from './finding.ts'
 
 /**

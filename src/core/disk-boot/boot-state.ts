@@ -6,7 +6,7 @@
  * sector completely or not at all. So a power cut leaves the old state or the new one.
  */
 import { assert } from '../../base/assert.ts'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 
 export type SlotName = 'a' | 'b'
 

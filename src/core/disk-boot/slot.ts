@@ -4,7 +4,7 @@
  * them.
  */
 import { assert } from '../../base/assert.ts'
-import { concat, utf8 } from '../../base/bytes.ts'
+import { concat, utf8 } from '../../base/encoding/bytes.ts'
 import { isPlainArgument } from './boot-state.ts'
 
 /** The digests of a slot's files: 64 lower-case hex digits each. */

@@ -5,8 +5,8 @@
  * - The admission of the machine allows a disk, and the disk is empty, or its preparation was interrupted.
  * - An operator has named this disk in `--erase-disk`. Only disks with Jangada's label have an id.
  */
-import type { BlockDevice, DiskLabel } from '../../base/block-device.ts'
-import { cutText } from '../../base/text.ts'
+import type { BlockDevice, DiskLabel } from '../../base/machines/block-device.ts'
+import { cutText } from '../../base/text/text.ts'
 import type { DiskPermission, DiskRecord } from '../records/schemas.ts'
 
 /** The smallest disk that has room for boot files, a few container images and the state of a node. */

@@ -2,9 +2,9 @@
  * Writes containers, services and machines as objects of the Docker Engine API 1.44. They have the fields that proxies
  * read. Each container also appears as a Swarm task, and both carry the labels from `labels:` and `deploy.labels:`.
  */
-import { toHex, utf8 } from '../../base/bytes.ts'
-import { parseIpv4 } from '../../base/ipv4.ts'
-import { sha1 } from '../../base/sha1.ts'
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
+import { parseIpv4 } from '../../base/network/ipv4.ts'
+import { sha1 } from '../../base/encoding/sha1.ts'
 import type { DescriptionRecord, EndpointRecord } from '../records/service-schemas.ts'
 import type { ClusterContainer, ClusterMachine } from './types.ts'
 

@@ -1,5 +1,9 @@
 /** Answers Docker Engine API requests from the cluster's records. It never changes anything. */
-import { type DockerResponse, dockerApiVersion, type DockerRequest } from '../../base/docker-api.ts'
+import {
+  type DockerResponse,
+  dockerApiVersion,
+  type DockerRequest,
+} from '../../base/protocols/docker-api.ts'
 import {
   containerDetails,
   containerSummary,

@@ -1,13 +1,13 @@
 /** Turns the report about an instance that has ended into the results of its rows. */
 import * as Type from 'typebox'
-import { fromUtf8 } from '../../base/bytes.ts'
+import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import {
   exitCodeFile,
   type JobInstance,
   jobLimits,
   type JobRow,
   type ResultFile,
-} from '../../base/jobs.ts'
+} from '../../base/units/jobs.ts'
 
 /** The maximum is that of a `Date`. */
 const timeMs = Type.Number({ minimum: 0, maximum: 8.64e15 })

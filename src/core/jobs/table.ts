@@ -1,9 +1,9 @@
 /** The table of a job: which rows are valid, and how they are cut into blocks. */
-import { utf8 } from '../../base/bytes.ts'
-import { jobLimits, type JobRow } from '../../base/jobs.ts'
+import { utf8 } from '../../base/encoding/bytes.ts'
+import { jobLimits, type JobRow } from '../../base/units/jobs.ts'
 import type { JobSpec } from '../records/job-schemas.ts'
-import { isVariableName } from '../units/environment.ts'
-import { placeholders } from '../units/words.ts'
+import { isVariableName } from '../units/syntax/environment.ts'
+import { placeholders } from '../units/syntax/words.ts'
 
 const blockRowsMax = 1000
 /** A block ends with the row that reaches this size. */

@@ -4,7 +4,7 @@
  * other machines are not overloaded.
  */
 import { assert } from '../../base/assert.ts'
-import { statusOf } from '../../base/machine-status.ts'
+import { statusOf } from '../../base/machines/status.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 import { massLossThreshold } from './decide.ts'
 

@@ -5,7 +5,7 @@
  * The rows are sorted by key. A row is its key (float64) and a value for each series, all big-endian. A key is a
  * fingerprint of the subject's name, as in Prometheus, so that a frame needs no dictionary and has no long names.
  */
-import { forEachYielding, sortYielding } from '../../base/parts.ts'
+import { forEachYielding, sortYielding } from '../../base/concurrency/parts.ts'
 import { type TableName, tables, type Values } from './series.ts'
 
 export interface Frame {

@@ -1,5 +1,5 @@
 /** Decides which boot files a node stores, and how long. */
-import type { ImageFile, ImageManifest } from '../../base/image-manifest.ts'
+import type { ImageFile, ImageManifest } from '../../base/machines/image-manifest.ts'
 import type { BootFilesRecord } from '../records/schemas.ts'
 import { nonceLifetimeSeconds } from './nonce.ts'
 

@@ -1,5 +1,5 @@
 /** Finds the link over which a machine booted, so that it can boot other machines there. */
-import { isHostIn, parseIpv4, type Ipv4 } from '../../base/ipv4.ts'
+import { isHostIn, parseIpv4, type Ipv4 } from '../../base/network/ipv4.ts'
 
 /** A network interface with its IPv4 address. */
 interface LinkWithAddress {

@@ -1,5 +1,5 @@
 /** The MAC address and the SMBIOS UUID, which identify a machine until it has a key. */
-import { fromHex, toHex } from '../../base/bytes.ts'
+import { fromHex, toHex } from '../../base/encoding/bytes.ts'
 
 declare const brand: unique symbol
 

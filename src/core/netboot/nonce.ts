@@ -9,11 +9,11 @@
  * command line unchanged.
  */
 import { assert } from '../../base/assert.ts'
-import { fromHex, toHex, utf8 } from '../../base/bytes.ts'
+import { fromHex, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { parseMac, parseUuid } from './hardware.ts'
 import type { Mac, Uuid } from './hardware.ts'
-import { ipv4FromBytes, ipv4ToBytes } from '../../base/ipv4.ts'
-import type { Ipv4 } from '../../base/ipv4.ts'
+import { ipv4FromBytes, ipv4ToBytes } from '../../base/network/ipv4.ts'
+import type { Ipv4 } from '../../base/network/ipv4.ts'
 
 export const nonceLifetimeSeconds = 600
 

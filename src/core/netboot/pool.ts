@@ -1,8 +1,8 @@
 /** Chooses the address of a machine from the address range of a link. */
 import { assert } from '../../base/assert.ts'
 import { hashOfMac, type Mac } from './hardware.ts'
-import { broadcastAddress, isHostIn, networkAddress } from '../../base/ipv4.ts'
-import type { Ipv4, Subnet } from '../../base/ipv4.ts'
+import { broadcastAddress, isHostIn, networkAddress } from '../../base/network/ipv4.ts'
+import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 
 /**
  * The address range of a link, including both ends. Invariant: first <= last, and both are host

@@ -11,8 +11,8 @@ import {
   overlap,
   parseIpv4,
   parseSubnet,
-} from '../../base/ipv4.ts'
-import type { Ipv4, Subnet } from '../../base/ipv4.ts'
+} from '../../base/network/ipv4.ts'
+import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 import { defaultPool, makePool, poolContains } from './pool.ts'
 import type { Pool } from './pool.ts'
 

@@ -1,5 +1,5 @@
 /** The packet of Wake-on-LAN. */
-import { concat, fromHex } from '../../base/bytes.ts'
+import { concat, fromHex } from '../../base/encoding/bytes.ts'
 import type { Mac } from './hardware.ts'
 
 /** AMD's "magic packet": six bytes of ones, then the MAC address 16 times. */

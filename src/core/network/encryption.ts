@@ -4,7 +4,7 @@
  * WireGuard identifies a peer by its public key, and every machine can read all keys. A machine that reported another
  * machine's key would replace that peer everywhere. So machines use only the keys that the leader has accepted.
  */
-import type { Transport } from '../../base/overlay.ts'
+import type { Transport } from '../../base/network/overlay.ts'
 import type { Stored } from '../records/record.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 import type { EncryptionRecord } from '../records/service-schemas.ts'

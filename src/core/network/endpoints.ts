@@ -2,7 +2,7 @@
  * Decides the endpoints of a unit on one machine. The agent reports only addresses. The names and ports come from the
  * unit's file, so a machine cannot attract the traffic of units that are not placed on it.
  */
-import { type OverlaySettings, portKey, type ServicePort } from '../../base/overlay.ts'
+import { type OverlaySettings, portKey, type ServicePort } from '../../base/network/overlay.ts'
 import type { MachineRecord, UnitStateRecord } from '../records/schemas.ts'
 import type { EndpointRecord } from '../records/service-schemas.ts'
 import { isContainerAddress, overlayAddressOf } from './subnets.ts'

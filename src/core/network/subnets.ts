@@ -14,7 +14,7 @@
  * of its bridge.
  */
 import { assert } from '../../base/assert.ts'
-import type { NetworkSpec } from '../../base/container-spec.ts'
+import type { NetworkSpec } from '../../base/units/container-spec.ts'
 import {
   formatIpv4,
   formatSubnet,
@@ -24,13 +24,13 @@ import {
   parseIpv4,
   parseSubnet,
   type Subnet,
-} from '../../base/ipv4.ts'
+} from '../../base/network/ipv4.ts'
 import {
   internalLinkPrefix,
   overlayLinkPrefix,
   overlayMtu,
   vxlanDevice,
-} from '../../base/overlay.ts'
+} from '../../base/network/overlay.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 
 const prefixLength = 22

@@ -1,11 +1,11 @@
 /** Computes the tables of one machine from the records of the cluster. */
-import { overlap, parseIpv4, parseSubnet, type Subnet } from '../../base/ipv4.ts'
+import { overlap, parseIpv4, parseSubnet, type Subnet } from '../../base/network/ipv4.ts'
 import {
   type OverlayMachine,
   type OverlayTables,
   portKey,
   type PortRoute,
-} from '../../base/overlay.ts'
+} from '../../base/network/overlay.ts'
 import type { EndpointRecord, OverlaySubnetRecord } from '../records/service-schemas.ts'
 import { transportTo } from './encryption.ts'
 import { overlayAddressOf, subnetsContaining } from './subnets.ts'

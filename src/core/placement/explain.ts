@@ -4,8 +4,8 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { machineArgument } from '../../base/machine-argument.ts'
-import { staysForResultText, staysToFinishText } from '../../base/reasons-text.ts'
+import { machineArgument } from '../../base/machines/argument.ts'
+import { staysForResultText, staysToFinishText } from '../../base/text/reasons.ts'
 import { rankingFor, describeRanking } from './ranking.ts'
 import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import { drainFor } from './constraints/drain.ts'

@@ -3,7 +3,12 @@
  * last, because there may be thousands of them. Then units that are losing their machine come before units that have no
  * machine, and ties are broken by name.
  */
-import { filterYielding, forEachYielding, mergeYielding, sortYielding } from '../../base/parts.ts'
+import {
+  filterYielding,
+  forEachYielding,
+  mergeYielding,
+  sortYielding,
+} from '../../base/concurrency/parts.ts'
 import { templateOf } from './templates.ts'
 import type { SchedulerUnit } from './types.ts'
 

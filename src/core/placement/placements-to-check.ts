@@ -2,8 +2,8 @@
  * The placements that a plan checks before it places anything, in the order in which it checks them. There
  * may be very many, so they are sorted in parts.
  */
-import { firstYielding, forEachYielding, sortYielding } from '../../base/parts.ts'
-import type { Needs } from '../../base/resources.ts'
+import { firstYielding, forEachYielding, sortYielding } from '../../base/concurrency/parts.ts'
+import type { Needs } from '../../base/units/resources.ts'
 import type { MachineState } from './scheduler-view.ts'
 import type { SchedulerState } from './scheduler-state.ts'
 import { byPlacementOrder } from './order.ts'

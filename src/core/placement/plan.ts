@@ -10,7 +10,7 @@
  */
 import { assert } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachYielding, runWithoutPause, sortYielding } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause, sortYielding } from '../../base/concurrency/parts.ts'
 import { Availability } from './availability.ts'
 import {
   placementsPastDrainDeadline,

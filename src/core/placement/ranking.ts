@@ -9,7 +9,11 @@
  */
 import type { SchedulerView, MachineState } from './scheduler-view.ts'
 import type { SchedulerMachine, SchedulerUnit } from './types.ts'
-import { eachMachine, type PlacementRules, spreadValueOf } from '../../base/placement-rules.ts'
+import {
+  eachMachine,
+  type PlacementRules,
+  spreadValueOf,
+} from '../../base/units/placement-rules.ts'
 
 /**
  * Whether the unit's rules and failures do not affect the ranking. If machine conditions do not affect it

@@ -4,7 +4,7 @@
  * with `jangada rebalance`, and starts them with `--apply`.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import type { Capacity } from '../../base/resources.ts'
+import type { Capacity } from '../../base/units/resources.ts'
 import { describeRanking, scoreComparisonFor } from './ranking.ts'
 import type { MachineState } from './scheduler-view.ts'
 import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'

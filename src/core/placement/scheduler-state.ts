@@ -6,10 +6,10 @@
  * `unitSets` holds exactly the units that its comment describes; a placement whose unit or machine is unknown
  * is in `unresolvedPlacements`.
  */
-import { spreadValueOf } from '../../base/placement-rules.ts'
+import { spreadValueOf } from '../../base/units/placement-rules.ts'
 import { assert, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { Groups } from './constraints/group.ts'
 import { ColocatedDependents } from './constraints/machine-of.ts'

@@ -1,6 +1,6 @@
 /** The cluster as the rules and the ranking see it, while a plan is made. `SchedulerState` keeps it up to date. */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { reservesNothing, type HostPort, type Needs } from '../../base/resources.ts'
+import { reservesNothing, type HostPort, type Needs } from '../../base/units/resources.ts'
 import type { PatternIndex } from './index/patterns.ts'
 import type { SchedulerMachine, SchedulerUnit } from './types.ts'
 

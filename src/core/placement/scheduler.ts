@@ -3,7 +3,7 @@
  * grows with the changes. The plans are the same as those of `plan` for the same cluster.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { runWithoutPause } from '../../base/parts.ts'
+import { runWithoutPause } from '../../base/concurrency/parts.ts'
 import { SchedulerState } from './scheduler-state.ts'
 import { type PlanInput, planFrom } from './plan.ts'
 import { lacksCapacity } from './constraints/capacity.ts'

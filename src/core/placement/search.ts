@@ -4,7 +4,7 @@
  * the unit. The result is the same as with the order of `rankingFor`.
  */
 import { matchesMachineId, isMachineId, type MachineId } from '../../base/ids.ts'
-import type { Capacity } from '../../base/resources.ts'
+import type { Capacity } from '../../base/units/resources.ts'
 import { obstacleForWholeGroup } from './constraints/list.ts'
 import { BitSet } from './index/bit-set.ts'
 import { rankingFor, acceptsFirstFit } from './ranking.ts'

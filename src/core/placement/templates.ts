@@ -1,5 +1,5 @@
 /** Counts the instances of each template by the labels of their machines. */
-import { spreadValueOf } from '../../base/placement-rules.ts'
+import { spreadValueOf } from '../../base/units/placement-rules.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { SchedulerMachine } from './types.ts'
 

@@ -1,7 +1,7 @@
 /** The input of the scheduler. Plain data: the caller reads it from the store. */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import type { Capacity, Needs } from '../../base/resources.ts'
-import type { PlacementRules } from '../../base/placement-rules.ts'
+import type { Capacity, Needs } from '../../base/units/resources.ts'
+import type { PlacementRules } from '../../base/units/placement-rules.ts'
 import type { ConditionType } from '../records/schemas.ts'
 
 export interface SchedulerMachine {

@@ -9,7 +9,7 @@
  */
 import { assertNever, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { oldCopiesIn, withoutStoppingUnits } from './constraints/fencing.ts'
 import { ReplacesRelation } from './constraints/replaces.ts'

@@ -4,7 +4,7 @@
  * units waiting.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachYielding } from '../../base/parts.ts'
+import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { withoutStoppingUnits } from './constraints/fencing.ts'
 import { obstacleOf } from './constraints/list.ts'
 import type { ObstacleCounts, Plan } from './decisions.ts'

@@ -4,7 +4,7 @@
  * users find familiar terms.
  */
 import { assertNever } from '../../base/assert.ts'
-import { fromUtf8 } from '../../base/bytes.ts'
+import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { noMember, type Index, type MemberId, type Term } from '../../base/ids.ts'
 import { voterIds, type JointConfig } from './quorum.ts'
 import type {

@@ -4,7 +4,7 @@
  *   boundary <= applied <= applying <= committed <= last
  *   durable <= handedOut <= last
  *
- * This class does no I/O. A driver (`node/replica/member.ts`) takes entries from it, applies them or writes
+ * This class does no I/O. A driver (`node/replica/member/member.ts`) takes entries from it, applies them or writes
  * them to disk, and reports back when that is done. The driver has taken the entries up to `applying` for applying,
  * and up to `handedOut` for writing. `boundary` is the last index that is no longer in memory.
  *

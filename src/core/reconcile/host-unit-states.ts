@@ -1,5 +1,5 @@
 /** Builds the reported state of a host unit from systemd's. */
-import type { HostUnitStatus } from '../../base/host-units.ts'
+import type { HostUnitStatus } from '../../base/units/host-units.ts'
 import type { FinalState, UnitState } from './types.ts'
 
 const neverRun: UnitState = {

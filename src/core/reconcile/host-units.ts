@@ -11,8 +11,15 @@
  * - It is bound to a unit that has ended.
  * - It was fenced.
  */
-import { containerServiceMessage, missingServiceMessage } from '../../base/activation-messages.ts'
-import type { HostUnitStart, HostUnitStatus, InstalledHostUnit } from '../../base/host-units.ts'
+import {
+  containerServiceMessage,
+  missingServiceMessage,
+} from '../../base/units/activation-messages.ts'
+import type {
+  HostUnitStart,
+  HostUnitStatus,
+  InstalledHostUnit,
+} from '../../base/units/host-units.ts'
 import type { UnitName } from '../../base/ids.ts'
 import {
   type DependencyState,

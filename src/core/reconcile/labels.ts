@@ -2,9 +2,9 @@
  * The names and labels by which an agent recognises the containers that it, or an earlier agent process,
  * created. The engine keeps both, so this works after a restart of the agent and without its state directory.
  */
-import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/host-units.ts'
+import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/units/host-units.ts'
 import type { Generation, UnitName } from '../../base/ids.ts'
-import { parseIpv4 } from '../../base/ipv4.ts'
+import { parseIpv4 } from '../../base/network/ipv4.ts'
 import type { StopRule } from './types.ts'
 
 /** Every unit's container carries this label, in every cluster. */

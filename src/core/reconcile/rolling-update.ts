@@ -3,7 +3,7 @@
  * keeps its old container while too many others are unavailable. So an update pauses by itself when the new
  * containers fail, and it needs no state of its own. Source: `maxUnavailable` of a Deployment in Kubernetes.
  */
-import type { UpdateRule } from '../../base/placement-rules.ts'
+import type { UpdateRule } from '../../base/units/placement-rules.ts'
 import { type LocalUnits, launchedUnits } from './dependencies.ts'
 import { isRunning, type UnitView } from './history.ts'
 

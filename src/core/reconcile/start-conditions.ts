@@ -7,7 +7,7 @@
  * dependency that is not launched or has ended, because only an operator can start that dependency.
  */
 import { assertNever } from '../../base/assert.ts'
-import type { StartCondition } from '../../base/placement-rules.ts'
+import type { StartCondition } from '../../base/units/placement-rules.ts'
 import { dependsOn, launchedUnits, type LocalUnits } from './dependencies.ts'
 import type { UnitView } from './history.ts'
 import { isFailedRun } from './restart.ts'

@@ -2,7 +2,7 @@
  * `UpdateOrder=start-first`: the old container keeps running, and keeps its traffic, until the new one is
  * healthy and has run for `UpdateDelay=`. If that never happens, the old container never stops.
  */
-import { exposedPortsMax } from '../../base/docker-api.ts'
+import { exposedPortsMax } from '../../base/protocols/docker-api.ts'
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
 import { nameWithHash } from './labels.ts'
 import type { ContainerAddress, UnitRules } from './types.ts'

@@ -2,7 +2,7 @@
  * The types of the reconciliation: desired units, observed containers, and the actions that follow from both.
  */
 import type { Generation, UnitName } from '../../base/ids.ts'
-import type { OrderScope, StartCondition, UpdateRule } from '../../base/placement-rules.ts'
+import type { OrderScope, StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
 import type { UnitStateRecord } from '../records/schemas.ts'
 import type { PermitRecord } from '../records/service-schemas.ts'
 

@@ -2,7 +2,7 @@
  * Builds the state of a unit in systemd's words, plus `pulling` and `waiting` while the unit prepares to
  * start.
  */
-import { resultLostSubState } from '../../base/jobs.ts'
+import { resultLostSubState } from '../../base/units/jobs.ts'
 import { chooseCurrentContainer, type OwnedContainer, isRunning, type UnitView } from './history.ts'
 import { describeFailedCheck, describeRunResult, isFailedRun, isFailedPull } from './restart.ts'
 import type { DesiredUnit, FinalState, UnitState, UnitHistory, UnitRules } from './types.ts'

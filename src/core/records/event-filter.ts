@@ -1,5 +1,5 @@
 /** Selects the events about a unit or a machine, or from a time on. */
-import { globMatcher } from '../../base/glob.ts'
+import { globMatcher } from '../../base/text/glob.ts'
 import type { EventRecord } from './schemas.ts'
 
 /** An event must match all fields that are present. */

@@ -24,7 +24,7 @@ export const features = {
   labelsBeforeRegistration: 3,
   /** The field `drain` of a machine. */
   drain: 3,
-  /** Keys of unit files about failures and exits of a unit: `failureKeys` in `core/units/keys.ts`. */
+  /** Keys of unit files about failures and exits of a unit: `failureKeys` in `core/units/sections/keys.ts`. */
   failureKeys: 4,
   /** The status `left` of a machine. */
   leave: 4,
@@ -38,7 +38,7 @@ export const features = {
   shellText: 5,
   /** `/jangada/trust/registries/REGISTRY`, and `registry.open` between machines. */
   registries: 5,
-  /** Unit files that earlier releases would refuse: see `requireFeature` in `core/units/diagnostics.ts`. */
+  /** Unit files that earlier releases would refuse: see `requireFeature` in `core/units/syntax/diagnostics.ts`. */
   fleetUnits: 5,
   /** `/jangada/trust/secrets/NAME`, `--secret` in unit files, and `secret.open` between machines. */
   secrets: 5,

@@ -1,6 +1,6 @@
 /** The records of jobs. docs/decisions/job-instances-are-units.md explains how they work together. */
 import * as Type from 'typebox'
-import { jobLimits, jobNamePattern } from '../../base/jobs.ts'
+import { jobLimits, jobNamePattern } from '../../base/units/jobs.ts'
 import { count, digest, hexId, text, timeMs, version } from './fields.ts'
 
 const between = (minimum: number, maximum: number) => Type.Integer({ minimum, maximum })

@@ -6,7 +6,7 @@
 import { type Static, type TSchema } from 'typebox'
 import { Compile } from 'typebox/compile'
 import { assert } from '../../base/assert.ts'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import type { Revision } from '../../base/ids.ts'
 import type { KeyValue, Operation } from '../store/types.ts'
 

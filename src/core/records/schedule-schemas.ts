@@ -5,7 +5,7 @@ import {
   overlapPolicies,
   scheduleLimits,
   scheduleNamePattern,
-} from '../../base/schedules.ts'
+} from '../../base/units/schedules.ts'
 import { count, text, timeMs, version } from './fields.ts'
 import { jobNameSchema, jobPermissionsSchema, jobSpecSchema } from './job-schemas.ts'
 

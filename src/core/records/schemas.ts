@@ -1,10 +1,10 @@
 /** The schemas of all records. Fields may be added, but the meaning of a field never changes. */
 import * as Type from 'typebox'
-import { bootLinksMax } from '../../base/boot-links.ts'
-import { manifestBytesMax } from '../../base/image-manifest.ts'
+import { bootLinksMax } from '../../base/network/boot-links.ts'
+import { manifestBytesMax } from '../../base/machines/image-manifest.ts'
 import { macPattern } from '../../base/ids.ts'
 import { previousCasMax } from '../../base/previous-cas.ts'
-import { cutText } from '../../base/text.ts'
+import { cutText } from '../../base/text/text.ts'
 import { senderPermissionsSchema } from './autoscale-schemas.ts'
 import { author, count, digest, hexId, text, timeMs, version } from './fields.ts'
 import { powerSchema } from './power-schemas.ts'
@@ -270,7 +270,7 @@ export const unitSchema = Type.Object({
 export type UnitRecord = Type.Static<typeof unitSchema>
 export type DesiredState = UnitRecord['desired']
 
-/** The resources that a unit reserves; see `base/resources.ts`. */
+/** The resources that a unit reserves; see `base/units/resources.ts`. */
 const needs = Type.Object({
   memoryBytes: Type.Number({ minimum: 0 }),
   nanoCpus: Type.Number({ minimum: 0 }),
@@ -853,7 +853,7 @@ export const clusterSettingsSchema = Type.Object({
   bootNodes: Type.Optional(Type.Union([Type.Literal('all'), Type.Literal('linked')])),
   /** How every node serves etcd's APIs: see docs/etcd.md. If absent, they are not served. */
   etcd: Type.Optional(Type.Union([Type.Literal('local'), Type.Literal('tls')])),
-  /** The server to which every machine sends the output of its units: see `base/syslog.ts`. */
+  /** The server to which every machine sends the output of its units: see `base/logs/syslog.ts`. */
   syslog: Type.Optional(text),
   /** Host units may be submitted and started. */
   hostUnits: Type.Optional(Type.Literal(true)),

@@ -1,8 +1,8 @@
 /**
  * The cluster settings that an operator may change while the cluster runs. They are read and written as text.
  */
-import { formatSubnet, isIn, parseSubnet, type Subnet } from '../../base/ipv4.ts'
-import { parseSyslogServer } from '../../base/syslog.ts'
+import { formatSubnet, isIn, parseSubnet, type Subnet } from '../../base/network/ipv4.ts'
+import { parseSyslogServer } from '../../base/logs/syslog.ts'
 import type { ClusterSettingsRecord } from './schemas.ts'
 
 /** The values of settings that no operator has set. */

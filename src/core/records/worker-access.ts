@@ -6,8 +6,8 @@
  * with their tokens.
  */
 import type { MachineId, Revision } from '../../base/ids.ts'
-import { isRestrictedLabel } from '../../base/restricted-label.ts'
-import { sameJson } from '../../base/same-json.ts'
+import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
+import { sameJson } from '../../base/encoding/same-json.ts'
 import * as keyspace from './keyspace.ts'
 import { powerAfterRegistration } from './power-schemas.ts'
 import type { RecordKind, Stored } from './record.ts'

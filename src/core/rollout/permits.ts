@@ -3,7 +3,7 @@
  * `DependsOn=`, and then for its turn in a rolling update. `core/reconcile` has the same rules for units on one machine.
  */
 import { assertNever } from '../../base/assert.ts'
-import type { StartCondition, UpdateRule } from '../../base/placement-rules.ts'
+import type { StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
 import type { UnitStateRecord } from '../records/schemas.ts'
 import type { PermitRecord } from '../records/service-schemas.ts'
 

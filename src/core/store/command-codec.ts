@@ -3,8 +3,8 @@
  * has one encoding. Bytes that are not a command give a typed failure, never a crash.
  */
 import { assertNever } from '../../base/assert.ts'
-import { type ByteReader, MalformedBytesError, readWhole } from '../../base/byte-reader.ts'
-import { ByteWriter } from '../../base/byte-writer.ts'
+import { type ByteReader, MalformedBytesError, readWhole } from '../../base/encoding/byte-reader.ts'
+import { ByteWriter } from '../../base/encoding/byte-writer.ts'
 import { revision as toRevision, term as toTerm } from '../../base/ids.ts'
 import { maxComparesPerTransaction } from './check.ts'
 import { maxKeyBytes, maxLeaseIdBytes } from './snapshot-format.ts'

@@ -7,8 +7,8 @@
  * snapshot is stored and sent in pieces, which may end anywhere, even inside a record. The disk format and the wire
  * protocol check integrity. Nevertheless, `snapshot-restore.ts` checks order, bounds and invariants.
  */
-import { MalformedBytesError, type ByteReader } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
+import { MalformedBytesError, type ByteReader } from '../../base/encoding/byte-reader.ts'
+import type { ByteWriter } from '../../base/encoding/byte-writer.ts'
 import { revision } from '../../base/ids.ts'
 import { toStoredValue } from './stored-value.ts'
 import { maxKeyLength, maxLeaseIdLength, maxValueBytes } from './types.ts'

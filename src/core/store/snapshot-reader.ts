@@ -5,7 +5,7 @@
  *
  * The compact revision is the oldest revision that can still be read (see `versions.ts`).
  */
-import { ByteWriter } from '../../base/byte-writer.ts'
+import { ByteWriter } from '../../base/encoding/byte-writer.ts'
 import type { Revision } from '../../base/ids.ts'
 import type { Leases } from './leases.ts'
 import { recordKinds, snapshotFormat, writeVersion } from './snapshot-format.ts'

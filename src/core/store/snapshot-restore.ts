@@ -3,8 +3,8 @@
  * piece, then `finish`. Invalid input returns a fault instead of a store.
  */
 import { assert } from '../../base/assert.ts'
-import { ByteReader, MalformedBytesError, readUint32 } from '../../base/byte-reader.ts'
-import { concat } from '../../base/bytes.ts'
+import { ByteReader, MalformedBytesError, readUint32 } from '../../base/encoding/byte-reader.ts'
+import { concat } from '../../base/encoding/bytes.ts'
 import {
   index as toIndex,
   type Revision,

@@ -4,7 +4,7 @@
  * the V8 heap. With a million byte arrays, a garbage collection takes a large fraction of a second.
  * Readers get bytes in both cases.
  */
-import { bytesEqual, fromLatin1, toLatin1 } from '../../base/bytes.ts'
+import { bytesEqual, fromLatin1, toLatin1 } from '../../base/encoding/bytes.ts'
 import type { KeyValue } from './types.ts'
 
 /** Longer values stay byte arrays: they are rare, and their size outweighs the per-object overhead. */

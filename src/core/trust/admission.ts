@@ -5,7 +5,7 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId } from '../../base/ids.ts'
-import type { RoleCeiling } from '../../base/role-ceiling.ts'
+import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import type {
   AdmissionRecord,
   ClusterSettingsRecord,

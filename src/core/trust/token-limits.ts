@@ -5,8 +5,8 @@
  * to machines with these labels, and to units that can run only on such machines, because their files require
  * the labels (`MachineMetadata=`).
  */
-import { globMatches } from '../../base/glob.ts'
-import { defaultPlacementRules, type PlacementRules } from '../../base/placement-rules.ts'
+import { globMatches } from '../../base/text/glob.ts'
+import { defaultPlacementRules, type PlacementRules } from '../../base/units/placement-rules.ts'
 import type { TokenRecord } from '../records/schemas.ts'
 
 export interface TokenLimits {

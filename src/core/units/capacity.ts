@@ -4,7 +4,7 @@
  * share of what the machine has (`150%`). A lower value keeps room for other work. A higher value overcommits the
  * machine, which happens only with such a label.
  */
-import type { Capacity } from '../../base/resources.ts'
+import type { Capacity } from '../../base/units/resources.ts'
 import { parseBytes, parseNanoCpus } from './docker-values.ts'
 
 export const memoryLabel = 'capacity.memory'

@@ -4,8 +4,8 @@
  * Docker client. Any other command is left out with a warning if nothing depends on it, and refused
  * otherwise: the unit is then a host unit.
  */
-import { parseNetworkCreate } from './network-create.ts'
-import { isImageReference } from './docker-run.ts'
+import { parseNetworkCreate } from './docker/network-create.ts'
+import { isImageReference } from './docker/run.ts'
 import { splitOnce, parseInteger } from './docker-values.ts'
 import {
   type HostCommand,
@@ -13,7 +13,7 @@ import {
   scriptRefusal,
   noEffectWarning,
 } from './host-programs.ts'
-import { readScript } from './shell.ts'
+import { readScript } from './syntax/shell.ts'
 import type { ParsedUnitName, Step, UnexpandedText } from './types.ts'
 import {
   formatUnexpanded,
@@ -21,8 +21,8 @@ import {
   splitWords,
   parseUnexpanded,
   unknownValue,
-} from './words.ts'
-import type { Resolver } from './words.ts'
+} from './syntax/words.ts'
+import type { Resolver } from './syntax/words.ts'
 
 const plainDocker = ['docker', '/usr/bin/docker', '/bin/docker', '/usr/local/bin/docker']
 

@@ -1,20 +1,20 @@
 /** Parses a unit file as a container unit, or returns all reasons why it is none, with file and line. */
-import { blobOfImage } from '../../base/blobs.ts'
-import { noNeeds } from '../../base/resources.ts'
-import { readPreferences, readNeeds } from './preferences.ts'
+import { blobOfImage } from '../../base/units/blobs.ts'
+import { noNeeds } from '../../base/units/resources.ts'
+import { readPreferences, readNeeds } from './sections/preferences.ts'
 import { phaseOfKey, readCommandLine, readContainerCommand, readSteps } from './commands.ts'
 import type { OwnContainer } from './commands.ts'
 import { checkAtSubmit } from './container.ts'
-import { Diagnostics } from './diagnostics.ts'
-import { isSystemdKey } from './host/systemd-keys.ts'
-import { explainMissingColumn, instanceSettings, readJobInstance } from './job-instance.ts'
-import { keyRefusal } from './keys.ts'
-import { withCurrentKeyNames, reasonIgnored } from './ignored-keys.ts'
-import { wordBudget } from './budget.ts'
+import { Diagnostics } from './syntax/diagnostics.ts'
+import { isSystemdKey } from './sections/systemd-keys.ts'
+import { explainMissingColumn, instanceSettings, readJobInstance } from './sections/job-instance.ts'
+import { keyRefusal } from './sections/keys.ts'
+import { withCurrentKeyNames, reasonIgnored } from './sections/ignored-keys.ts'
+import { wordBudget } from './syntax/budget.ts'
 import { parseUnitName, unitTypeOf } from './names.ts'
-import { parseOptions } from './options.ts'
-import { readPlacement } from './placement.ts'
-import type { RunLine } from './docker-run.ts'
+import { parseOptions } from './syntax/options.ts'
+import { readPlacement } from './sections/placement.ts'
+import type { RunLine } from './docker/run.ts'
 import {
   checkStartFirst,
   readChoice,
@@ -23,18 +23,18 @@ import {
   readOrderScope,
   readStartConditions,
   readUpdateRule,
-} from './group.ts'
-import { readClusterSocket, readForwardedPorts, readOverlay } from './overlay.ts'
-import { readExclusions } from './exclusions.ts'
-import { readFencing } from './fencing.ts'
+} from './sections/group.ts'
+import { readClusterSocket, readForwardedPorts, readOverlay } from './sections/overlay.ts'
+import { readExclusions } from './sections/exclusions.ts'
+import { readFencing } from './sections/fencing.ts'
 import {
   nameKeyOfFlag,
   hasContainerSection,
   readContainerSection,
   refuseQuadletFiles,
   variablesOf,
-} from './quadlet.ts'
-import * as service from './service.ts'
+} from './sections/quadlet.ts'
+import * as service from './sections/service.ts'
 import type {
   ContainerPlan,
   LocatedOption,
@@ -44,9 +44,9 @@ import type {
   UnitOption,
   ContainerUnitSpec,
 } from './types.ts'
-import { refuseImpossibleNames } from './impossible-names.ts'
-import { formatUnexpanded, placeholderReason, placeholders, unknownValue } from './words.ts'
-import type { Resolver } from './words.ts'
+import { refuseImpossibleNames } from './sections/impossible-names.ts'
+import { formatUnexpanded, placeholderReason, placeholders, unknownValue } from './syntax/words.ts'
+import type { Resolver } from './syntax/words.ts'
 
 export interface ParseOptions {
   /** The file name to use in error messages. Default: the unit's name. */

@@ -1,5 +1,5 @@
 /** The host paths and host ports that a container uses. */
-import type { HostConfig } from '../../base/container-spec.ts'
+import type { HostConfig } from '../../base/units/container-spec.ts'
 
 /**
  * The host paths that are bind-mounted into the container. Volumes are managed by the engine: see

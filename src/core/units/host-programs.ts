@@ -2,9 +2,9 @@
  * Handles the commands in `Exec…=` lines that are not `docker` commands, such as `sleep` or `etcdctl`.
  * systemd would run these programs on the machine. A container unit runs none of them: it ignores or refuses each.
  */
-import type { ShellCommand } from './shell.ts'
+import type { ShellCommand } from './syntax/shell.ts'
 import type { UnexpandedText } from './types.ts'
-import { formatUnexpanded } from './words.ts'
+import { formatUnexpanded } from './syntax/words.ts'
 
 /** A program and its arguments. */
 export interface HostCommand {

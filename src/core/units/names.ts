@@ -2,7 +2,7 @@
  * Unit names. The allowed characters and the length are those of fleet's `api/units.go` (after systemd's
  * `unit_name_is_valid`).
  */
-import { utf8 } from '../../base/bytes.ts'
+import { utf8 } from '../../base/encoding/bytes.ts'
 import { unitName } from '../../base/ids.ts'
 import type { ParsedUnitName } from './types.ts'
 

@@ -10,18 +10,18 @@
  * setting: as a flag, as a key of `[Container]`, or with variables. In the other `Exec…=` lines, only `docker network
  * create` needs a rule. The remaining commands only pull images or stop the unit's own container.
  */
-import type { ContainerSpec, HostConfig } from '../../base/container-spec.ts'
+import type { ContainerSpec, HostConfig } from '../../base/units/container-spec.ts'
 import { machineId } from '../../base/ids.ts'
-import { reservedPorts } from '../../base/overlay.ts'
-import { wordBudget } from './budget.ts'
+import { reservedPorts } from '../../base/network/overlay.ts'
+import { wordBudget } from './syntax/budget.ts'
 import { containerFor } from './container.ts'
-import { isUserDefinedNetwork } from './docker-setters.ts'
-import { createdNetworks } from './network-create.ts'
-import { valuesOfKey } from './service.ts'
+import { isUserDefinedNetwork } from './docker/setters.ts'
+import { createdNetworks } from './docker/network-create.ts'
+import { valuesOfKey } from './sections/service.ts'
 import type { ContainerPlan, ContainerResult, LocatedOption, ContainerUnitSpec } from './types.ts'
 import { parseContainerOptions } from './container-unit.ts'
-import { formatUnexpanded, expandValue } from './words.ts'
-import type { Resolver } from './words.ts'
+import { formatUnexpanded, expandValue } from './syntax/words.ts'
+import type { Resolver } from './syntax/words.ts'
 
 interface Effect {
   /** What the setting does. Messages write the setting first, such as `--pid=host`, and then this text. */

@@ -1,17 +1,17 @@
 /** The parsed content of a unit file. All types are plain data that can be stored as JSON. */
-import type { OverlaySettings, ServicePort } from '../../base/overlay.ts'
-import type { BlobMount } from '../../base/blobs.ts'
-import type { ContainerSpec, NetworkSpec } from '../../base/container-spec.ts'
+import type { OverlaySettings, ServicePort } from '../../base/network/overlay.ts'
+import type { BlobMount } from '../../base/units/blobs.ts'
+import type { ContainerSpec, NetworkSpec } from '../../base/units/container-spec.ts'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import type { JobInstance } from '../../base/jobs.ts'
+import type { JobInstance } from '../../base/units/jobs.ts'
 import type {
   PlacementRules,
   OrderScope,
   StartCondition,
   UpdateRule,
-} from '../../base/placement-rules.ts'
-import type { Needs } from '../../base/resources.ts'
+} from '../../base/units/placement-rules.ts'
+import type { Needs } from '../../base/units/resources.ts'
 import type { Feature } from '../records/features.ts'
 import type { SecretUse } from './secret-uses.ts'
 

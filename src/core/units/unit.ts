@@ -3,11 +3,11 @@
  * runs it. `RunAs=` overrides this choice.
  */
 import { parseContainerOptions, type ParseOptions, parseContainerUnit } from './container-unit.ts'
-import { Diagnostics } from './diagnostics.ts'
+import { Diagnostics } from './syntax/diagnostics.ts'
 import { readHostUnit } from './host/host-unit.ts'
 import { parseUnitName, unitTypeOf } from './names.ts'
-import { parseOptions } from './options.ts'
-import { valuesOfKey } from './service.ts'
+import { parseOptions } from './syntax/options.ts'
+import { valuesOfKey } from './sections/service.ts'
 import type { HostUnitSpec, LocatedOption, ParseResult, UnitWarning } from './types.ts'
 
 /** Returns the unit's spec, or all reasons for refusing the file, with their lines. */

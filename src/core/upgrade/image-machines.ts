@@ -1,5 +1,5 @@
 /** Decides which machines are rebooted during a system image upgrade, and what must be true before a reboot. */
-import type { ImageManifest } from '../../base/image-manifest.ts'
+import type { ImageManifest } from '../../base/machines/image-manifest.ts'
 import type { BootFilesRecord, MachineRecord } from '../records/schemas.ts'
 
 export interface RebootRisks {

@@ -10,7 +10,7 @@
  * Profiles name `NAME`. So a machine that reboots by accident before its turn boots the earlier image.
  */
 import { JangadaError } from '../../base/errors.ts'
-import { type ImageManifest, isImageName, rootImageOf } from '../../base/image-manifest.ts'
+import { type ImageManifest, isImageName, rootImageOf } from '../../base/machines/image-manifest.ts'
 import type { MachineRecord } from '../records/schemas.ts'
 import type { Release, UpgradeRecord } from '../records/upgrade-schemas.ts'
 

@@ -1,6 +1,6 @@
 /**
  * Decides which machine gets the new release next. Only one machine at a time restarts its node or reboots, and only while
- * all others are healthy. A machine that fails stops the upgrade (`node/leader/upgrade.ts`).
+ * all others are healthy. A machine that fails stops the upgrade (`node/leader/upgrade/upgrade.ts`).
  *
  * Voters come first, because they check everything that workers write, and an older voter may refuse what a newer
  * worker writes. In a rollback, voters come last for the same reason.

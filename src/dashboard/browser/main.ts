@@ -1,6 +1,6 @@
 /** The script of all pages. It takes over the HTML that the node has rendered, and keeps it up to date. */
 import { h, hydrate, render } from 'preact'
-import { type JsonDelta, withDelta } from '../../base/json-delta.ts'
+import { type JsonDelta, withDelta } from '../../base/encoding/json-delta.ts'
 import type { Screen, View } from '../../node/api/dashboard/views.ts'
 import { App, titleOf } from '../app.ts'
 import type { Browser } from '../context.ts'

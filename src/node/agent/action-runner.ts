@@ -17,7 +17,7 @@ import {
   type StartPhase,
   Starts,
   type StartsOptions,
-} from './starts.ts'
+} from './starts/starts.ts'
 
 /** Pause before the next request to an engine that has failed. */
 const engineDownPauseMs = 500

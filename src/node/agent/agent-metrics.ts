@@ -1,7 +1,7 @@
 /**
  * Metrics of the agent: how often it compares units with containers, and which calls it makes to the engine.
  */
-import type { Containers } from '../../ports/containers.ts'
+import type { Containers } from '../../ports/engine/containers.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 
 /**

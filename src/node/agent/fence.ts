@@ -6,7 +6,7 @@
  */
 import { describeError } from '../../base/errors.ts'
 import type { Generation, MachineId, UnitName } from '../../base/ids.ts'
-import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { deadlines, killAllowanceMs } from '../../core/liveness/deadlines.ts'
 import type {
   FencedContainer,
@@ -18,8 +18,8 @@ import { generationOf, placements } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { PlacementRecord } from '../../core/records/schemas.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
-import type { ContainerFacts } from '../../ports/containers.ts'
-import type { Fencer } from '../../ports/fencer.ts'
+import type { ContainerFacts } from '../../ports/engine/containers.ts'
+import type { Fencer } from '../../ports/host/fencer.ts'
 import type { Log } from '../../ports/log.ts'
 import type { putEvent } from '../cluster-state/events.ts'
 import { readRecord } from '../cluster-state/record-access.ts'

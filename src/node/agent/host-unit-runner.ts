@@ -1,10 +1,10 @@
 /** Follows the host units in the machine's systemd, and carries out the actions of `core/reconcile/host-units.ts`. */
 import { assertNever } from '../../base/assert.ts'
-import { toHex, utf8 } from '../../base/bytes.ts'
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
-import { fenceSliceOf, hostUnitLabel, type InstalledHostUnit } from '../../base/host-units.ts'
-import { sameJson } from '../../base/same-json.ts'
-import { sha1 } from '../../base/sha1.ts'
+import { fenceSliceOf, hostUnitLabel, type InstalledHostUnit } from '../../base/units/host-units.ts'
+import { sameJson } from '../../base/encoding/same-json.ts'
+import { sha1 } from '../../base/encoding/sha1.ts'
 import type { GuardedContainer } from '../../core/liveness/fencer.ts'
 import { isRunning } from '../../core/reconcile/history.ts'
 import {
@@ -24,7 +24,7 @@ import { installedFile, requiredUnits } from '../../core/units/host/installed-fi
 import { unitTypeOf } from '../../core/units/names.ts'
 import type { HostUnitSpec } from '../../core/units/types.ts'
 import { sleep, type Timer } from '../../ports/clock.ts'
-import type { ContainerFacts } from '../../ports/containers.ts'
+import type { ContainerFacts } from '../../ports/engine/containers.ts'
 import type { AgentOptions } from './agent-options.ts'
 import { type Fence, StartNotAllowed } from './fence.ts'
 import { hostDependencyRules, type PlacedUnits } from './placed-units.ts'

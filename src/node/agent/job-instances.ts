@@ -3,12 +3,17 @@
  * results to the leader. The container and its directory stay until the leader has stored the result and deleted the
  * unit. So a restarted agent can send the report again.
  */
-import type { ContainerSpec } from '../../base/container-spec.ts'
+import type { ContainerSpec } from '../../base/units/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
-import { instanceStateHoldMs, jobLimits, resultsPath, startFailurePrefix } from '../../base/jobs.ts'
-import { LastLines } from '../../base/output-lines.ts'
-import { cutText } from '../../base/text.ts'
+import {
+  instanceStateHoldMs,
+  jobLimits,
+  resultsPath,
+  startFailurePrefix,
+} from '../../base/units/jobs.ts'
+import { LastLines } from '../../base/logs/output-lines.ts'
+import { cutText } from '../../base/text/text.ts'
 import type { InstanceReport } from '../../core/jobs/results.ts'
 import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import { isRunning } from '../../core/reconcile/history.ts'
@@ -25,12 +30,12 @@ import type {
   RunResult,
   UnitHistory,
 } from '../../core/reconcile/types.ts'
-import { instanceVariables } from '../../core/units/job-instance.ts'
+import { instanceVariables } from '../../core/units/sections/job-instance.ts'
 import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import type { ContainerFacts, Containers } from '../../ports/containers.ts'
+import type { ContainerFacts, Containers } from '../../ports/engine/containers.ts'
 import type { Log } from '../../ports/log.ts'
-import type { ResultDirectories } from '../../ports/result-directories.ts'
+import type { ResultDirectories } from '../../ports/files/result-directories.ts'
 
 /** How often the agent checks the size of a running instance's results. */
 const checkEveryMs = 2000

@@ -4,8 +4,8 @@
  */
 import { isOutdated, nameServersOf } from '../../core/conditions/name-servers-outdated.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
-import type { ContainerFacts, EngineInfo } from '../../ports/containers.ts'
-import type { Host } from '../../ports/host.ts'
+import type { ContainerFacts, EngineInfo } from '../../ports/engine/containers.ts'
+import type { Host } from '../../ports/host/host.ts'
 
 /** Ample for three name servers and a few search domains. */
 const fileBytesMax = 65_536

@@ -2,18 +2,18 @@
  * Builds the request body with which the engine creates the container of a unit: reads the environment files,
  * and adds labels and variables.
  */
-import { blobOfImage } from '../../base/blobs.ts'
-import type { ContainerSpec } from '../../base/container-spec.ts'
+import { blobOfImage } from '../../base/units/blobs.ts'
+import type { ContainerSpec } from '../../base/units/container-spec.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
 import { givenNameLabel, jobLabel, writeLabels } from '../../core/reconcile/labels.ts'
 import type { Action } from '../../core/reconcile/types.ts'
 import { containerFor } from '../../core/units/container.ts'
-import { containerInMode } from '../../core/units/docker-setters.ts'
-import { environmentFileBytesMax } from '../../core/units/environment.ts'
+import { containerInMode } from '../../core/units/docker/setters.ts'
+import { environmentFileBytesMax } from '../../core/units/syntax/environment.ts'
 import { redactValues } from '../../core/units/redaction.ts'
 import type { ContainerResult, ContainerUnitSpec } from '../../core/units/types.ts'
-import type { Host } from '../../ports/host.ts'
+import type { Host } from '../../ports/host/host.ts'
 
 /**
  * Maximum length of a chain of environment files, in which a variable from one file is part of the next file's name.

@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { alertOf } from '../../core/alerts/evaluate.ts'
 import { sleep } from '../../ports/clock.ts'
-import { type SendResult, sendTimeoutMs } from '../../ports/notifier.ts'
+import { type SendResult, sendTimeoutMs } from '../../ports/network/notifier.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
 import type { AlertSources } from '../leader/leader-controllers.ts'
 import { checker } from '../replica/wire-schemas.ts'

@@ -4,7 +4,7 @@
  * there. Delivery is at least once: a notification is repeated if the receiver's response is lost, or if the term ends
  * between the response and the record of it.
  */
-import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
 import { retryPauseMs } from '../../core/alerts/retry.ts'
 import type {
@@ -16,7 +16,7 @@ import { deliveries, notifications, receivers } from '../../core/records/keyspac
 import type { Stored } from '../../core/records/record.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
-import type { SendResult } from '../../ports/notifier.ts'
+import type { SendResult } from '../../ports/network/notifier.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readRecord, unchanged } from '../cluster-state/record-access.ts'

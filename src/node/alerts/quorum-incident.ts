@@ -1,12 +1,12 @@
 /** Reads and writes `quorum-alert.json` in the state directory: the last loss of the quorum that this voter has seen. */
 import * as Type from 'typebox'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import type { ClusterId } from '../../base/ids.ts'
 import { alertSchema } from '../../core/records/alert-schemas.ts'
 import { text, timeMs, version } from '../../core/records/fields.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import { type Disk, replaceFile } from '../../ports/disk.ts'
+import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import { checker } from '../replica/wire-schemas.ts'
 

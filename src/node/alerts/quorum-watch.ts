@@ -3,7 +3,7 @@
  * the notifications itself, to the receivers in its own copy of the store. The store accepts no writes without a
  * quorum. So every voter that survives sends an alert of its own, and keeps it in its state directory.
  */
-import { toHex } from '../../base/bytes.ts'
+import { toHex } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import { quorumLost, quorumLostOn } from '../../core/alerts/cluster-rules.ts'
 import { alertOf, keepFiringMs } from '../../core/alerts/evaluate.ts'
@@ -12,7 +12,7 @@ import type { AlertRecord, NotificationRecord } from '../../core/records/alert-s
 import { receivers } from '../../core/records/keyspace.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
-import type { SendResult } from '../../ports/notifier.ts'
+import type { SendResult } from '../../ports/network/notifier.ts'
 import { reportAction } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'

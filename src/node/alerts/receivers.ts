@@ -3,7 +3,7 @@
  * sealed to the CA's key, like the credentials of registries: any node can store them, and only a voter can open them.
  */
 import * as Type from 'typebox'
-import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/bytes.ts'
+import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ReceiverRecord } from '../../core/records/alert-schemas.ts'
 import { deliveries, receivers } from '../../core/records/keyspace.ts'

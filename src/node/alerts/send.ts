@@ -1,13 +1,13 @@
 /** Sends one notification to one receiver, once. */
 import { assertNever } from '../../base/assert.ts'
-import { toHex } from '../../base/bytes.ts'
+import { toHex } from '../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../base/errors.ts'
 import { alertmanagerPayload, emailContent, slackPayload } from '../../core/alerts/formats.ts'
 import type { NotificationRecord, ReceiverRecord } from '../../core/records/alert-schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Metrics } from '../../ports/metrics.ts'
-import type { Notifier, SendResult } from '../../ports/notifier.ts'
+import type { Notifier, SendResult } from '../../ports/network/notifier.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { openReceiver } from './receivers.ts'
 

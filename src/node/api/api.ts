@@ -50,8 +50,8 @@ import { codedError, notFound } from './errors.ts'
 import { dashboardRoutes } from './dashboard/routes.ts'
 import { fleetApi } from './fleet/fleet.ts'
 import type { ApiClient, Caller, RouteGroup, RoutePermissions } from './route.ts'
-import { upToDateMs } from '../replica/freshness-check.ts'
-import { RecentCopy } from '../replica/recent-copy.ts'
+import { upToDateMs } from '../replica/store/freshness-check.ts'
+import { RecentCopy } from '../replica/store/recent-copy.ts'
 import { OpenRequests } from './open-requests.ts'
 import { errorResponseSchema } from './error-responses.ts'
 import { openApiRoute } from './openapi/openapi.ts'
@@ -63,7 +63,7 @@ export type { RouteGroup } from './route.ts'
 
 export interface Api {
   /**
-   * The group with the longest prefix comes last: `platform/http-app.ts` answers an error with the
+   * The group with the longest prefix comes last: `platform/http/app.ts` answers an error with the
    * last group whose prefix matches.
    */
   readonly groups: readonly RouteGroup[]

@@ -5,7 +5,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Author } from '../../base/author.ts'
 import { type ErrorCode, isJangadaError } from '../../base/errors.ts'
-import { cutText } from '../../base/text.ts'
+import { cutText } from '../../base/text/text.ts'
 import { parseBearer } from '../../core/trust/token-text.ts'
 import type { AuditEntry } from '../audit/audit-entry.ts'
 import { enrolPath, isEnrolRequest } from '../enrol/messages.ts'

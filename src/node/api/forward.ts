@@ -5,9 +5,9 @@
  * worker. Below, "voter" also means a standby.
  */
 import * as Type from 'typebox'
-import { concat, toHex, utf8 } from '../../base/bytes.ts'
+import { concat, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { cutText } from '../../base/text.ts'
+import { cutText } from '../../base/text/text.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'

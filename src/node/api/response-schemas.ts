@@ -4,7 +4,7 @@
  */
 import * as Type from 'typebox'
 import { authorKinds } from '../../base/author.ts'
-import { plainReasons } from '../../base/overlay.ts'
+import { plainReasons } from '../../base/network/overlay.ts'
 import * as records from '../../core/records/schemas.ts'
 import { boolean, component, fieldsOf, flag, integer, list, map } from './fields.ts'
 import { number, oneOf, string, strings, time } from './fields.ts'

@@ -1,5 +1,5 @@
 /**
- * A route of the HTTP API as plain data. `platform/http-app.ts` registers the routes with fastify, and the
+ * A route of the HTTP API as plain data. `platform/http/app.ts` registers the routes with fastify, and the
  * simulation calls them without a server. A handler has the form of fastify's handlers: it returns the response body,
  * or throws. It uses only the part of fastify's request and reply that is declared here.
  */
@@ -7,7 +7,7 @@ import type { Static, TSchema } from 'typebox'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { TokenRecord } from '../../core/records/schemas.ts'
 import type { ApiScope } from '../../core/trust/token-check.ts'
-import type { PeerIdentity } from '../../ports/streams.ts'
+import type { PeerIdentity } from '../../ports/network/streams.ts'
 import type { BodyOf, Responses } from './responses.ts'
 
 export type ApiListener =

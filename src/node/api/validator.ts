@@ -4,7 +4,7 @@
  */
 import type { Static, TSchema } from 'typebox'
 import { Compile, type Validator } from 'typebox/compile'
-import { plainTextPattern } from '../../base/control-characters.ts'
+import { plainTextPattern } from '../../base/text/control-characters.ts'
 import type { JangadaError } from '../../base/errors.ts'
 import { badRequest } from './errors.ts'
 

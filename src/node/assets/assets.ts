@@ -6,19 +6,19 @@
  * is written after all its files. So every file and image that can be found is complete.
  */
 import { assert } from '../../base/assert.ts'
-import { fromUtf8, concat, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, concat, utf8 } from '../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import {
   isImageName,
   isSha256,
   manifestBytesMax,
   parseImageManifest,
-} from '../../base/image-manifest.ts'
-import type { ImageFile, ImageManifest } from '../../base/image-manifest.ts'
-import type { ArchiveEntry, Unpack } from '../../ports/archive.ts'
+} from '../../base/machines/image-manifest.ts'
+import type { ImageFile, ImageManifest } from '../../base/machines/image-manifest.ts'
+import type { ArchiveEntry, Unpack } from '../../ports/files/archive.ts'
 import type { NewSha256, Sha256 } from '../../ports/digest.ts'
-import { DiskError, replaceFile } from '../../ports/disk.ts'
-import type { Disk, DiskFile } from '../../ports/disk.ts'
+import { DiskError, replaceFile } from '../../ports/files/disk.ts'
+import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import { SharedChunks } from './shared-chunks.ts'
 import { chunkBytesMax, streamFile } from './stream-file.ts'
 import type { ByteRange, FileStream } from './stream-file.ts'

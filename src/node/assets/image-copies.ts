@@ -6,10 +6,10 @@
  * versions.
  */
 import * as Type from 'typebox'
-import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
-import { type ImageFile, imageFileBytesMax } from '../../base/image-manifest.ts'
+import { type ImageFile, imageFileBytesMax } from '../../base/machines/image-manifest.ts'
 import {
   hasFile,
   partitionUnusedFiles,

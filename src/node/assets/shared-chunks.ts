@@ -3,7 +3,7 @@
  * Machines that are switched on together download the same files at the same time. Reading a chunk from the disk costs
  * several times as much CPU time as sending it, so concurrent readers share the chunks that they read.
  */
-import type { DiskFile } from '../../ports/disk.ts'
+import type { DiskFile } from '../../ports/files/disk.ts'
 
 type Reader = Pick<DiskFile, 'read' | 'close'>
 

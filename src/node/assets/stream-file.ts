@@ -1,7 +1,7 @@
 /** Streams a file of a disk, or a part of it, in bounded chunks. */
 import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
-import type { Disk, DiskFile } from '../../ports/disk.ts'
+import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import type { SharedChunks } from './shared-chunks.ts'
 
 /**

@@ -5,10 +5,10 @@
  * Requests without a verified sender cannot displace other entries: they have a quota of their own, and
  * repeated requests are counted, not listed.
  */
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
-import { type Disk, DiskError, replaceFile } from '../../ports/disk.ts'
+import { type Disk, DiskError, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import {
   type AuditEntry,

@@ -4,11 +4,11 @@
  * this process. The disk is synced `syncAfterMs` later, so that API requests wait only for the sync of the
  * store.
  */
-import { concat, fromUtf8, utf8 } from '../../base/bytes.ts'
-import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { concat, fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
-import { type Disk, DiskError, type DiskFile } from '../../ports/disk.ts'
+import { type Disk, DiskError, type DiskFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 
 const filesMax = 4

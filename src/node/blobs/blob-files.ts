@@ -3,9 +3,9 @@
  * blob that can be found is complete.
  */
 import { JangadaError } from '../../base/errors.ts'
-import { isSha256 } from '../../base/image-manifest.ts'
+import { isSha256 } from '../../base/machines/image-manifest.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
-import type { Disk, DiskFile } from '../../ports/disk.ts'
+import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import { streamFile } from '../assets/stream-file.ts'
 
 const directory = 'blobs'

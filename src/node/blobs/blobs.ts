@@ -12,7 +12,7 @@
  */
 import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
-import { KeyedQueues } from '../../base/keyed-queues.ts'
+import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
 import type { JobPackRecord, JobSpec } from '../../core/records/job-schemas.ts'
 import {
@@ -25,9 +25,9 @@ import {
 } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
-import type { Disk } from '../../ports/disk.ts'
+import type { Disk } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
-import type { PeerIdentity } from '../../ports/streams.ts'
+import type { PeerIdentity } from '../../ports/network/streams.ts'
 import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
 import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'

@@ -1,7 +1,7 @@
 /** Builds an image on this machine's engine, from a build context in a blob, and stores the image as a blob. */
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
-import type { BuildOptions, ImageArchives } from '../../ports/blobs.ts'
-import type { Images, PullLimits } from '../../ports/images.ts'
+import type { BuildOptions, ImageArchives } from '../../ports/files/blobs.ts'
+import type { Images, PullLimits } from '../../ports/engine/images.ts'
 import type { Blobs } from './blobs.ts'
 
 /** Kept low because builds compete for CPU with the local member and with units. */

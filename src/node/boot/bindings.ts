@@ -4,10 +4,10 @@
  */
 import type { Binding } from '../../core/netboot/dhcp/link.ts'
 import type { Mac, Uuid } from '../../core/netboot/hardware.ts'
-import type { Ipv4, Subnet } from '../../base/ipv4.ts'
+import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 import type { Profile } from '../../core/netboot/profiles/profile.ts'
 import type { SubnetSettings } from '../../core/netboot/subnet-settings.ts'
-import type { Link } from '../../ports/datagrams.ts'
+import type { Link } from '../../ports/network/datagrams.ts'
 
 /** A subnet on which this cluster serves DHCP. */
 export interface ServedSubnet extends Subnet {

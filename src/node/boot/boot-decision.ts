@@ -1,9 +1,13 @@
 /** Decides what a machine does when it asks a boot node for its script. `http.ts` renders the decision for the loader. */
 import { assertPresent } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
-import type { ImageFile, imageFileNames, ImageManifest } from '../../base/image-manifest.ts'
-import { formatIpv4 } from '../../base/ipv4.ts'
-import type { Ipv4, Subnet } from '../../base/ipv4.ts'
+import type {
+  ImageFile,
+  imageFileNames,
+  ImageManifest,
+} from '../../base/machines/image-manifest.ts'
+import { formatIpv4 } from '../../base/network/ipv4.ts'
+import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 import type { NonceRequest } from '../../core/netboot/nonce.ts'
 import type {
   AfterWait,

@@ -1,10 +1,10 @@
 /** Serves network boot on this node's boot links: DHCP, TFTP and the routes for plain HTTP. */
-import { utf8 } from '../../base/bytes.ts'
+import { utf8 } from '../../base/encoding/bytes.ts'
 import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
 import type { NonceRequest } from '../../core/netboot/nonce.ts'
 import { renderGrubConfig } from '../../core/netboot/scripts/grub.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { Datagrams } from '../../ports/datagrams.ts'
+import type { Datagrams } from '../../ports/network/datagrams.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import type { NodeBinary } from '../assets/image-copies.ts'

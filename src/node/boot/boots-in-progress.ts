@@ -4,7 +4,7 @@
  * A boot begins when DHCP receives a DISCOVER from firmware or iPXE. `findClientSubnet` accepts a DISCOVER only
  * from 0.0.0.0, so it comes from a link of this node, or from a relay that an operator has listed. A container cannot
  * send a DISCOVER on behalf of its machine, because its packets leave the machine with the machine's address, and because
- * machines keep their containers away from relays (`platform/container-firewall.ts`).
+ * machines keep their containers away from relays (`platform/network/container-firewall.ts`).
  *
  * A boot ends when the machine enrols or registers, because containers may run on it from then on. Otherwise
  * a container could get a nonce, which is issued for the address that it shares with its machine, and could
@@ -18,7 +18,7 @@
  */
 import type { DhcpMode } from '../../core/netboot/dhcp/link.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
-import type { Ipv4 } from '../../base/ipv4.ts'
+import type { Ipv4 } from '../../base/network/ipv4.ts'
 import { nonceLifetimeSeconds } from '../../core/netboot/nonce.ts'
 import { admissions, machines } from '../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'

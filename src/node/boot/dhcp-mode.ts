@@ -10,10 +10,10 @@ import {
 } from '../../core/netboot/dhcp/probe.ts'
 import { clientPort, serverPort } from '../../core/netboot/dhcp/reply.ts'
 import { type Mac, parseMac } from '../../core/netboot/hardware.ts'
-import { formatIpv4, parseIpv4 } from '../../base/ipv4.ts'
-import type { Ipv4, Subnet } from '../../base/ipv4.ts'
+import { formatIpv4, parseIpv4 } from '../../base/network/ipv4.ts'
+import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import type { Datagrams, Endpoint } from '../../ports/datagrams.ts'
+import type { Datagrams, Endpoint } from '../../ports/network/datagrams.ts'
 import type { BootLink } from './bindings.ts'
 import type { KnownServers } from './known-servers.ts'
 

@@ -4,12 +4,12 @@
  * a restart must not resolve the alert about a foreign server.
  */
 import * as Type from 'typebox'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
-import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
-import { formatSubnet, type Subnet } from '../../base/ipv4.ts'
+import { formatSubnet, type Subnet } from '../../base/network/ipv4.ts'
 import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
-import { type Disk, replaceFile } from '../../ports/disk.ts'
+import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import { checker } from '../replica/wire-schemas.ts'
 

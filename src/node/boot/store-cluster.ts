@@ -1,7 +1,13 @@
 /** The facts about the cluster that the boot server (`bootd.ts`) needs, kept up to date from the store. */
 import { bootDrivesOf } from '../../core/disks/boot-drives.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
-import { isHostIn, parseIpv4, parseSubnet, type Ipv4, type Subnet } from '../../base/ipv4.ts'
+import {
+  isHostIn,
+  parseIpv4,
+  parseSubnet,
+  type Ipv4,
+  type Subnet,
+} from '../../base/network/ipv4.ts'
 import { profileInForce } from '../../core/netboot/profiles/profile.ts'
 import { admissions, bootFiles, machines } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'

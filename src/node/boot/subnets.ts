@@ -1,6 +1,6 @@
 /** The DHCP settings of subnets, kept up to date from the store. */
-import { formatSubnet, parseSubnet } from '../../base/ipv4.ts'
-import type { Ipv4, Subnet } from '../../base/ipv4.ts'
+import { formatSubnet, parseSubnet } from '../../base/network/ipv4.ts'
+import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 import { effectiveSettings } from '../../core/netboot/subnet-settings.ts'
 import type { NodeNetwork, SubnetSettings } from '../../core/netboot/subnet-settings.ts'
 import { subnets } from '../../core/records/keyspace.ts'

@@ -1,8 +1,8 @@
 /** TFTP on one link: serves the loaders that firmware fetches before it can use HTTP. */
 import { assertNever, assertPresent } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
-import { sameJson } from '../../base/same-json.ts'
-import { isHostIn, parseIpv4 } from '../../base/ipv4.ts'
+import { sameJson } from '../../base/encoding/same-json.ts'
+import { isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
 import { negotiateOptions, allowedName } from '../../core/netboot/tftp/options.ts'
 import { decodeTftp, encodeError, errorCode } from '../../core/netboot/tftp/packet.ts'
 import type { ReadRequest } from '../../core/netboot/tftp/packet.ts'
@@ -14,7 +14,7 @@ import type {
   DatagramSocket,
   Datagrams,
   Endpoint,
-} from '../../ports/datagrams.ts'
+} from '../../ports/network/datagrams.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import type { Bindings, BootLink, RelayedSubnet } from './bindings.ts'

@@ -1,10 +1,10 @@
 /** Sends Wake-on-LAN packets on the links of this node. */
 import * as Type from 'typebox'
 import { parseMac } from '../../core/netboot/hardware.ts'
-import { isHostIn, parseIpv4 } from '../../base/ipv4.ts'
+import { isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
 import { magicPacket } from '../../core/netboot/wake.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import type { Datagrams, Link } from '../../ports/datagrams.ts'
+import type { Datagrams, Link } from '../../ports/network/datagrams.ts'
 import { checker } from '../replica/wire-schemas.ts'
 
 /** The port for Wake-on-LAN by convention. Network cards look only at the content of the packet. */

@@ -1,6 +1,6 @@
 /** Writes, reads and follows the cluster's events. */
 import type { Author } from '../../base/author.ts'
-import { toHex } from '../../base/bytes.ts'
+import { toHex } from '../../base/encoding/bytes.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
 import type { EventMatcher } from '../../core/records/event-filter.ts'

@@ -1,6 +1,6 @@
 /** Reads and renames the versions of a system image (`core/upgrade/image-versions.ts`). */
 import { isJangadaError } from '../../base/errors.ts'
-import { type ImageManifest, parseImageManifest } from '../../base/image-manifest.ts'
+import { type ImageManifest, parseImageManifest } from '../../base/machines/image-manifest.ts'
 import { admissions, machines, systemImages, upgrades } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { SystemImageRecord } from '../../core/records/schemas.ts'

@@ -12,7 +12,7 @@ import {
 } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { AdmissionRecord, MachineRecord, PlacementRecord } from '../../core/records/schemas.ts'
-import { confirmOffCommand } from '../../base/machine-argument.ts'
+import { confirmOffCommand } from '../../base/machines/argument.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { type EventWriter, putEvent } from './events.ts'
 import { listRecords } from './follow.ts'

@@ -1,6 +1,6 @@
 /** Records of one kind, kept up to date by `follow`. */
 import type { Revision } from '../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { RangeCopy } from './follow.ts'

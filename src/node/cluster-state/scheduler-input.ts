@@ -6,8 +6,8 @@
  * Invariant: the converted data differs from the records only where `#changed` lists a change.
  */
 import { machineId, unitName } from '../../base/ids.ts'
-import { Pairs } from '../../base/pairs.ts'
-import { forEachYielding } from '../../base/parts.ts'
+import { Pairs } from '../../base/collections/pairs.ts'
+import { forEachYielding } from '../../base/concurrency/parts.ts'
 import type { Changes } from '../../core/placement/scheduler.ts'
 import type { Decision } from '../../core/placement/decisions.ts'
 import type {

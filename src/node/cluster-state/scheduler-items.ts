@@ -9,8 +9,8 @@ import type {
   UnitRecord,
 } from '../../core/records/schemas.ts'
 import { crashesOf } from '../../core/placement/constraints/crash-loop.ts'
-import { defaultPlacementRules } from '../../base/placement-rules.ts'
-import { needsOfEndedUnit, noNeeds } from '../../base/resources.ts'
+import { defaultPlacementRules } from '../../base/units/placement-rules.ts'
+import { needsOfEndedUnit, noNeeds } from '../../base/units/resources.ts'
 import type {
   SchedulerMachine,
   SchedulerPlacement,

@@ -6,7 +6,7 @@
  * from `grubenv`, then written, and then named again. So a power cut at any time leaves a bootable disk.
  */
 import { assert } from '../../base/assert.ts'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import {
   type BootState,
@@ -17,7 +17,7 @@ import {
 } from '../../core/disk-boot/boot-state.ts'
 import { archiveFrame, slotConfig, slotFiles, type SlotVersion } from '../../core/disk-boot/slot.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
-import type { Disk, DiskFile } from '../../ports/disk.ts'
+import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import type { FileStream } from '../assets/stream-file.ts'
 
 const stateFile = 'grubenv'

@@ -1,5 +1,9 @@
 /** The system images that a machine may store in its boot slots. */
-import { type ImageFile, type ImageManifest, rootImageOf } from '../../base/image-manifest.ts'
+import {
+  type ImageFile,
+  type ImageManifest,
+  rootImageOf,
+} from '../../base/machines/image-manifest.ts'
 import { admissions, machines, profiles, systemImages } from '../../core/records/keyspace.ts'
 import type { Assets } from '../assets/assets.ts'
 import type { FileStream } from '../assets/stream-file.ts'

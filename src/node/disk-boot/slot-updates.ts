@@ -7,7 +7,7 @@
  */
 import { assertPresent } from '../../base/assert.ts'
 import { isJangadaError } from '../../base/errors.ts'
-import type { ImageFile } from '../../base/image-manifest.ts'
+import type { ImageFile } from '../../base/machines/image-manifest.ts'
 import type { SlotVersion } from '../../core/disk-boot/slot.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'

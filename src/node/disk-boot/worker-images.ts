@@ -10,7 +10,7 @@ import {
   manifestBytesMax,
   parseImageManifest,
   rootImageOf,
-} from '../../base/image-manifest.ts'
+} from '../../base/machines/image-manifest.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
 import { admissions, bootFiles, machines } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'

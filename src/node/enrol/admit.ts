@@ -1,7 +1,7 @@
 /** The operator's part of admission: lists, approves and refuses pending machines. */
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
-import type { RoleCeiling } from '../../base/role-ceiling.ts'
+import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import { admissions, clusterSettings, machines } from '../../core/records/keyspace.ts'
 import { adviseOnDisks, eraseCommand, permissionFor } from '../../core/disks/decide-disk.ts'
 import type { AdmissionRecord, DiskPermission } from '../../core/records/schemas.ts'

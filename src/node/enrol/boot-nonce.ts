@@ -3,10 +3,10 @@
  * script. Only voters have the key for nonces. Other boot nodes send the call `boot.nonce` to a voter for
  * each script.
  */
-import { toHex, utf8 } from '../../base/bytes.ts'
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { parseMac, parseUuid } from '../../core/netboot/hardware.ts'
-import { formatIpv4, parseIpv4 } from '../../base/ipv4.ts'
+import { formatIpv4, parseIpv4 } from '../../base/network/ipv4.ts'
 import { makeNonce, type NonceRequest, readNonce, verifyNonce } from '../../core/netboot/nonce.ts'
 import { bindingsByAddress, nonces } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'

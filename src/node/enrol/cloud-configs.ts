@@ -3,7 +3,7 @@
  * with its admission, over TLS. So neither other hosts on the boot link nor containers can read it.
  */
 import * as Type from 'typebox'
-import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/bytes.ts'
+import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
 import type { ProfileChoice } from '../../core/netboot/profiles/profile.ts'
 import { caCertificate, cloudConfigs } from '../../core/records/keyspace.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'

@@ -3,11 +3,11 @@
  * and a certificate request. One guarded transaction spends the proof and lists the machine's key. Only
  * then is the certificate signed. The node that handles the request must hold the CA's key.
  */
-import { toBase64 } from '../../base/bytes.ts'
+import { toBase64 } from '../../base/encoding/bytes.ts'
 import { assertNever } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
-import { sameJson } from '../../base/same-json.ts'
+import { sameJson } from '../../base/encoding/same-json.ts'
 import {
   type Profile,
   type ProfileChoice,

@@ -1,12 +1,12 @@
 /** `hardware.json`: the hardware that the state directory belongs to. */
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
 import { hardwareOf, isOtherHardware } from '../../core/trust/hardware.ts'
 import type { HardwareFacts } from '../../core/trust/machine-id.ts'
-import { type Disk, replaceFile } from '../../ports/disk.ts'
+import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 import { compileLazily } from './messages.ts'
 
 const hardwarePath = 'hardware.json'

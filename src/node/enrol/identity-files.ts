@@ -2,7 +2,7 @@
  * A machine's identity on its own disk. Only root may read the directory (`Disk` creates files with mode 0600),
  * because one of these files is the private key, and the key is the identity.
  */
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import {
   clusterId,
@@ -14,7 +14,7 @@ import {
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
 import type { Crypto, KeyPair } from '../../ports/crypto.ts'
-import { replaceFile, type Disk } from '../../ports/disk.ts'
+import { replaceFile, type Disk } from '../../ports/files/disk.ts'
 import { compileLazily, peerSchema, type Peer } from './messages.ts'
 
 export interface IdentityFiles {

@@ -1,5 +1,5 @@
 /** `jangada init`: creates everything that a new cluster needs before its first log entry. */
-import { toBase64, toHex } from '../../base/bytes.ts'
+import { toBase64, toHex } from '../../base/encoding/bytes.ts'
 import { clusterId, type ClusterId, type MachineId } from '../../base/ids.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { AdmissionRecord, ClusterSettingsRecord } from '../../core/records/schemas.ts'

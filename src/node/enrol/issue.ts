@@ -2,14 +2,14 @@
  * Issues certificates. A machine gets a certificate only after the transaction that lists its key has committed.
  */
 import { JangadaError } from '../../base/errors.ts'
-import type { RoleCeiling } from '../../base/role-ceiling.ts'
+import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import { machineId as toMachineId, type ClusterId, type MachineId } from '../../base/ids.ts'
 import { admissions } from '../../core/records/keyspace.ts'
 import { isListedKey } from '../../core/trust/admission.ts'
 import { joinPem } from '../../core/trust/ca.ts'
 import { alternativeNames, certificateLifetime } from '../../core/trust/certificate.ts'
 import type { Crypto } from '../../ports/crypto.ts'
-import type { PeerIdentity } from '../../ports/streams.ts'
+import type { PeerIdentity } from '../../ports/network/streams.ts'
 import { readRecord } from '../cluster-state/record-access.ts'
 import type { ClusterCa } from './ca.ts'
 import type { EnrolContext } from './context.ts'

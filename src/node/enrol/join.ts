@@ -4,7 +4,7 @@
  * proof only to a server whose CA matches the pin (`ports/PinnedHttps`), and checks the response before it
  * stores anything. A machine that must wait repeats its request.
  */
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { errorCodes, isJangadaError, JangadaError, type ErrorCode } from '../../base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../base/ids.ts'
 import type { DiskPermission } from '../../core/records/schemas.ts'
@@ -14,7 +14,7 @@ import { parseToken } from '../../core/trust/token-text.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Crypto, KeyPair } from '../../ports/crypto.ts'
 import type { Entropy } from '../../ports/entropy.ts'
-import type { PinnedHttps, PinnedResponse, PinnedTarget } from '../../ports/pinned-https.ts'
+import type { PinnedHttps, PinnedResponse, PinnedTarget } from '../../ports/network/pinned-https.ts'
 import type { IdentityFiles } from './identity-files.ts'
 import {
   enrolBodyBytesMax,

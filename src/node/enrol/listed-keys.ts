@@ -8,11 +8,11 @@
  * while the local records are stale, the CA's signature (which the handshake checks) is enough for an
  * unknown key. A key that is known to be removed stays refused even then.
  */
-import type { RoleCeiling } from '../../base/role-ceiling.ts'
+import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import { admissions } from '../../core/records/keyspace.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import { isListedKey } from '../../core/trust/admission.ts'
-import type { KeyStatus, PeerIdentity } from '../../ports/streams.ts'
+import type { KeyStatus, PeerIdentity } from '../../ports/network/streams.ts'
 import type { RangeCopy } from '../cluster-state/follow.ts'
 
 /**

@@ -1,7 +1,7 @@
 /** The messages between a joining machine and the cluster, as JSON over TLS. */
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
-import { plainTextPattern } from '../../base/control-characters.ts'
+import { plainTextPattern } from '../../base/text/control-characters.ts'
 import { macPattern } from '../../base/ids.ts'
 import { diskPermissionSchema, disksSchema } from '../../core/records/schemas.ts'
 

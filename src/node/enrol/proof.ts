@@ -1,10 +1,10 @@
 /** Checks a joining machine's proof (a token or a nonce) against the records. */
 import { assert } from '../../base/assert.ts'
-import { toHex, utf8 } from '../../base/bytes.ts'
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import type { MachineId } from '../../base/ids.ts'
-import type { RoleCeiling } from '../../base/role-ceiling.ts'
+import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import { parseUuid, sameMachineUuid } from '../../core/netboot/hardware.ts'
-import { parseIpv4 } from '../../base/ipv4.ts'
+import { parseIpv4 } from '../../base/network/ipv4.ts'
 import { verifyNonce, type NonceClaims } from '../../core/netboot/nonce.ts'
 import { clusterSettings, nonces, tokens } from '../../core/records/keyspace.ts'
 import type { AdmissionRecord, ClusterSettingsRecord } from '../../core/records/schemas.ts'

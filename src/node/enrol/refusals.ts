@@ -8,7 +8,7 @@ import type { EventRecord } from '../../core/records/schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
-import { TokenBucket } from '../../base/token-bucket.ts'
+import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import type { RecordStore } from '../cluster-state/record-access.ts'
 

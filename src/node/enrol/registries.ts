@@ -5,10 +5,10 @@
  * special case.
  */
 import * as Type from 'typebox'
-import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/bytes.ts'
-import { plainTextPattern } from '../../base/control-characters.ts'
+import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
+import { plainTextPattern } from '../../base/text/control-characters.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { dockerHub } from '../../base/registry-name.ts'
+import { dockerHub } from '../../base/units/registry-name.ts'
 import { placements, registries, units } from '../../core/records/keyspace.ts'
 import type { RegistryRecord } from '../../core/records/schemas.ts'
 import { putEvent } from '../cluster-state/events.ts'

@@ -1,6 +1,6 @@
 /** Replaces the CA of the cluster, and encrypts the secrets of units and registries for its new key. */
 import * as Type from 'typebox'
-import { fromBase64, toBase64 } from '../../base/bytes.ts'
+import { fromBase64, toBase64 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import * as fields from '../../core/records/fields.ts'
 import {

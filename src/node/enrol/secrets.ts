@@ -3,7 +3,7 @@
  * The store has one sealed copy for each holder; only holders have them unsealed, in memory.
  */
 import { assert } from '../../base/assert.ts'
-import { concat, fromBase64, fromUtf8, toBase64, utf8 } from '../../base/bytes.ts'
+import { concat, fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { previousCasMax } from '../../base/previous-cas.ts'
 import { machineId as toMachineId, type MachineId } from '../../base/ids.ts'

@@ -2,7 +2,7 @@
  * Creates, lists and checks tokens. The store has only their hashes; the text exists only where it is
  * shown.
  */
-import { fromHex, toHex, utf8 } from '../../base/bytes.ts'
+import { fromHex, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { tokens } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'

@@ -1,7 +1,7 @@
 /** Limits the calls that restricted workers may send to this machine (`core/records/worker-access.ts`). */
 import { JangadaError } from '../../base/errors.ts'
 import { workerCalls } from '../../core/records/worker-access.ts'
-import type { PeerIdentity } from '../../ports/streams.ts'
+import type { PeerIdentity } from '../../ports/network/streams.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
 
 /** Wraps each method so that it checks the sender first. */

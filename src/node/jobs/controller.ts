@@ -1,8 +1,8 @@
 /** The leader's job controller: runs the current round of each job, and removes jobs whose retention time is over. */
-import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
-import { jobNameOf } from '../../base/jobs.ts'
-import { sumOf } from '../../base/sum.ts'
+import { jobNameOf } from '../../base/units/jobs.ts'
+import { sumOf } from '../../base/collections/sum.ts'
 import type { InstanceReport } from '../../core/jobs/results.ts'
 import type { JobRecord, JobStatusRecord } from '../../core/records/job-schemas.ts'
 import * as keyspace from '../../core/records/keyspace.ts'

@@ -1,12 +1,12 @@
 /** Decides how the records of a job change when a user or a schedule asks for it. The caller checks the sender's permissions. */
 import { JangadaError } from '../../base/errors.ts'
-import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../base/jobs.ts'
+import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../base/units/jobs.ts'
 import { startingStatus } from '../../core/jobs/progress.ts'
 import { findColumnsProblem, rowCount } from '../../core/jobs/table.ts'
 import type { JobRecord, JobSpec, JobStatusRecord } from '../../core/records/job-schemas.ts'
 import { jobs, jobStatuses, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import { instanceFile } from '../../core/units/job-instance.ts'
+import { instanceFile } from '../../core/units/sections/job-instance.ts'
 import { type EventWriter, putEvent } from '../cluster-state/events.ts'
 import { listAll } from '../cluster-state/follow.ts'
 import {

@@ -1,5 +1,5 @@
 /** The events about jobs. Instances cause none, because a million of them would displace all other events. */
-import { templateOfJob } from '../../base/jobs.ts'
+import { templateOfJob } from '../../base/units/jobs.ts'
 import type { JobStatusRecord } from '../../core/records/job-schemas.ts'
 import type { NewEvent } from '../cluster-state/events.ts'
 

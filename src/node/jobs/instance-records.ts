@@ -1,7 +1,7 @@
 /** Reads facts about instances from the store that a leader does not have in its memory. */
 import { isJangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
-import { resultLostSubState } from '../../base/jobs.ts'
+import { resultLostSubState } from '../../base/units/jobs.ts'
 import { placements, states } from '../../core/records/keyspace.ts'
 import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'

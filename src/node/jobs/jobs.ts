@@ -1,8 +1,8 @@
 /** Connects the agents of all machines to the job controller, wherever the leader is. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../base/errors.ts'
-import { jobLimits } from '../../base/jobs.ts'
-import { sumOf } from '../../base/sum.ts'
+import { jobLimits } from '../../base/units/jobs.ts'
+import { sumOf } from '../../base/collections/sum.ts'
 import { type InstanceReport, instanceReportSchema } from '../../core/jobs/results.ts'
 import type { JobReports } from '../agent/job-instances.ts'
 import { checker } from '../replica/wire-schemas.ts'

@@ -3,7 +3,7 @@
  * takes its place. That machine may be a restricted worker, which must not read the results of other machines. So it
  * gets the pack encrypted, and only the pack's record has the key.
  */
-import { toHex } from '../../base/bytes.ts'
+import { toHex } from '../../base/encoding/bytes.ts'
 import { chooseSecondCopy } from '../../core/jobs/second-copy.ts'
 import { supportsJobs } from '../../core/records/features.ts'
 import type { JobPackRecord } from '../../core/records/job-schemas.ts'

@@ -2,10 +2,10 @@
  * Collects the outcomes of a job's instances, and stores them as a pack on two machines. The job then records the pack,
  * and only that makes its rows done. One pack is written at a time.
  */
-import { concat } from '../../base/bytes.ts'
+import { concat } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
-import type { JobRow } from '../../base/jobs.ts'
-import { sumOf } from '../../base/sum.ts'
+import type { JobRow } from '../../base/units/jobs.ts'
+import { sumOf } from '../../base/collections/sum.ts'
 import type { Outcome } from '../../core/jobs/results.ts'
 import { isSmallPack, packsToMerge, rowsIn, toRanges } from '../../core/jobs/rows.ts'
 import type { JobPackRecord } from '../../core/records/job-schemas.ts'

@@ -12,9 +12,9 @@ import {
   type JobInstance,
   jobLimits,
   type JobRow,
-} from '../../base/jobs.ts'
-import { sumOf } from '../../base/sum.ts'
-import { cutText } from '../../base/text.ts'
+} from '../../base/units/jobs.ts'
+import { sumOf } from '../../base/collections/sum.ts'
+import { cutText } from '../../base/text/text.ts'
 import { newInstancesAllowed, hasRoomForUnit, StartRate } from '../../core/jobs/pace.ts'
 import { emptyHistory, type Ending, endingOf, withSample } from '../../core/jobs/progress.ts'
 import {
@@ -37,8 +37,8 @@ import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import { textMax, type UnitRecord } from '../../core/records/schemas.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
-import { readJobInstance, rowsJson } from '../../core/units/job-instance.ts'
-import { parseOptions } from '../../core/units/options.ts'
+import { readJobInstance, rowsJson } from '../../core/units/sections/job-instance.ts'
+import { parseOptions } from '../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listAll, listRecords } from '../cluster-state/follow.ts'

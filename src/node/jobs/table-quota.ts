@@ -3,7 +3,7 @@
  * schedules, and the blocks uploaded to this node in the last hour. Every block counts as full, because records do not
  * have the sizes of blocks.
  */
-import { toHex } from '../../base/bytes.ts'
+import { toHex } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { blockBytesMax } from '../../core/jobs/table.ts'
 import { clusterSettings, jobs, schedules } from '../../core/records/keyspace.ts'

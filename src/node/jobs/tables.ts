@@ -1,7 +1,7 @@
 /** Stores the table of a job as blobs, and reads its rows. */
-import { concat, fromUtf8 } from '../../base/bytes.ts'
+import { concat, fromUtf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { jobLimits, type JobRow } from '../../base/jobs.ts'
+import { jobLimits, type JobRow } from '../../base/units/jobs.ts'
 import {
   type Block,
   BlockBuilder,

@@ -9,7 +9,7 @@ import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import { follow, type RangeCopy, type KeyRange } from '../cluster-state/follow.ts'
 import { ChangeTrackingView, RecordView } from '../cluster-state/record-view.ts'
-import type { MemberStore } from '../replica/member-store.ts'
+import type { MemberStore } from '../replica/store/member-store.ts'
 
 export interface ControllerContext {
   readonly store: MemberStore

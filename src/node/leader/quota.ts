@@ -6,7 +6,7 @@ import { describeError } from '../../base/errors.ts'
 import { quotaAlarm } from '../../core/records/keyspace.ts'
 import { sleep } from '../../ports/clock.ts'
 import { putEvent } from '../cluster-state/events.ts'
-import { quotaInMiB } from '../replica/quota-gate.ts'
+import { quotaInMiB } from '../replica/store/quota-gate.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 
 const updateEveryMs = 1000

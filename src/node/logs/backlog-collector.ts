@@ -1,5 +1,5 @@
 /** Collects the past lines from the sources of one request, so that they can be merged by time. */
-import { lastItems } from '../../base/output-lines.ts'
+import { lastItems } from '../../base/logs/output-lines.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Backlog, Emit } from './log-source.ts'
 

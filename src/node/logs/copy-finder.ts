@@ -1,6 +1,6 @@
 /** Finds and reads the copies that members keep of the last log lines of other machines' containers. */
 import { isJangadaError } from '../../base/errors.ts'
-import type { OutputLine } from '../../base/output-lines.ts'
+import type { OutputLine } from '../../base/logs/output-lines.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { CopyEntry, LogAccess } from './messages.ts'
 

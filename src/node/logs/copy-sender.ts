@@ -6,11 +6,11 @@
  * A job may have a million rows. So an instance is copied only when it has run for a while, and its copy is deleted
  * together with its container.
  */
-import { inBatches } from '../../base/batches.ts'
-import { CoalescedTask } from '../../base/coalesced-task.ts'
-import { ConcurrencyLimit } from '../../base/concurrency-limit.ts'
+import { inBatches } from '../../base/collections/batches.ts'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
+import { ConcurrencyLimit } from '../../base/concurrency/limit.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
-import { lastItems, type OutputLine } from '../../base/output-lines.ts'
+import { lastItems, type OutputLine } from '../../base/logs/output-lines.ts'
 import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { CallStream } from '../wire/calls.ts'

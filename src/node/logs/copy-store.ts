@@ -3,10 +3,10 @@
  * never enter the Raft log: `docs/decisions/last-lines-are-copied-to-members.md`.
  */
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import type { OutputLine } from '../../base/output-lines.ts'
-import { cutText } from '../../base/text.ts'
+import type { OutputLine } from '../../base/logs/output-lines.ts'
+import { cutText } from '../../base/text/text.ts'
 import {
   checkLines,
   copiedLinesMax,

@@ -4,7 +4,7 @@
  * most proportional to the size of the expression times the length of the line.
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
-import type { OutputLine } from '../../base/output-lines.ts'
+import type { OutputLine } from '../../base/logs/output-lines.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { LineFilter } from './messages.ts'

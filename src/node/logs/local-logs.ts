@@ -3,8 +3,8 @@
  * engine, so a slow reader costs no memory here and delays nobody else. The reader remembers its position in each
  * run, and can continue from there after any interruption.
  */
-import { inBatches } from '../../base/batches.ts'
-import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { inBatches } from '../../base/collections/batches.ts'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import {
   isSameLine,
@@ -13,8 +13,8 @@ import {
   type OutputLine,
   sizeOfLine,
   sizeOfLines,
-} from '../../base/output-lines.ts'
-import { setNewest } from '../../base/set-newest.ts'
+} from '../../base/logs/output-lines.ts'
+import { setNewest } from '../../base/collections/set-newest.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { BoundedQueue } from './bounded-queue.ts'

@@ -3,8 +3,8 @@
  * merges their lines by time. A machine that fails becomes a notice, and never an error of the request.
  */
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
-import { jobNameOf } from '../../base/jobs.ts'
-import { sizeOfLine } from '../../base/output-lines.ts'
+import { jobNameOf } from '../../base/units/jobs.ts'
+import { sizeOfLine } from '../../base/logs/output-lines.ts'
 import { mergeByTime } from '../../core/logs/merge.ts'
 import { crashes, machines } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'

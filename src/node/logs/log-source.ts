@@ -3,15 +3,15 @@
  * from each run. So it loses and repeats no line when a connection breaks, or when the agent or the engine restarts.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
-import { statusOf } from '../../base/machine-status.ts'
+import { statusOf } from '../../base/machines/status.ts'
 import {
   isSameLine,
   LastLines,
   type LinePosition,
   type OutputLine,
-} from '../../base/output-lines.ts'
-import { setNewest } from '../../base/set-newest.ts'
-import { cutText } from '../../base/text.ts'
+} from '../../base/logs/output-lines.ts'
+import { setNewest } from '../../base/collections/set-newest.ts'
+import { cutText } from '../../base/text/text.ts'
 import { machines } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'

@@ -6,7 +6,7 @@ import {
   type LinePosition,
   type OutputLine,
   sizeOfLine,
-} from '../../base/output-lines.ts'
+} from '../../base/logs/output-lines.ts'
 import { checker } from '../replica/wire-schemas.ts'
 
 /** The maximum number of lines that a request gets from the past of one unit on one machine. */

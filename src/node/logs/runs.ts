@@ -1,6 +1,6 @@
 /** The output of the units on this machine, as the agent provides it. */
-import type { OutputLine } from '../../base/output-lines.ts'
-import type { LogOptions } from '../../ports/containers.ts'
+import type { OutputLine } from '../../base/logs/output-lines.ts'
+import type { LogOptions } from '../../ports/engine/containers.ts'
 
 export const journalId = 'journal'
 

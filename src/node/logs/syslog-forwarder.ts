@@ -2,22 +2,22 @@
  * Sends the output of this machine's units to the server in the setting `syslog`. A server that is slow or down never
  * delays a unit: when the queue is full, new lines are dropped and counted.
  */
-import { inBatches } from '../../base/batches.ts'
+import { inBatches } from '../../base/collections/batches.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import {
   type LinePosition,
   type OutputLine,
   sizeOfLine,
   sizeOfLines,
-} from '../../base/output-lines.ts'
-import { setNewest } from '../../base/set-newest.ts'
-import type { SyslogServer } from '../../base/syslog.ts'
-import { TokenBucket } from '../../base/token-bucket.ts'
+} from '../../base/logs/output-lines.ts'
+import { setNewest } from '../../base/collections/set-newest.ts'
+import type { SyslogServer } from '../../base/logs/syslog.ts'
+import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 import { formatSyslogMessage, type SyslogMessage } from '../../core/logs/syslog-message.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
-import type { Syslog, SyslogConnection } from '../../ports/syslog.ts'
+import type { Syslog, SyslogConnection } from '../../ports/network/syslog.ts'
 import { BoundedQueue } from './bounded-queue.ts'
 import { followLocalLogs } from './local-logs.ts'
 import { positionsMax } from './messages.ts'

@@ -3,11 +3,11 @@
  * of the node. The file contains no output.
  */
 import * as Type from 'typebox'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
-import { setNewest } from '../../base/set-newest.ts'
+import { setNewest } from '../../base/collections/set-newest.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
-import { type Disk, replaceFile } from '../../ports/disk.ts'
+import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { LocalRuns } from './runs.ts'

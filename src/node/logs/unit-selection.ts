@@ -1,9 +1,9 @@
 /** The units that a request for output names, their placements, and whether they will run again. */
 import { JangadaError } from '../../base/errors.ts'
-import { globMatcher } from '../../base/glob.ts'
+import { globMatcher } from '../../base/text/glob.ts'
 import type { Revision } from '../../base/ids.ts'
-import { lastItems } from '../../base/output-lines.ts'
-import { filterYielding } from '../../base/parts.ts'
+import { lastItems } from '../../base/logs/output-lines.ts'
+import { filterYielding } from '../../base/concurrency/parts.ts'
 import type { JobRecord } from '../../core/records/job-schemas.ts'
 import { jobInterruptions, jobs, placements, units } from '../../core/records/keyspace.ts'
 import type { PlacementRecord, UnitRecord } from '../../core/records/schemas.ts'

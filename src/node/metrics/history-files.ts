@@ -12,7 +12,7 @@ import type { Frame } from '../../core/metrics/frame.ts'
 import type { History } from '../../core/metrics/history.ts'
 import { tableNames } from '../../core/metrics/series.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { type Disk, DiskError } from '../../ports/disk.ts'
+import { type Disk, DiskError } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 
 export const historyDirectory = 'metrics'

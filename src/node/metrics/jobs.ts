@@ -2,11 +2,11 @@
  * The metrics of jobs for Prometheus. No series names an instance, because a job may have a million of them. The label is
  * `job_name`, as in kube-state-metrics, because Prometheus sets `job` itself.
  */
-import { templateOfJob } from '../../base/jobs.ts'
+import { templateOfJob } from '../../base/units/jobs.ts'
 import { jobStates, type JobStatusRecord } from '../../core/records/job-schemas.ts'
 import type { Sample } from '../../ports/metrics.ts'
 import type { ResourceUsage } from '../../ports/usage.ts'
-import type { MeasuredContainer } from '../agent/usage.ts'
+import type { MeasuredContainer } from '../agent/status/usage.ts'
 import { samplesOf } from './samples.ts'
 
 /**

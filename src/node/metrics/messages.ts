@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { graphStepsMax } from '../../core/metrics/history.ts'
 import { historyMs, resolutions, tableNames, usageSeries } from '../../core/metrics/series.ts'
-import { containersMax } from '../agent/usage.ts'
+import { containersMax } from '../agent/status/usage.ts'
 import { checker } from '../replica/wire-schemas.ts'
 
 /** The states of units that are counted. */

@@ -1,8 +1,8 @@
 /** The leader keeps the latest report of each machine, and makes the finest frames of the history from them. */
-import { utf8 } from '../../base/bytes.ts'
-import { jobNameOf } from '../../base/jobs.ts'
-import { type MachineStatus, statusOf } from '../../base/machine-status.ts'
-import { forEachYielding, runWithoutPause } from '../../base/parts.ts'
+import { utf8 } from '../../base/encoding/bytes.ts'
+import { jobNameOf } from '../../base/units/jobs.ts'
+import { type MachineStatus, statusOf } from '../../base/machines/status.ts'
+import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
 import { clusterKey, type Frame, type RowKey, RowsBuilder } from '../../core/metrics/frame.ts'
 import {
   type ClusterSeries,

@@ -2,7 +2,7 @@
 import { type UsageSeries, usageSeries } from '../../core/metrics/series.ts'
 import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import type { MachineUsage, ResourceUsage } from '../../ports/usage.ts'
-import type { MeasuredContainer } from '../agent/usage.ts'
+import type { MeasuredContainer } from '../agent/status/usage.ts'
 import type { Report, UnitCounts } from './messages.ts'
 
 export interface Measurement {

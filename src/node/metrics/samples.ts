@@ -1,13 +1,13 @@
 /** The metrics that are read for each scrape. Their series end with the container, the member or the leader's term. */
 import { noMember } from '../../base/ids.ts'
-import { statusOf } from '../../base/machine-status.ts'
+import { statusOf } from '../../base/machines/status.ts'
 import { quotaAlarm } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { MetricLabels, MetricName, Sample } from '../../ports/metrics.ts'
 import type { MachineUsage } from '../../ports/usage.ts'
-import type { MeasuredContainer } from '../agent/usage.ts'
-import type { Member } from '../replica/member.ts'
-import type { MemberStore } from '../replica/member-store.ts'
+import type { MeasuredContainer } from '../agent/status/usage.ts'
+import type { Member } from '../replica/member/member.ts'
+import type { MemberStore } from '../replica/store/member-store.ts'
 import { type UnitCounts, unitStates } from './messages.ts'
 
 /** Leaves out the metrics whose value is undefined. */

@@ -6,7 +6,7 @@ import { needsApprovalAfterReboot } from '../../core/trust/admission.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import { noLongerNeedsMachine, unitFileOf } from '../cluster-state/unit-files.ts'
-import { findUnitVolume } from '../leader/upgrade-machines.ts'
+import { findUnitVolume } from '../leader/upgrade/machines.ts'
 import { findJobThatNeeds } from './job-copies.ts'
 
 /** See `PowerFacts.unit`. It reads few records, so it is a cheap first check for many machines. */

@@ -2,7 +2,7 @@
 import { admissions, votingPreferences } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord, MachineRecord } from '../../core/records/schemas.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
-import { isEligibleVoter } from '../leader/voters.ts'
+import { isEligibleVoter } from '../leader/voters/voters.ts'
 
 /**
  * Returns machines that are off and may vote, as many as voters are missing. Standbys and waking machines count as voters,

@@ -11,7 +11,7 @@ import type { ClusterSettingsRecord, MachineRecord } from '../../core/records/sc
 import { defaults } from '../../core/records/settings.ts'
 import { sleep } from '../../ports/clock.ts'
 import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
-import type { PlacementController } from '../leader/placement.ts'
+import type { PlacementController } from '../leader/placement/placement.ts'
 import { PowerFactsReader } from './facts.ts'
 import { PowerRecords, type StoredMachine } from './power-records.ts'
 import { readySenders } from './send-wake.ts'

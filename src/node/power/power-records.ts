@@ -1,5 +1,5 @@
 /** Reads and changes the field `power` of machines, for the leader's power controller. */
-import { sameJson } from '../../base/same-json.ts'
+import { sameJson } from '../../base/encoding/same-json.ts'
 import { machines } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
 import type { Stored } from '../../core/records/record.ts'

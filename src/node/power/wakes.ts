@@ -1,6 +1,6 @@
 /** The part of the power controller that wakes machines. */
 import { type MachineId, machineId, type UnitName } from '../../base/ids.ts'
-import { machineArgument } from '../../base/machine-argument.ts'
+import { machineArgument } from '../../base/machines/argument.ts'
 import type { WakeSenders } from '../../core/power/wake-senders.ts'
 import { type WakePlan, wakePlanYielding } from '../../core/placement/wake-plan.ts'
 import { nextWakeStep } from '../../core/power/next-step.ts'

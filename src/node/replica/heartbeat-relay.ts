@@ -14,10 +14,10 @@ import {
 import { BootIdentities } from '../../core/liveness/boot-identities.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
-import type { PeerIdentity } from '../../ports/streams.ts'
+import type { PeerIdentity } from '../../ports/network/streams.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
-import type { MemberStore } from './member-store.ts'
+import type { MemberStore } from './store/member-store.ts'
 import {
   checkProbe,
   checkHeartbeat,
@@ -49,7 +49,7 @@ const crashSilenceMs = 10_000
  */
 const maxWaiting = 4096
 
-/** The leader's part: see `leader/liveness.ts`. */
+/** The leader's part: see `leader/liveness/liveness.ts`. */
 export type LeaderHeartbeatHandler = (
   heartbeats: readonly RelayedHeartbeat[],
 ) => Promise<RelayResponse>

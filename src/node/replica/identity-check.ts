@@ -4,10 +4,10 @@
  * acknowledged writes, so if the identity is in use, neither the member nor the agent may start.
  */
 import * as Type from 'typebox'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import { type Disk, replaceFile } from '../../ports/disk.ts'
+import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 import { checker } from './wire-schemas.ts'
 
 /** How long to wait for responses. Members may be unreachable because the whole rack is starting. */

@@ -11,7 +11,7 @@ import { describeError } from '../../base/errors.ts'
 import { members } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
-import type { MemberStore } from './member-store.ts'
+import type { MemberStore } from './store/member-store.ts'
 import type { StoreAccess } from './store-access.ts'
 
 const checkEveryMs = 500

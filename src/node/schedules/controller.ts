@@ -1,5 +1,5 @@
 /** The leader's schedule controller: starts the jobs of schedules when they are due, and removes their old jobs. */
-import { CoalescedTask } from '../../base/coalesced-task.ts'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
 import { jobs, jobStatuses, schedules } from '../../core/records/keyspace.ts'

@@ -1,7 +1,7 @@
 /** Decides how the records of a schedule change when a user asks for it. The caller checks the sender's permissions. */
 import { JangadaError } from '../../base/errors.ts'
-import { scheduledJobName, scheduleLimits } from '../../base/schedules.ts'
-import { sumOf } from '../../base/sum.ts'
+import { scheduledJobName, scheduleLimits } from '../../base/units/schedules.ts'
+import { sumOf } from '../../base/collections/sum.ts'
 import { schedules, scheduleStatuses } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { ScheduleRecord, ScheduleStatusRecord } from '../../core/records/schedule-schemas.ts'

@@ -1,7 +1,7 @@
 /** Turns a run that is due into the one transaction that creates its job and records its time. */
 import { isJangadaError } from '../../base/errors.ts'
-import { scheduledJobName, utcText } from '../../base/schedules.ts'
-import { cutText } from '../../base/text.ts'
+import { scheduledJobName, utcText } from '../../base/units/schedules.ts'
+import { cutText } from '../../base/text/text.ts'
 import { clockErrorMsMax } from '../../core/conditions/clock-in-sync.ts'
 import { textMax } from '../../core/records/fields.ts'
 import { scheduleStatuses } from '../../core/records/keyspace.ts'

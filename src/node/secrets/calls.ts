@@ -1,6 +1,6 @@
 /** The calls with which a machine asks the voters to decrypt a secret or to compare it with a value. */
 import * as Type from 'typebox'
-import { fromBase64, toBase64 } from '../../base/bytes.ts'
+import { fromBase64, toBase64 } from '../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { checker } from '../replica/wire-schemas.ts'

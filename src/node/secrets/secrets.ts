@@ -2,7 +2,14 @@
  * Secrets that unit files reference by name. Each is encrypted for the CA's key, which every voter holds. So
  * any node can store a secret, and a voter decrypts it for a machine that runs a unit with this secret.
  */
-import { bytesEqual, concat, fromBase64, fromUtf8, toBase64, utf8 } from '../../base/bytes.ts'
+import {
+  bytesEqual,
+  concat,
+  fromBase64,
+  fromUtf8,
+  toBase64,
+  utf8,
+} from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { placements, secrets, units } from '../../core/records/keyspace.ts'
 import type { CaCertificateRecord, SecretRecord } from '../../core/records/schemas.ts'

@@ -1,5 +1,5 @@
 import { describeError, isJangadaError } from '../../base/errors.ts'
-import { cutText } from '../../base/text.ts'
+import { cutText } from '../../base/text/text.ts'
 
 const lengthMax = 2000
 

@@ -6,7 +6,7 @@
 import type { MachineReport } from '../../core/upgrade/image-turn.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
-import type { RunningSystem } from '../../ports/running-system.ts'
+import type { RunningSystem } from '../../ports/host/running-system.ts'
 import type { Agent } from '../agent/agent.ts'
 import { stopUnitsAndShutDown } from '../agent/shut-down.ts'
 import type { CallMethods } from '../wire/calls.ts'

@@ -5,8 +5,8 @@
  */
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
-import { type Disk, replaceFile } from '../../ports/disk.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
+import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 
 const trialPath = 'upgrade.json'
 

@@ -6,13 +6,13 @@
  * term, and either its data or its change of membership. Integers are varints.
  */
 import { assert, assertNever } from '../../base/assert.ts'
-import { type ByteReader, MalformedBytesError, readWhole } from '../../base/byte-reader.ts'
-import { ByteWriter } from '../../base/byte-writer.ts'
+import { type ByteReader, MalformedBytesError, readWhole } from '../../base/encoding/byte-reader.ts'
+import { ByteWriter } from '../../base/encoding/byte-writer.ts'
 import { index, memberId, type MemberId, term } from '../../base/ids.ts'
 import type { ConfState, Entry, MemberChange, MemberStep } from '../../core/raft/types.ts'
 
 /**
- * The longest `data` of an entry. `maxEntryBytes` in `replica/raft-config.ts` must not exceed it.
+ * The longest `data` of an entry. `maxEntryBytes` in `replica/member/raft-config.ts` must not exceed it.
  */
 export const maxEntryDataBytes = 8 * 1024 * 1024
 /** The maximum number of entries in one sequence. */

@@ -1,6 +1,6 @@
 /** The errors of a log directory, each with a hint for what to do next. */
 import { type ErrorCode, isJangadaError, JangadaError } from '../../base/errors.ts'
-import { DiskError } from '../../ports/disk.ts'
+import { DiskError } from '../../ports/files/disk.ts'
 
 const setAsideHint =
   'Rename the data directory and start again: the machine joins as a new member and receives ' +

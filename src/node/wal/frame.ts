@@ -11,8 +11,8 @@
  */
 import { crc32 } from 'node:zlib'
 import { assert } from '../../base/assert.ts'
-import { readUint32 } from '../../base/byte-reader.ts'
-import { ByteWriter, writeUint32 } from '../../base/byte-writer.ts'
+import { readUint32 } from '../../base/encoding/byte-reader.ts'
+import { ByteWriter, writeUint32 } from '../../base/encoding/byte-writer.ts'
 
 export const frameAlignment = 16
 const headerBytes = 16

@@ -4,9 +4,9 @@
  * a new member: no member may return under its old id with an empty log.
  */
 import { crc32 } from 'node:zlib'
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { type ClusterId, clusterId, type MemberId, memberId } from '../../base/ids.ts'
-import { type Disk, replaceFile } from '../../ports/disk.ts'
+import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 import { damagedLogError, unknownVersionError } from './errors.ts'
 import { type WalPaths } from './paths.ts'
 

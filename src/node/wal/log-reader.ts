@@ -1,7 +1,7 @@
 /**
  * Reads the segments of a directory and returns the log and the position where writing continues.
  */
-import type { Disk } from '../../ports/disk.ts'
+import type { Disk } from '../../ports/files/disk.ts'
 import { damagedLogError } from './errors.ts'
 import type { WalIdentity } from './identity.ts'
 import { sequenceOf, type WalPaths } from './paths.ts'

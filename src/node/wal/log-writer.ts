@@ -9,7 +9,7 @@
 import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { HardState } from '../../core/raft/types.ts'
-import type { Disk } from '../../ports/disk.ts'
+import type { Disk } from '../../ports/files/disk.ts'
 import { diskErrorOf, isDiskFailure, internalError } from './errors.ts'
 import { beginFrame, finishFrame, frameLength } from './frame.ts'
 import type { WalIdentity } from './identity.ts'

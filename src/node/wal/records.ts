@@ -3,8 +3,8 @@
  * complete or missing. A record is one byte for its kind, followed by its fields.
  */
 import { assertNever } from '../../base/assert.ts'
-import { type ByteReader, MalformedBytesError, readWhole } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
+import { type ByteReader, MalformedBytesError, readWhole } from '../../base/encoding/byte-reader.ts'
+import type { ByteWriter } from '../../base/encoding/byte-writer.ts'
 import {
   type Index,
   index as toIndex,

@@ -16,9 +16,9 @@ import {
   MalformedBytesError,
   readUint32,
   readWhole,
-} from '../../base/byte-reader.ts'
-import { ByteWriter } from '../../base/byte-writer.ts'
-import { bytesEqual, utf8 } from '../../base/bytes.ts'
+} from '../../base/encoding/byte-reader.ts'
+import { ByteWriter } from '../../base/encoding/byte-writer.ts'
+import { bytesEqual, utf8 } from '../../base/encoding/bytes.ts'
 import {
   type ClusterId,
   clusterId as toClusterId,
@@ -26,7 +26,7 @@ import {
   term as toTerm,
 } from '../../base/ids.ts'
 import type { SnapshotRef } from '../../core/raft/types.ts'
-import type { DiskFile } from '../../ports/disk.ts'
+import type { DiskFile } from '../../ports/files/disk.ts'
 import { readConfState, writeConfState } from './entry-codec.ts'
 import { damagedLogError, foreignLogError, unknownVersionError } from './errors.ts'
 import type { WalIdentity } from './identity.ts'

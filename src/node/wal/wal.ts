@@ -25,7 +25,7 @@ import type {
   RestoredState,
   SnapshotRef,
 } from '../../core/raft/types.ts'
-import type { Disk } from '../../ports/disk.ts'
+import type { Disk } from '../../ports/files/disk.ts'
 import type { AppendRequest } from './append-request.ts'
 import {
   damagedLogError,

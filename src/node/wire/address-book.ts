@@ -4,7 +4,7 @@
  * update it. So this class also remembers, in memory only, the address at which each machine was last
  * seen. A peer proves its identity with its key, whatever address it comes from.
  */
-import type { StreamAddress } from '../../ports/streams.ts'
+import type { StreamAddress } from '../../ports/network/streams.ts'
 
 /**
  * The maximum number of remembered addresses. When the map is full, its oldest entry is evicted.

@@ -4,9 +4,9 @@
  * to the machine. The message proves nothing and is not trusted. The connection is authenticated by key like
  * any other, and shows each side the address of the other.
  */
-import { fromUtf8, utf8 } from '../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
-import type { BroadcastSocket, Broadcasts } from '../../ports/broadcasts.ts'
+import type { BroadcastSocket, Broadcasts } from '../../ports/network/broadcasts.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'

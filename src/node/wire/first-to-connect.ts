@@ -1,6 +1,6 @@
 /** Connects to a peer that has several known addresses, as RFC 8305 ("Happy Eyeballs") does. */
 import type { Clock } from '../../ports/clock.ts'
-import { StreamError } from '../../ports/streams.ts'
+import { StreamError } from '../../ports/network/streams.ts'
 
 /** The next address is tried when the previous one has failed, or has not answered for this long. */
 const headStartMs = 200

@@ -3,9 +3,9 @@
  * counts kind and payload. A length beyond the limit ends the stream before the payload is collected.
  */
 import { assert } from '../../base/assert.ts'
-import { concat, pooledBytes } from '../../base/bytes.ts'
+import { concat, pooledBytes } from '../../base/encoding/bytes.ts'
 
-/** An append of `maxAppendBytes` (`replica/raft-config.ts`) or the response to a range request fits easily. */
+/** An append of `maxAppendBytes` (`replica/member/raft-config.ts`) or the response to a range request fits easily. */
 export const maxFrameBytes = 16 * 1024 * 1024
 const headerBytes = 5
 

@@ -4,7 +4,7 @@
  * passed on.
  */
 import type { Clock } from '../../ports/clock.ts'
-import { type Stream, StreamError, type StreamHandlers } from '../../ports/streams.ts'
+import { type Stream, StreamError, type StreamHandlers } from '../../ports/network/streams.ts'
 import { encodeFrame, type Frame, FrameReader } from './frames.ts'
 import { decodeHello, encodeHello, type Hello, wireFormat } from './hello.ts'
 import { frameKind } from './kinds.ts'

@@ -2,11 +2,11 @@
  * Tracks this machine's own address while the node runs. A DHCP lease may bring another address at any time.
  * A machine with several addresses learns from its connections which address other machines use.
  */
-import type { LocalAddress } from '../../base/local-address.ts'
+import type { LocalAddress } from '../../base/network/local-address.ts'
 import { announcedAddress } from '../../core/addresses/announced.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
-import type { PeerStreams } from '../../ports/streams.ts'
+import type { PeerStreams } from '../../ports/network/streams.ts'
 
 /** Well below the time after which a machine counts as lost (1 s at least). */
 const updateEveryMs = 250

@@ -15,7 +15,7 @@ import {
   StreamError,
   type StreamListener,
   type Streams,
-} from '../../ports/streams.ts'
+} from '../../ports/network/streams.ts'
 import { type AddressBook, formatAddress } from './address-book.ts'
 import { type CallMethods, CallStream } from './calls.ts'
 import { ConnectTimeouts } from './connect-timeouts.ts'

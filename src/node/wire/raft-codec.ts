@@ -3,8 +3,8 @@
  * the log's own encoding. Decoding checks every field, because data from a peer is not trusted.
  */
 import { assertNever } from '../../base/assert.ts'
-import { type ByteReader, MalformedBytesError, readWhole } from '../../base/byte-reader.ts'
-import { ByteWriter } from '../../base/byte-writer.ts'
+import { type ByteReader, MalformedBytesError, readWhole } from '../../base/encoding/byte-reader.ts'
+import { ByteWriter } from '../../base/encoding/byte-writer.ts'
 import {
   index,
   type Index,

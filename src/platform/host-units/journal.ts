@@ -1,8 +1,8 @@
 /** Reads the output of host units with `journalctl`. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { describeError, JangadaError } from '../../base/errors.ts'
-import { lineLengthMax, type OutputLine } from '../../base/output-lines.ts'
-import type { LogOptions } from '../../ports/containers.ts'
+import { lineLengthMax, type OutputLine } from '../../base/logs/output-lines.ts'
+import type { LogOptions } from '../../ports/engine/containers.ts'
 
 /** An entry with more characters of JSON is skipped. journald divides the output of a unit at 48 KiB. */
 const entryLengthMax = 4 * 1024 * 1024

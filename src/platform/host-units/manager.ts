@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import type { Message, MessageBus } from 'dbus-native'
 import { JangadaError } from '../../base/errors.ts'
-import type { HostUnitStatus } from '../../base/host-units.ts'
+import type { HostUnitStatus } from '../../base/units/host-units.ts'
 
 const busSocket = '/run/dbus/system_bus_socket'
 const destination = 'org.freedesktop.systemd1'

@@ -5,7 +5,7 @@
 import { readFileSync, rmSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import type { HostUnitOwner } from '../../base/host-units.ts'
+import type { HostUnitOwner } from '../../base/units/host-units.ts'
 
 export class HostUnitRecords {
   /** The node's runtime directory, which also has the sockets of the API and of the fencer. */

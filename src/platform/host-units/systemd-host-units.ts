@@ -10,9 +10,9 @@ import {
   type HostUnitStart,
   type HostUnitStatus,
   type InstalledHostUnit,
-} from '../../base/host-units.ts'
+} from '../../base/units/host-units.ts'
 import type { UnitName } from '../../base/ids.ts'
-import type { HostUnits } from '../../ports/host-units.ts'
+import type { HostUnits } from '../../ports/host/host-units.ts'
 import { readJournal, watchJournal } from './journal.ts'
 import { SystemdManager } from './manager.ts'
 import type { HostUnitRecords } from './records.ts'

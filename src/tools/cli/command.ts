@@ -1,7 +1,7 @@
 /** Commands are yargs command modules. They get the environment through yargs's parse context. */
 import type { Arguments, Argv, CommandModule, InferredOptionTypes } from 'yargs'
 import { JangadaError } from '../../base/errors.ts'
-import type { HttpClient } from '../../ports/http-client.ts'
+import type { HttpClient } from '../../ports/network/http-client.ts'
 import { text } from './options.ts'
 import type { CommandEnvironment } from './output-filter.ts'
 

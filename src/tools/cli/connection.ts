@@ -3,7 +3,7 @@
  * override the current context. `docs/command-line.md` has the rules for users.
  */
 import { formatBearer, parseToken, rootNeedsNoToken } from '../../core/trust/token-text.ts'
-import type { HttpClient, NodeTarget } from '../../ports/http-client.ts'
+import type { HttpClient, NodeTarget } from '../../ports/network/http-client.ts'
 import { type GlobalArguments, usageError } from './command.ts'
 import {
   type Credentials,

@@ -2,14 +2,14 @@
  * The input, output, files, time and nodes that the commands use. `src/main.ts` provides them; tests provide
  * only a part.
  */
-import type { ImageManifest } from '../../base/image-manifest.ts'
-import type { ResultFile } from '../../base/jobs.ts'
+import type { ImageManifest } from '../../base/machines/image-manifest.ts'
+import type { ResultFile } from '../../base/units/jobs.ts'
 import type { InitConfig, JoinConfig, MachineConfig, Ports, UpConfig } from '../../daemon/config.ts'
 import type { JoinProgress } from '../../daemon/membership.ts'
 import type { ImageRow } from '../../node/api/response-schemas.ts'
-import type { ProjectFiles } from '../../ports/blobs.ts'
-import type { ConfigFiles } from '../../ports/config-files.ts'
-import type { HttpClient, NodeTarget } from '../../ports/http-client.ts'
+import type { ProjectFiles } from '../../ports/files/blobs.ts'
+import type { ConfigFiles } from '../../ports/files/config-files.ts'
+import type { HttpClient, NodeTarget } from '../../ports/network/http-client.ts'
 import type { Terminal } from '../../ports/terminal.ts'
 import type { RecoveryPlan } from '../offline/recover.ts'
 import type { RestorePlan } from '../offline/restore.ts'

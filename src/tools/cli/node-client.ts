@@ -4,7 +4,7 @@
  */
 import { type ErrorBody, JangadaError } from '../../base/errors.ts'
 import type { Listing } from '../../node/api/response-schemas.ts'
-import type { ClientRequest, ClientResponse, HttpClient } from '../../ports/http-client.ts'
+import type { ClientRequest, ClientResponse, HttpClient } from '../../ports/network/http-client.ts'
 import type { GlobalArguments } from './command.ts'
 import { connect, type ConnectionArguments } from './connection.ts'
 import type { CliEnvironment } from './environment.ts'

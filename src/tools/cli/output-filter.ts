@@ -3,8 +3,11 @@
  * containers, and an escape sequence in them could forge rows of a table or change the terminal. `runCli` gives every
  * command these functions in place of the process's own, so that no command can forget to escape.
  */
-import { escapeControlCharacters, escapeTerminalControls } from '../../base/control-characters.ts'
-import { utf8 } from '../../base/bytes.ts'
+import {
+  escapeControlCharacters,
+  escapeTerminalControls,
+} from '../../base/text/control-characters.ts'
+import { utf8 } from '../../base/encoding/bytes.ts'
 import { hasColour, type Paint, painter, type Span, withoutColours } from './colour.ts'
 import type { CliEnvironment } from './environment.ts'
 

@@ -1,6 +1,9 @@
 /** Prints API responses as JSON, or as fleetctl-style tables. */
 import type { InferredOptionTypes } from 'yargs'
-import { escapeControlCharacters, escapeTerminalControls } from '../../base/control-characters.ts'
+import {
+  escapeControlCharacters,
+  escapeTerminalControls,
+} from '../../base/text/control-characters.ts'
 import type { Colour, Span } from './colour.ts'
 import { type GlobalArguments, usageError } from './command.ts'
 import type { tableOptions } from './options.ts'

@@ -1,7 +1,7 @@
 /** Downloads Debian packages without installing them. */
 import path from 'node:path'
 import { runCommand } from '../../platform/commands.ts'
-import { makeDirectories, namesIn, writeText } from '../../platform/file-tree.ts'
+import { makeDirectories, namesIn, writeText } from '../../platform/files/file-tree.ts'
 
 const downloadMsMax = 10 * 60_000
 

@@ -5,11 +5,11 @@
  */
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
-import { imageFormat } from '../../base/image-manifest.ts'
-import type { ImageFile, ImageManifest } from '../../base/image-manifest.ts'
-import { writeTarZstd } from '../../platform/archive.ts'
+import { imageFormat } from '../../base/machines/image-manifest.ts'
+import type { ImageFile, ImageManifest } from '../../base/machines/image-manifest.ts'
+import { writeTarZstd } from '../../platform/files/archive.ts'
 import { hasProgram } from '../../platform/commands.ts'
-import { digestOfFile, sha256OfText } from '../../platform/digest.ts'
+import { digestOfFile, sha256OfText } from '../../platform/crypto/digest.ts'
 import {
   copyOneFile,
   makeDirectories,
@@ -18,7 +18,7 @@ import {
   readText,
   readTextIfExists,
   writeText,
-} from '../../platform/file-tree.ts'
+} from '../../platform/files/file-tree.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { debianSources } from './apt-sources.ts'
 import type { AptFile, AptSource } from './apt-sources.ts'

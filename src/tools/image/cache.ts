@@ -3,7 +3,7 @@
  * repeated, in this checkout or in another one on the same machine.
  */
 import path from 'node:path'
-import { sha256OfText } from '../../platform/digest.ts'
+import { sha256OfText } from '../../platform/crypto/digest.ts'
 import {
   fileExists,
   makeTemporary,
@@ -12,7 +12,7 @@ import {
   removeTree,
   touch,
   modifiedMs,
-} from '../../platform/file-tree.ts'
+} from '../../platform/files/file-tree.ts'
 import type { Clock } from '../../ports/clock.ts'
 
 /** Each step keeps its current result and the previous one. */

@@ -5,7 +5,12 @@
 import path from 'node:path'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { runCommand } from '../../platform/commands.ts'
-import { fileExists, makeDirectories, removeTree, writeText } from '../../platform/file-tree.ts'
+import {
+  fileExists,
+  makeDirectories,
+  removeTree,
+  writeText,
+} from '../../platform/files/file-tree.ts'
 import { downloadPackages } from './apt-download.ts'
 import type { AptSource } from './apt-sources.ts'
 import type { KernelModules } from './kernel.ts'

@@ -12,8 +12,8 @@ import {
   removePaths,
   removeTree,
   writeTree,
-} from '../../platform/file-tree.ts'
-import type { TreeEntry } from '../../platform/file-tree.ts'
+} from '../../platform/files/file-tree.ts'
+import type { TreeEntry } from '../../platform/files/file-tree.ts'
 import { bootFirmware } from './firmware.ts'
 import { copyModules, copySingleModule, initramfsModuleFiles, unpackedKernel } from './kernel.ts'
 import { initramfsFirstModules, initramfsPrograms, initramfsProgramsFromRoot } from './recipe.ts'

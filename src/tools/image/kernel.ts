@@ -8,7 +8,7 @@ import {
   makeDirectories,
   namesIn,
   readText,
-} from '../../platform/file-tree.ts'
+} from '../../platform/files/file-tree.ts'
 import { rootImageOnlyDrivers, initramfsDrivers } from './recipe.ts'
 
 const depmodMsMax = 5 * 60_000

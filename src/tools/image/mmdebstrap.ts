@@ -1,7 +1,7 @@
 /** Runs mmdebstrap, which installs Debian into a new directory. */
 import { isJangadaError } from '../../base/errors.ts'
 import { runCommand } from '../../platform/commands.ts'
-import { removeTree } from '../../platform/file-tree.ts'
+import { removeTree } from '../../platform/files/file-tree.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { Clock } from '../../ports/clock.ts'
 

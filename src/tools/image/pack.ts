@@ -3,11 +3,15 @@
  * do not join the cluster.
  */
 import path from 'node:path'
-import { concat, toLatin1 } from '../../base/bytes.ts'
+import { concat, toLatin1 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { imageFormat, type ImageManifest, parseImageManifest } from '../../base/image-manifest.ts'
-import { digestOfFile, sha256OfText } from '../../platform/digest.ts'
-import { moveTree, openFile } from '../../platform/file-tree.ts'
+import {
+  imageFormat,
+  type ImageManifest,
+  parseImageManifest,
+} from '../../base/machines/image-manifest.ts'
+import { digestOfFile, sha256OfText } from '../../platform/crypto/digest.ts'
+import { moveTree, openFile } from '../../platform/files/file-tree.ts'
 import { writeArchive, writeChecksum } from './build.ts'
 
 export interface PackOptions {

@@ -13,7 +13,7 @@ import {
   removeTree,
   writeText,
   writeTree,
-} from '../../platform/file-tree.ts'
+} from '../../platform/files/file-tree.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { AptSource } from './apt-sources.ts'
 import { indexModules, unpackedKernel } from './kernel.ts'

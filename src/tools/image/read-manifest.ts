@@ -1,13 +1,13 @@
 /** Reads the manifest of an image file, without the rest of the archive. */
-import { concat, fromUtf8, toHex } from '../../base/bytes.ts'
+import { concat, fromUtf8, toHex } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import {
   type ImageManifest,
   manifestBytesMax,
   parseImageManifest,
-} from '../../base/image-manifest.ts'
-import { readTarZstd } from '../../platform/archive.ts'
-import { openFile } from '../../platform/file-tree.ts'
+} from '../../base/machines/image-manifest.ts'
+import { readTarZstd } from '../../platform/files/archive.ts'
+import { openFile } from '../../platform/files/file-tree.ts'
 
 /** The first bytes of a file that is compressed with zstd (RFC 8878, section 3.1.1). */
 const zstdMagic = '28b52ffd'

@@ -7,8 +7,8 @@ import {
   removePaths,
   removeTree,
   writeTree,
-} from '../../platform/file-tree.ts'
-import type { TreeEntry } from '../../platform/file-tree.ts'
+} from '../../platform/files/file-tree.ts'
+import type { TreeEntry } from '../../platform/files/file-tree.ts'
 import { bootFirmware } from './firmware.ts'
 import { indexModules, initramfsModuleFiles, kernelRelease, unpackedKernel } from './kernel.ts'
 import { loaderFiles } from './loaders.ts'

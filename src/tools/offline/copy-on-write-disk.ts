@@ -1,8 +1,8 @@
 /**
  * A disk whose changes stay in memory. It shows what opening a log would change, before anything is written.
  */
-import { DiskError } from '../../ports/disk.ts'
-import type { Disk, DiskFile } from '../../ports/disk.ts'
+import { DiskError } from '../../ports/files/disk.ts'
+import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 
 export function copyOnWriteDisk(disk: Disk): Disk {
   /** The changed files, by path. Undefined means that the file was removed. */

@@ -8,11 +8,11 @@ import {
   maxOperationsPerTransaction,
   type Operation,
 } from '../../core/store/types.ts'
-import { walDirectory } from '../../node/replica/log-directory.ts'
+import { walDirectory } from '../../node/replica/log/directory.ts'
 import { foreignLogError } from '../../node/wal/errors.ts'
 import type { WalIdentity } from '../../node/wal/identity.ts'
 import { identityOf, Wal } from '../../node/wal/wal.ts'
-import type { Disk } from '../../ports/disk.ts'
+import type { Disk } from '../../ports/files/disk.ts'
 import { keysUnder } from './snapshot-file.ts'
 
 /** Applies `operations` to `store`, like log entries that follow the last applied one. */

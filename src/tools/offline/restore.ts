@@ -10,7 +10,7 @@ import * as keyspace from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas.ts'
 import type { Store } from '../../core/store/store.ts'
 import type { Operation } from '../../core/store/types.ts'
-import type { Disk } from '../../ports/disk.ts'
+import type { Disk } from '../../ports/files/disk.ts'
 import { applyOperations, createLog, deletePrefix } from './create-log.ts'
 import {
   keysUnder,

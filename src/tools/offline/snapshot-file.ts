@@ -8,9 +8,9 @@ import type { SnapshotRef } from '../../core/raft/types.ts'
 import { SnapshotRestore } from '../../core/store/snapshot-restore.ts'
 import type { Store } from '../../core/store/store.ts'
 import { readPieces, readSnapshotHeader } from '../../node/wal/snapshot-file.ts'
-import { digestOfFile } from '../../platform/digest.ts'
-import { openForReading } from '../../platform/disk.ts'
-import { DiskError } from '../../ports/disk.ts'
+import { digestOfFile } from '../../platform/crypto/digest.ts'
+import { openForReading } from '../../platform/files/disk.ts'
+import { DiskError } from '../../ports/files/disk.ts'
 
 /** A summary of the state in a snapshot. */
 export interface StateReport {

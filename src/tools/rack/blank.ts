@@ -5,15 +5,15 @@
  */
 import { mkdir, open } from 'node:fs/promises'
 import path from 'node:path'
-import { type CgroupLayout, cgroupDirs, createCgroups } from './cgroups.ts'
-import { enableControllers, preferCgroup, withCgroups } from './cgroups.ts'
+import { type CgroupLayout, cgroupDirs, createCgroups } from './processes/cgroups.ts'
+import { enableControllers, preferCgroup, withCgroups } from './processes/cgroups.ts'
 import { firmwareArguments, prepareFirmware } from './firmware.ts'
 import { cgroupName, portName, rackPaths } from './names.ts'
-import { addTap, inNetwork, removePort } from './network.ts'
-import { type ProcessRef, isAlive, startDetached } from './processes.ts'
+import { addTap, inNetwork, removePort } from './network/network.ts'
+import { type ProcessRef, isAlive, startDetached } from './processes/processes.ts'
 import { withRackClock } from './slow-clock.ts'
 import { type BlankSpec, type RackSpec, writeBoot } from './spec.ts'
-import { tail } from './logs.ts'
+import { tail } from './processes/logs.ts'
 import { type RackDependencies, rackError, until } from './until.ts'
 
 /**

@@ -8,7 +8,7 @@ import { sleep } from '../../ports/clock.ts'
 import { bringUpCluster } from './cluster.ts'
 import type { Firmware } from './firmware.ts'
 import { forwardPort } from './forward.ts'
-import { onInterrupt } from './interrupt.ts'
+import { onInterrupt } from './processes/interrupt.ts'
 import {
   type RackOptions,
   type RackLocation,
@@ -16,9 +16,9 @@ import {
   rackDown,
   rackIsUp,
   rackUp,
-} from './lifecycle.ts'
+} from './lifecycle/lifecycle.ts'
 import { defaultRackName } from './names.ts'
-import { isAlive } from './processes.ts'
+import { isAlive } from './processes/processes.ts'
 import type { RackStatus } from './status.ts'
 import type { RackDependencies } from './until.ts'
 import { listenForWakeOnLan } from './wake-on-lan.ts'

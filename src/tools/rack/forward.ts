@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer, type Server, type Socket } from 'node:net'
 import { describeError, JangadaError } from '../../base/errors.ts'
-import { inNetwork } from './network.ts'
+import { inNetwork } from './network/network.ts'
 import type { Rack } from './rack.ts'
 
 /** Each connection is a process. */

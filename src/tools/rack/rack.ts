@@ -7,8 +7,8 @@ import { rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
 import { serialLog, startBlank } from './blank.ts'
-import { type CgroupLayout, isFrozen, killAll, setFrozen } from './cgroups.ts'
-import { type EngineInfo, loadImage } from './engine.ts'
+import { type CgroupLayout, isFrozen, killAll, setFrozen } from './processes/cgroups.ts'
+import { type EngineInfo, loadImage } from './host/engine.ts'
 import {
   type Faults,
   applyFaults,
@@ -16,17 +16,23 @@ import {
   noFaults,
   withLoss,
   withPartition,
-} from './faults.ts'
-import { waitForEngine, execIn, startHost } from './host.ts'
-import { extraDaemonSettingsFile } from './host-disk.ts'
+} from './network/faults.ts'
+import { waitForEngine, execIn, startHost } from './host/host.ts'
+import { extraDaemonSettingsFile } from './host/disk.ts'
 import { type HostStatus, type RackStatus, readStatus } from './status.ts'
-import { tail } from './logs.ts'
+import { tail } from './processes/logs.ts'
 import { cgroupName, rackPaths } from './names.ts'
-import { removePort, setPort } from './network.ts'
-import { exitText, type ProcessRef, type RunOptions, type RunResult, isAlive } from './processes.ts'
+import { removePort, setPort } from './network/network.ts'
+import {
+  exitText,
+  type ProcessRef,
+  type RunOptions,
+  type RunResult,
+  isAlive,
+} from './processes/processes.ts'
 import type { BlankSpec, HostSpec, MachineSpec, RackSpec } from './spec.ts'
 import { readBoot, readJson, writeJson } from './spec.ts'
-import * as systemd from './systemd.ts'
+import * as systemd from './host/systemd.ts'
 import { ProgramFailed, type RackDependencies } from './until.ts'
 
 export interface PowerCut {

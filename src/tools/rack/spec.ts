@@ -6,7 +6,7 @@ import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { Firmware } from './firmware.ts'
 import { defaultRackName, rackPaths } from './names.ts'
-import type { ProcessRef } from './processes.ts'
+import type { ProcessRef } from './processes/processes.ts'
 import type { SlowClock } from './slow-clock.ts'
 import { orUndefined, rackError } from './until.ts'
 

@@ -1,10 +1,10 @@
 /** The state of a rack's machines, for users and for checks from outside. */
-import { type CgroupLayout, isFrozen } from './cgroups.ts'
-import { engineInfo } from './engine.ts'
+import { type CgroupLayout, isFrozen } from './processes/cgroups.ts'
+import { engineInfo } from './host/engine.ts'
 import { serialLog } from './blank.ts'
 import { cgroupName, portName, rackPaths } from './names.ts'
-import { readPorts } from './network.ts'
-import { isAlive, namespaceOf } from './processes.ts'
+import { readPorts } from './network/network.ts'
+import { isAlive, namespaceOf } from './processes/processes.ts'
 import { type BlankSpec, type HostSpec, type RackSpec, readBoot } from './spec.ts'
 import { orUndefined } from './until.ts'
 

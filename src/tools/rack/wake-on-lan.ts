@@ -6,10 +6,10 @@ import { spawn } from 'node:child_process'
 import { describeError } from '../../base/errors.ts'
 import { parseMac } from '../../core/netboot/hardware.ts'
 import { magicPacket } from '../../core/netboot/wake.ts'
-import { readTextIfExists } from '../../platform/file-tree.ts'
-import { cgroupDirs, readCgroupLayout, withCgroups } from './cgroups.ts'
+import { readTextIfExists } from '../../platform/files/file-tree.ts'
+import { cgroupDirs, readCgroupLayout, withCgroups } from './processes/cgroups.ts'
 import { bridgeName, cgroupName, rackPaths, switchName } from './names.ts'
-import { inNetwork } from './network.ts'
+import { inNetwork } from './network/network.ts'
 import type { Rack } from './rack.ts'
 import type { MachineSpec } from './spec.ts'
 import { rackError } from './until.ts'
@@ -67,7 +67,7 @@ export async function listenForWakeOnLan(
   return () => void child.kill()
 }
 
-/** A host wakes only if `ethtool -s eth0 wol g` has run on it since its last boot (`host-disk.ts`). */
+/** A host wakes only if `ethtool -s eth0 wol g` has run on it since its last boot (`host/disk.ts`). */
 async function canBeWoken(rack: Rack, { kind, name }: MachineSpec): Promise<boolean> {
   if (await rack.isOn(name)) return false
   const setting = await readTextIfExists(rackPaths(rack.spec.stateDir).wakeOnLan(name))

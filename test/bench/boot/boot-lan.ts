@@ -10,10 +10,14 @@ import {
   preferCgroup,
   readCgroupLayout,
   withCgroups,
-} from '../../../src/tools/rack/cgroups.ts'
+} from '../../../src/tools/rack/processes/cgroups.ts'
 import { cgroupName, switchName } from '../../../src/tools/rack/names.ts'
-import { inNetwork, ip } from '../../../src/tools/rack/network.ts'
-import { namespaceOf, runOrThrow, startDetached } from '../../../src/tools/rack/processes.ts'
+import { inNetwork, ip } from '../../../src/tools/rack/network/network.ts'
+import {
+  namespaceOf,
+  runOrThrow,
+  startDetached,
+} from '../../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { until } from '../../../src/tools/rack/until.ts'
 

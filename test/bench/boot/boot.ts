@@ -4,7 +4,7 @@
  */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { readBootLoaders } from '../../../src/daemon/boot-files.ts'
+import { readBootLoaders } from '../../../src/daemon/boot/files.ts'
 import { retryJangada } from '../../../src/tools/rack/demo/expected-state.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { smallImage } from '../../node/assets/small-image.ts'

@@ -8,7 +8,7 @@ import {
   clusterStateDir,
   jangadaPath,
 } from '../../../src/tools/rack/cluster.ts'
-import { runOrThrow } from '../../../src/tools/rack/processes.ts'
+import { runOrThrow } from '../../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { until } from '../../../src/tools/rack/until.ts'
 import { debianPrograms } from '../debian-programs.ts'

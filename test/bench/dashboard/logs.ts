@@ -3,7 +3,7 @@
  * lines together, without a pause. The time runs from their signal until the last line is in a file.
  */
 import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
-import { busyboxImage } from '../../../src/tools/rack/images.ts'
+import { busyboxImage } from '../../../src/tools/rack/lifecycle/images.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { type Figure, median } from '../figures.ts'
 import { withRack } from '../rack.ts'

@@ -10,7 +10,7 @@ import {
   waitForStatus,
 } from '../../../src/tools/rack/demo/expected-state.ts'
 import { requestNode } from '../../../src/tools/rack/demo/view.ts'
-import { inNetwork } from '../../../src/tools/rack/network.ts'
+import { inNetwork } from '../../../src/tools/rack/network/network.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { seeText } from '../../dashboard/person.ts'
 import { launchBrowser } from '../../support/browser.ts'

@@ -14,7 +14,7 @@ import {
   waitForStatus,
 } from '../../../src/tools/rack/demo/expected-state.ts'
 import { requestNode, statusOf } from '../../../src/tools/rack/demo/view.ts'
-import { runOrThrow } from '../../../src/tools/rack/processes.ts'
+import { runOrThrow } from '../../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { type Figure, quantile } from '../figures.ts'
 import { withRack } from '../rack.ts'

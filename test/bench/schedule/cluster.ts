@@ -4,13 +4,16 @@
  */
 import { type MachineId, machineId, unitName } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
-import type { Needs } from '../../../src/base/resources.ts'
+import type { Needs } from '../../../src/base/units/resources.ts'
 import type {
   SchedulerMachine,
   SchedulerUnit,
   Snapshot,
 } from '../../../src/core/placement/types.ts'
-import { defaultPlacementRules, type PlacementRules } from '../../../src/base/placement-rules.ts'
+import {
+  defaultPlacementRules,
+  type PlacementRules,
+} from '../../../src/base/units/placement-rules.ts'
 
 export const unitsPerMachine = 20
 const gib = 2 ** 30

@@ -6,7 +6,7 @@
 import { readdir, readFile } from 'node:fs/promises'
 import path from 'node:path'
 import { cgroupName } from '../../../src/tools/rack/names.ts'
-import { runOrThrow } from '../../../src/tools/rack/processes.ts'
+import { runOrThrow } from '../../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { orUndefined } from '../../../src/tools/rack/until.ts'
 import { hostNames } from '../../../src/tools/rack/demo/expected-state.ts'

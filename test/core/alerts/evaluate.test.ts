@@ -1,5 +1,5 @@
 import t from 'tap'
-import { runWithoutPause } from '../../../src/base/parts.ts'
+import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import { evaluate, overflowSubject, titleOf } from '../../../src/core/alerts/evaluate.ts'
 import { restoreTimers, saveTimers } from '../../../src/core/alerts/timers.ts'
 import { unitNotPlaced as rule } from '../../../src/core/alerts/unit-rules.ts'

@@ -1,9 +1,9 @@
 /** Plans a Compose project from files in memory, and derives the unit file and the container of each service. */
-import { utf8 } from '../../../src/base/bytes.ts'
-import type { ContainerSpec } from '../../../src/base/container-spec.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import type { ContainerSpec } from '../../../src/base/units/container-spec.ts'
 import type { MachineId } from '../../../src/base/ids.ts'
-import { unitsOfService } from '../../../src/base/projects.ts'
-import type { LocalComputer } from '../../../src/base/projects.ts'
+import { unitsOfService } from '../../../src/base/units/projects.ts'
+import type { LocalComputer } from '../../../src/base/units/projects.ts'
 import { type LoadOptions, loadProject } from '../../../src/core/compose/load.ts'
 import { resolvePath } from '../../../src/core/compose/paths.ts'
 import type { PlanOptions, ProjectPlan, ServicePlan } from '../../../src/core/compose/plan.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { compose, lines, type Outcome, type Setup, web } from './helpers.ts'
 
 const mount = (text: string, setup?: Setup): Outcome => web(`volumes: [${text}]`, setup)

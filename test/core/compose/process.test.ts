@@ -1,6 +1,6 @@
 import t from 'tap'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
-import { parseEnvironmentFile } from '../../../src/core/units/environment.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { parseEnvironmentFile } from '../../../src/core/units/syntax/environment.ts'
 import { lines, type Outcome, web } from './helpers.ts'
 
 const withCommand = (text: string): Outcome => web('command: "$TEXT"', { shell: { TEXT: text } })

@@ -46,7 +46,7 @@ const specialTexts = [
   '--',
   '\n[Unit]\n',
 ]
-/** A unit file cannot hold NUL, or the three characters that `units/words.ts` reserves. */
+/** A unit file cannot hold NUL, or the three characters that `units/syntax/words.ts` reserves. */
 const anyText = fc
   .string({
     unit: fc.oneof(

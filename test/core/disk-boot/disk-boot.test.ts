@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
-import { concat, fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { concat, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import {
   type BootState,
   encodeBootState,

@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { BlockDevice, DiskLabel } from '../../../src/base/block-device.ts'
+import type { BlockDevice, DiskLabel } from '../../../src/base/machines/block-device.ts'
 import {
   adviseOnDisks,
   decideDisk,

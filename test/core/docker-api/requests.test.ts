@@ -1,4 +1,4 @@
-/** `test/long/traefik.ts` tests the responses with a real proxy. */
+/** `test/long/services/traefik.ts` tests the responses with a real proxy. */
 import t from 'tap'
 import { clusterContainerOf } from '../../../src/core/docker-api/objects.ts'
 import { answerRequest, eventsBetween } from '../../../src/core/docker-api/requests.ts'

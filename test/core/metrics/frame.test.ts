@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import t from 'tap'
-import { runWithoutPause } from '../../../src/base/parts.ts'
+import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import { findRow, rowBytesOf, RowsBuilder } from '../../../src/core/metrics/frame.ts'
 import { type TableName, tables } from '../../../src/core/metrics/series.ts'
 

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { runWithoutPause } from '../../../src/base/parts.ts'
+import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import { type Frame, rowBytesOf, RowsBuilder } from '../../../src/core/metrics/frame.ts'
 import { History } from '../../../src/core/metrics/history.ts'
 import { historyMs, resolutions, tableNames, tables } from '../../../src/core/metrics/series.ts'

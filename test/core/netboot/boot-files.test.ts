@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { ImageFile, ImageManifest } from '../../../src/base/image-manifest.ts'
+import type { ImageFile, ImageManifest } from '../../../src/base/machines/image-manifest.ts'
 import {
   bytesOfImage,
   keepUnusedMs,

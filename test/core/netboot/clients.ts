@@ -1,12 +1,12 @@
 /** DHCP requests modelled on real clients, reduced to the fields that a server reads. */
-import { fromHex, utf8 } from '../../../src/base/bytes.ts'
+import { fromHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { messageType, option } from '../../../src/core/netboot/dhcp/options.ts'
 import { decodePacket, encodePacket } from '../../../src/core/netboot/dhcp/packet.ts'
 import type { DhcpPacket, MessageType } from '../../../src/core/netboot/dhcp/packet.ts'
 import type { LinkContext, MachineView } from '../../../src/core/netboot/dhcp/link.ts'
 import type { Mac, Uuid } from '../../../src/core/netboot/hardware.ts'
-import { ipv4ToBytes, parseIpv4, unspecified } from '../../../src/base/ipv4.ts'
-import type { Ipv4 } from '../../../src/base/ipv4.ts'
+import { ipv4ToBytes, parseIpv4, unspecified } from '../../../src/base/network/ipv4.ts'
+import type { Ipv4 } from '../../../src/base/network/ipv4.ts'
 import { debianLoaders } from '../../../src/core/netboot/profiles/profile.ts'
 
 export const ip = (text: string): Ipv4 => {

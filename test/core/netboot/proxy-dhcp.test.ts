@@ -1,6 +1,6 @@
 /** Replies in proxy mode, alongside another DHCP server, as measured with EDK2 and iPXE. */
 import t from 'tap'
-import { fromHex, fromUtf8, toHex } from '../../../src/base/bytes.ts'
+import { fromHex, fromUtf8, toHex } from '../../../src/base/encoding/bytes.ts'
 import { decide, decideBootServerRequest } from '../../../src/core/netboot/dhcp/decide.ts'
 import type { Decision } from '../../../src/core/netboot/dhcp/decide.ts'
 import type { LinkContext } from '../../../src/core/netboot/dhcp/link.ts'
@@ -9,7 +9,7 @@ import { updateAfterProbe, initialOtherServer } from '../../../src/core/netboot/
 import { encodeProbe, findOfferingServer } from '../../../src/core/netboot/dhcp/probe.ts'
 import { missedProbesMax } from '../../../src/core/netboot/dhcp/probe.ts'
 import { findClientSubnet } from '../../../src/core/netboot/dhcp/sender.ts'
-import { formatIpv4 } from '../../../src/base/ipv4.ts'
+import { formatIpv4 } from '../../../src/base/network/ipv4.ts'
 import { biosRom, bound, ip, ipxe, link, mac, ovmf, ovmfHttp, parse } from './clients.ts'
 import { request, requested, server, udhcpc, unbound } from './clients.ts'
 import type { DhcpClientRequest } from './clients.ts'

@@ -1,6 +1,6 @@
 /** The boot scripts for iPXE and GRUB. `test/node/boot` runs them on virtual machines. */
 import t from 'tap'
-import { readScriptTemplates } from '../../../src/daemon/boot-files.ts'
+import { readScriptTemplates } from '../../../src/daemon/boot/files.ts'
 import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
 import {
   type BootScript,

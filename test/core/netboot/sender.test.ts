@@ -1,9 +1,9 @@
 import t from 'tap'
-import { fromHex } from '../../../src/base/bytes.ts'
+import { fromHex } from '../../../src/base/encoding/bytes.ts'
 import { option } from '../../../src/core/netboot/dhcp/options.ts'
 import { findClientSubnet } from '../../../src/core/netboot/dhcp/sender.ts'
-import { formatSubnet, parseSubnet, unspecified } from '../../../src/base/ipv4.ts'
-import type { Subnet } from '../../../src/base/ipv4.ts'
+import { formatSubnet, parseSubnet, unspecified } from '../../../src/base/network/ipv4.ts'
+import type { Subnet } from '../../../src/base/network/ipv4.ts'
 import { ip, parse, request, requested, server, udhcpc } from './clients.ts'
 import type { DhcpClientRequest } from './clients.ts'
 

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { formatIpv4, formatSubnet, overlap, parseSubnet } from '../../../src/base/ipv4.ts'
+import { formatIpv4, formatSubnet, overlap, parseSubnet } from '../../../src/base/network/ipv4.ts'
 import {
   effectiveSettings,
   findSubnetFault,

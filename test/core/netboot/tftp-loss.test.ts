@@ -1,6 +1,6 @@
 /** TFTP over lossy links. The behaviour of each client is modelled on its source code. */
 import t from 'tap'
-import { concat, utf8 } from '../../../src/base/bytes.ts'
+import { concat, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { negotiateOptions } from '../../../src/core/netboot/tftp/options.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { concat, fromUtf8, toHex, utf8 } from '../../../src/base/bytes.ts'
+import { concat, fromUtf8, toHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { negotiateOptions, allowedName } from '../../../src/core/netboot/tftp/options.ts'

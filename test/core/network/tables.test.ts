@@ -1,5 +1,5 @@
 import t from 'tap'
-import { parseSubnet } from '../../../src/base/ipv4.ts'
+import { parseSubnet } from '../../../src/base/network/ipv4.ts'
 import { findOverlaps, tablesFor, type TablesInput } from '../../../src/core/network/tables.ts'
 import type { EndpointRecord } from '../../../src/core/records/service-schemas.ts'
 

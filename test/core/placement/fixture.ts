@@ -4,17 +4,20 @@
  */
 import t from 'tap'
 import { type MachineId, machineId, unitName } from '../../../src/base/ids.ts'
-import { runWithoutPause } from '../../../src/base/parts.ts'
+import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import { afterPlan, checkPlacements, checkPlan } from '../../../src/core/placement/verify.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import { type Move, rebalanceYielding } from '../../../src/core/placement/rebalance.ts'
-import { noNeeds, type Needs } from '../../../src/base/resources.ts'
+import { noNeeds, type Needs } from '../../../src/base/units/resources.ts'
 import type {
   SchedulerMachine,
   SchedulerUnit,
   Snapshot,
 } from '../../../src/core/placement/types.ts'
-import { defaultPlacementRules, type PlacementRules } from '../../../src/base/placement-rules.ts'
+import {
+  defaultPlacementRules,
+  type PlacementRules,
+} from '../../../src/base/units/placement-rules.ts'
 import { Explainer, type MachineReason } from '../../../src/core/placement/explain.ts'
 
 export const gib = 2 ** 30

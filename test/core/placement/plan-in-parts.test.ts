@@ -3,7 +3,7 @@
  * a part is measured by how often the scheduler reads the rules of units.
  */
 import t from 'tap'
-import type { PlacementRules } from '../../../src/base/placement-rules.ts'
+import type { PlacementRules } from '../../../src/base/units/placement-rules.ts'
 import { plan, planYielding } from '../../../src/core/placement/plan.ts'
 import type { SchedulerUnit, Snapshot } from '../../../src/core/placement/types.ts'
 import { gib, id, machine, unit } from './fixture.ts'

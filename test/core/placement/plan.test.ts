@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import t from 'tap'
 import { unitName } from '../../../src/base/ids.ts'
-import type { PlacementRules } from '../../../src/base/placement-rules.ts'
+import type { PlacementRules } from '../../../src/base/units/placement-rules.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import type { Snapshot } from '../../../src/core/placement/types.ts'
 import { afterPlan, checkPlacements, checkPlan } from '../../../src/core/placement/verify.ts'

@@ -1,7 +1,7 @@
 /** The choice among the machines that may run a unit. */
 import t from 'tap'
-import type { PlacementRules } from '../../../src/base/placement-rules.ts'
-import { noNeeds } from '../../../src/base/resources.ts'
+import type { PlacementRules } from '../../../src/base/units/placement-rules.ts'
+import { noNeeds } from '../../../src/base/units/resources.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import type { SchedulerUnit } from '../../../src/core/placement/types.ts'
 import { gib, id, machine, applyPlan, threeMachines, unit, placementReasons } from './fixture.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { runWithoutPause } from '../../../src/base/parts.ts'
+import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import type { SchedulerMachine, Snapshot } from '../../../src/core/placement/types.ts'
 import {
   type WakeInput,

@@ -3,7 +3,7 @@
  * and disks that forget unsynced writes. Each seed gives one history. `Safety` checks every step.
  */
 import { assert } from '../../../src/base/assert.ts'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { Index, MemberId, Term } from '../../../src/base/ids.ts'
 import type { SeededRandom } from '../../../src/base/random.ts'
 import { configOfVoters } from '../../../src/core/raft/config.ts'

@@ -1,5 +1,5 @@
 /** A single member. The test plays all other members, message by message. */
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { Index, MemberId, Term } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import type {

@@ -4,7 +4,7 @@
  * are deferred: the test decides when they happen.
  */
 import { assert, assertNever, assertPresent } from '../../../src/base/assert.ts'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import type { Index, MemberId } from '../../../src/base/ids.ts'
 import { Raft } from '../../../src/core/raft/raft.ts'
 import type {

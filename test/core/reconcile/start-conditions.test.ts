@@ -1,6 +1,6 @@
 /** `DependsOn=`: a unit's first start waits for other units on its machine. */
 import t from 'tap'
-import type { StartCondition } from '../../../src/base/placement-rules.ts'
+import type { StartCondition } from '../../../src/base/units/placement-rules.ts'
 import type { Health } from '../../../src/core/reconcile/types.ts'
 import { summarize, TestMachine } from './helpers.ts'
 

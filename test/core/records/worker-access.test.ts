@@ -1,9 +1,9 @@
 /** A worker writes facts about itself and nothing else, whatever it proposes. */
 import fc from 'fast-check'
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { type MachineId, machineId } from '../../../src/base/ids.ts'
-import { isRestrictedLabel } from '../../../src/base/restricted-label.ts'
+import { isRestrictedLabel } from '../../../src/base/machines/restricted-label.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import { eventRecord, type MachineRecord } from '../../../src/core/records/schemas.ts'
 import type { Command, Compare, KeyValue, Operation } from '../../../src/core/store/types.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { scheduleLimits } from '../../../src/base/schedules.ts'
+import { scheduleLimits } from '../../../src/base/units/schedules.ts'
 import {
   type EarlierJob,
   findOverlap,

@@ -1,6 +1,6 @@
 /** Short notation for commands, and a store that counts its log positions by itself. */
 import { index, revision, term } from '../../../src/base/ids.ts'
-import { utf8, fromUtf8 } from '../../../src/base/bytes.ts'
+import { utf8, fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { Store, type AppliedCommand } from '../../../src/core/store/store.ts'
 import type {
   Command,

@@ -5,7 +5,7 @@
 import t from 'tap'
 import fc from 'fast-check'
 import { revision } from '../../../src/base/ids.ts'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { SnapshotRestore } from '../../../src/core/store/snapshot-restore.ts'
 import type { Command, Operation } from '../../../src/core/store/types.ts'
 import type { HistoryLimits } from '../../../src/core/store/versions.ts'

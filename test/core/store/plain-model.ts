@@ -2,7 +2,7 @@
  * A simple reference model of the store. It keeps a copy of all items for each revision, and scans
  * all of them for each request. It is slow and small, and shares no code with the store.
  */
-import { bytesEqual } from '../../../src/base/bytes.ts'
+import { bytesEqual } from '../../../src/base/encoding/bytes.ts'
 import { revision as toRevision } from '../../../src/base/ids.ts'
 import type {
   ApplyResult,

@@ -4,7 +4,7 @@
  */
 import fc from 'fast-check'
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision, term } from '../../../src/base/ids.ts'
 import { decodeCommand, encodeCommand } from '../../../src/core/store/command-codec.ts'
 import type {

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { revision, term } from '../../../src/base/ids.ts'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { SnapshotRestore } from '../../../src/core/store/snapshot-restore.ts'
 import type { ApplyResult, Operation } from '../../../src/core/store/types.ts'
 import {

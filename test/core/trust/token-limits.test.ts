@@ -1,6 +1,6 @@
 import t from 'tap'
-import { globMatches } from '../../../src/base/glob.ts'
-import { defaultPlacementRules } from '../../../src/base/placement-rules.ts'
+import { globMatches } from '../../../src/base/text/glob.ts'
+import { defaultPlacementRules } from '../../../src/base/units/placement-rules.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import {
   coversMachine,

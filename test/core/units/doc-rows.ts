@@ -1,6 +1,6 @@
 /** The tables of docs/units.md, which the tests compare with the parser. */
 import { readFileSync } from 'node:fs'
-import { acceptedKeys } from '../../../src/core/units/keys.ts'
+import { acceptedKeys } from '../../../src/core/units/sections/keys.ts'
 import { withService } from './helpers.ts'
 
 export const docText = readFileSync(new URL('../../../docs/units.md', import.meta.url), 'utf8')

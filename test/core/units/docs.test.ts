@@ -1,8 +1,8 @@
 /** Compares each table of docs/units.md with the parser. */
 import { readFileSync } from 'node:fs'
 import t from 'tap'
-import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
-import { acceptedKeys } from '../../../src/core/units/keys.ts'
+import { dockerFlags } from '../../../src/core/units/docker/flags.ts'
+import { acceptedKeys } from '../../../src/core/units/sections/keys.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import {
   withoutBackquotes,

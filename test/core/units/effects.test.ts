@@ -3,7 +3,7 @@
  * spec sent to the engine, or a field of the parsed unit that the agent, the scheduler or the API reads.
  */
 import t from 'tap'
-import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
+import { dockerFlags } from '../../../src/core/units/docker/flags.ts'
 import type { ContainerParseResult } from '../../../src/core/units/types.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { readSources } from '../../tidy/source.ts'
@@ -91,7 +91,7 @@ t.test('every accepted key has an effect, or a warning', async (t) => {
 
 t.test('every accepted flag has an effect, or a warning', async (t) => {
   for (const { name, takes, handling } of dockerFlags) {
-    // All other flags are refused or passed on to the engine: docker-flags.test.ts tests them.
+    // All other flags are refused or passed on to the engine: docker/flags.test.ts tests them.
     if (handling.kind !== 'understood' || needsNoEffect[`--${name}`] !== undefined) continue
     // Only `--pull` is left.
     t.equal(takes, 'value')

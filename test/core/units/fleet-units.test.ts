@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { containerFor } from '../../../src/core/units/container.ts'
-import { ignoredKeys } from '../../../src/core/units/ignored-keys.ts'
+import { ignoredKeys } from '../../../src/core/units/sections/ignored-keys.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { containerOf, onMachine, refusals, someMachine, specOf, withService } from './helpers.ts'
 

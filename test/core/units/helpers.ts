@@ -1,9 +1,9 @@
 /** Helpers for the tests of units. */
 import { assert } from '../../../src/base/assert.ts'
-import type { ContainerSpec } from '../../../src/base/container-spec.ts'
+import type { ContainerSpec } from '../../../src/base/units/container-spec.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import { containerFor } from '../../../src/core/units/container.ts'
-import { parseDockerRun } from '../../../src/core/units/docker-run.ts'
+import { parseDockerRun } from '../../../src/core/units/docker/run.ts'
 import type {
   ContainerResult,
   ContainerParseResult,

@@ -1,6 +1,6 @@
 /** Settings that connect the units of a group: networks, shared namespaces and start order. */
 import t from 'tap'
-import { createdNetworks } from '../../../src/core/units/network-create.ts'
+import { createdNetworks } from '../../../src/core/units/docker/network-create.ts'
 import { dockerRun, refusals, specOf, withFleet, withService } from './helpers.ts'
 
 const creating = (words: string, prefix = ''): string =>

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { maxTransactionBytes, maxValueBytes } from '../../../src/core/store/types.ts'
-import { portsMax } from '../../../src/core/units/docker-setters.ts'
+import { portsMax } from '../../../src/core/units/docker/setters.ts'
 import { refusals, specOf } from './helpers.ts'
 
 t.test('the number of ports is bounded: a placement must fit into one record', async (t) => {

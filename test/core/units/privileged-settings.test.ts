@@ -1,6 +1,6 @@
 import t from 'tap'
 import { assert } from '../../../src/base/assert.ts'
-import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
+import { dockerFlags } from '../../../src/core/units/docker/flags.ts'
 import { privilegedSettings } from '../../../src/core/units/privileged-settings.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 

@@ -3,7 +3,7 @@
  * environment file of the machine holds.
  */
 import t from 'tap'
-import { dockerFlags } from '../../../src/core/units/docker-flags.ts'
+import { dockerFlags } from '../../../src/core/units/docker/flags.ts'
 import { redactValues } from '../../../src/core/units/redaction.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { onMachine } from './helpers.ts'

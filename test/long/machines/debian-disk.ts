@@ -11,7 +11,7 @@ import {
   removeTree,
   writeTree,
   type TreeEntry,
-} from '../../../src/platform/file-tree.ts'
+} from '../../../src/platform/files/file-tree.ts'
 import { defaultCacheDirectory, packagesStep } from '../../../src/tools/image/build.ts'
 import { StepCache, type Progress } from '../../../src/tools/image/cache.ts'
 import { copyModules, moduleFiles, unpackedKernel } from '../../../src/tools/image/kernel.ts'

@@ -1,8 +1,8 @@
 import { appendFile, writeFile } from 'node:fs/promises'
 import { assertPresent } from '../../../src/base/assert.ts'
-import { readTarZstd } from '../../../src/platform/archive.ts'
-import { digestOfFile } from '../../../src/platform/digest.ts'
-import { openFile } from '../../../src/platform/file-tree.ts'
+import { readTarZstd } from '../../../src/platform/files/archive.ts'
+import { digestOfFile } from '../../../src/platform/crypto/digest.ts'
+import { openFile } from '../../../src/platform/files/file-tree.ts'
 import { writeArchive, writeChecksum } from '../../../src/tools/image/build.ts'
 import { readImageManifest } from '../../../src/tools/image/read-manifest.ts'
 

@@ -5,8 +5,8 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { tablesFor, type TablesInput } from '../../../src/core/network/tables.ts'
-import { KernelOverlay } from '../../../src/platform/overlay-device.ts'
-import type { EncryptionSetup } from '../../../src/ports/overlay.ts'
+import { KernelOverlay } from '../../../src/platform/overlay/device.ts'
+import type { EncryptionSetup } from '../../../src/ports/network/overlay.ts'
 
 export interface DriverRecords extends Pick<TablesInput, 'own' | 'subnets' | 'endpoints'> {
   readonly addresses: Readonly<Record<string, string>>

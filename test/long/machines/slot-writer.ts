@@ -12,8 +12,8 @@ import type { SlotVersion } from '../../../src/core/disk-boot/slot.ts'
 import type { FileStream } from '../../../src/node/assets/stream-file.ts'
 import { BootSlots } from '../../../src/node/disk-boot/boot-slots.ts'
 import { runCommand } from '../../../src/platform/commands.ts'
-import { digestOfFile, newSha256 } from '../../../src/platform/digest.ts'
-import { directoryDisk } from '../../../src/platform/disk.ts'
+import { digestOfFile, newSha256 } from '../../../src/platform/crypto/digest.ts'
+import { directoryDisk } from '../../../src/platform/files/disk.ts'
 
 const repository = path.join(import.meta.dirname, '../../..')
 const mountPoint = '/mnt'

@@ -1,7 +1,7 @@
 /** The agent runs the units that are placed on its machine. */
 import t from 'tap'
 import { unitsInHeartbeats } from './helpers.ts'
-import type { ContainerSpec } from '../../../src/base/container-spec.ts'
+import type { ContainerSpec } from '../../../src/base/units/container-spec.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import { AgentFixture, cluster, ownId, sleeping } from './fixture.ts'

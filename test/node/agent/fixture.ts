@@ -10,13 +10,13 @@ import { Agent } from '../../../src/node/agent/agent.ts'
 import type { AgentOptions } from '../../../src/node/agent/agent-options.ts'
 import { readEvents } from '../../../src/node/cluster-state/events.ts'
 import { eventsMax } from '../../../src/node/leader/housekeeping.ts'
-import type { HeartbeatTarget } from '../../../src/node/agent/heartbeat.ts'
+import type { HeartbeatTarget } from '../../../src/node/agent/status/heartbeat.ts'
 import type {
   Heartbeat,
   AgentHeartbeatResponse,
 } from '../../../src/node/replica/heartbeat-messages.ts'
-import type { Containers } from '../../../src/ports/containers.ts'
-import type { Host } from '../../../src/ports/host.ts'
+import type { Containers } from '../../../src/ports/engine/containers.ts'
+import type { Host } from '../../../src/ports/host/host.ts'
 import type { Log } from '../../../src/ports/log.ts'
 import type { Metrics } from '../../../src/ports/metrics.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'

@@ -3,10 +3,10 @@
  * outgoing connections could take, and new name servers.
  */
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
-import { instanceFile } from '../../../src/core/units/job-instance.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import { instanceFile } from '../../../src/core/units/sections/job-instance.ts'
 import { checkHeartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
-import { replaceFile } from '../../../src/ports/disk.ts'
+import { replaceFile } from '../../../src/ports/files/disk.ts'
 import { AgentFixture } from './fixture.ts'
 
 const run = (flags: string): string[] => [

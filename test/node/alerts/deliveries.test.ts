@@ -10,7 +10,7 @@ import { newNotification } from '../../../src/node/alerts/send.ts'
 import { readEvents } from '../../../src/node/cluster-state/events.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
-import type { SendResult } from '../../../src/ports/notifier.ts'
+import type { SendResult } from '../../../src/ports/network/notifier.ts'
 import { clock, makeNode } from '../api/fixture.ts'
 
 const unavailable = { kind: 'unavailable', reason: 'HTTP 503' } as const

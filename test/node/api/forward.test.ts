@@ -1,6 +1,6 @@
 /** The worker's side of forwarded requests. `test/node/enrol/workers.sim.test.ts` runs both sides. */
 import t from 'tap'
-import { fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { createApi } from '../../../src/node/api/api.ts'
 import { ApiForwarder } from '../../../src/node/api/forward.ts'
 import { callApi } from '../../support/call-api.ts'

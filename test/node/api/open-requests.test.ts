@@ -1,7 +1,7 @@
 /** A streaming response ends when its client loses access. */
 import t from 'tap'
-import { fromUtf8, utf8 } from '../../../src/base/bytes.ts'
-import { encodeExecJson } from '../../../src/base/exec-frames.ts'
+import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
+import { encodeExecJson } from '../../../src/base/protocols/exec-frames.ts'
 import { tokens } from '../../../src/core/records/keyspace.ts'
 import type { ApiClient } from '../../../src/node/api/route.ts'
 import { createToken, deleteToken } from '../../../src/node/enrol/tokens.ts'

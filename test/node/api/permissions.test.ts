@@ -1,6 +1,6 @@
 /** What privileged and limited tokens may do, on every route of the API. */
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { events, volumes } from '../../../src/core/records/keyspace.ts'
 import type { TokenRecord } from '../../../src/core/records/schemas.ts'
 import type { Route } from '../../../src/node/api/route.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { toHex, utf8 } from '../../../src/base/bytes.ts'
+import { toHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { admissions, events, machines, tokens } from '../../../src/core/records/keyspace.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
 import { parseToken } from '../../../src/core/trust/token-text.ts'

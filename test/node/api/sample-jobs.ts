@@ -1,5 +1,5 @@
 /** Writes the records of jobs, as the API and the leader would. */
-import { instanceName } from '../../../src/base/jobs.ts'
+import { instanceName } from '../../../src/base/units/jobs.ts'
 import { startingStatus } from '../../../src/core/jobs/progress.ts'
 import type { JobRecord, JobSpec, JobStatusRecord } from '../../../src/core/records/job-schemas.ts'
 import { jobs, jobStatuses, units } from '../../../src/core/records/keyspace.ts'

@@ -2,10 +2,10 @@
 import { createReadStream } from 'node:fs'
 import { mkdtemp } from 'node:fs/promises'
 import path from 'node:path'
-import type { ImageManifest } from '../../../src/base/image-manifest.ts'
-import { writeTarZstd } from '../../../src/platform/archive.ts'
-import type { FileToPack } from '../../../src/platform/archive.ts'
-import { digestOfFile, newSha256 } from '../../../src/platform/digest.ts'
+import type { ImageManifest } from '../../../src/base/machines/image-manifest.ts'
+import { writeTarZstd } from '../../../src/platform/files/archive.ts'
+import type { FileToPack } from '../../../src/platform/files/archive.ts'
+import { digestOfFile, newSha256 } from '../../../src/platform/crypto/digest.ts'
 
 export const sha256Of = (bytes: Uint8Array): string => {
   const digest = newSha256()

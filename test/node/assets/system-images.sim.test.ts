@@ -1,7 +1,7 @@
 /** Boot nodes copy system images from each other, while machines lose power and run different versions. */
 import t from 'tap'
-import { concat } from '../../../src/base/bytes.ts'
-import { type ImageFile, rootImageOf } from '../../../src/base/image-manifest.ts'
+import { concat } from '../../../src/base/encoding/bytes.ts'
+import { type ImageFile, rootImageOf } from '../../../src/base/machines/image-manifest.ts'
 import { admissions } from '../../../src/core/records/keyspace.ts'
 import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
 import { workerImages } from '../../../src/node/disk-boot/worker-images.ts'

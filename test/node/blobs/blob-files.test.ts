@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { BlobFiles } from '../../../src/node/blobs/blob-files.ts'
-import { newSha256 } from '../../../src/platform/digest.ts'
+import { newSha256 } from '../../../src/platform/crypto/digest.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 
 const mebibyte = 2 ** 20

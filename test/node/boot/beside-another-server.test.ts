@@ -1,6 +1,6 @@
 /** Boot nonces for machines whose addresses come from another DHCP server. */
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { option } from '../../../src/core/netboot/dhcp/options.ts'
 import { bootMsMax } from '../../../src/node/boot/boots-in-progress.ts'
 import { ip, ipxe, mac, requested, server, udhcpc } from '../../core/netboot/clients.ts'

@@ -1,11 +1,11 @@
 /** A boot node without a network, for requests to `/boot/…`. */
 import { createHmac } from 'node:crypto'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { stageText } from '../../../src/core/netboot/boots/boot.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
 import { makeNonce } from '../../../src/core/netboot/nonce.ts'
 import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
-import { readScriptTemplates } from '../../../src/daemon/boot-files.ts'
+import { readScriptTemplates } from '../../../src/daemon/boot/files.ts'
 import type { BootAssets } from '../../../src/node/boot/boot-decision.ts'
 import { BootTimeline } from '../../../src/node/boot/boot-timeline.ts'
 import { Downloads } from '../../../src/node/boot/downloads.ts'

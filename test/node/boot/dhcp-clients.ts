@@ -13,7 +13,7 @@ import { option } from '../../../src/core/netboot/dhcp/options.ts'
 import { decodePacket } from '../../../src/core/netboot/dhcp/packet.ts'
 import type { DhcpPacket } from '../../../src/core/netboot/dhcp/packet.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
-import { formatIpv4 } from '../../../src/base/ipv4.ts'
+import { formatIpv4 } from '../../../src/base/network/ipv4.ts'
 import { biosRom, request, requested } from '../../core/netboot/clients.ts'
 
 export interface ClientsResult {

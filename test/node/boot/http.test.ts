@@ -1,5 +1,5 @@
 import t from 'tap'
-import { concat, fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { concat, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
 import { makeNonce, readNonce } from '../../../src/core/netboot/nonce.ts'
 import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'

@@ -2,7 +2,7 @@
 import { index, term } from '../../../src/base/ids.ts'
 import { Store } from '../../../src/core/store/store.ts'
 import type { StoreAccess } from '../../../src/node/replica/store-access.ts'
-import { WatchHub } from '../../../src/node/replica/watch-hub.ts'
+import { WatchHub } from '../../../src/node/replica/member/watch-hub.ts'
 
 export type LocalAccess = Pick<StoreAccess, 'transact' | 'range' | 'watch'>
 

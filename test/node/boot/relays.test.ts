@@ -1,7 +1,7 @@
 /** Machines on a different subnet from the boot node, behind a router that relays their DHCP requests. */
 import t from 'tap'
 import type { Test } from 'tap'
-import { formatIpv4, formatSubnet } from '../../../src/base/ipv4.ts'
+import { formatIpv4, formatSubnet } from '../../../src/base/network/ipv4.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import type { SubnetRecord } from '../../../src/core/records/schemas.ts'
 import { openKnownServers } from '../../../src/node/boot/known-servers.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { formatIpv4, formatSubnet } from '../../../src/base/ipv4.ts'
+import { formatIpv4, formatSubnet } from '../../../src/base/network/ipv4.ts'
 import { bootFiles, machines } from '../../../src/core/records/keyspace.ts'
 import type { BootFilesRecord, MachineRecord } from '../../../src/core/records/schemas.ts'
 import { storeCluster } from '../../../src/node/boot/store-cluster.ts'

@@ -1,5 +1,5 @@
 import t, { type Test } from 'tap'
-import { concat, utf8 } from '../../../src/base/bytes.ts'
+import { concat, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import {
   openTftpServer,
@@ -7,7 +7,7 @@ import {
   unansweredMax,
   unansweredPerAddressMax,
 } from '../../../src/node/boot/tftp-server.ts'
-import type { DatagramOptions, Datagrams } from '../../../src/ports/datagrams.ts'
+import type { DatagramOptions, Datagrams } from '../../../src/ports/network/datagrams.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { bootLink, quietLog, runLoopTurns } from './simulated-link.ts'
 

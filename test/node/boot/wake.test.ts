@@ -23,7 +23,7 @@ t.test(
     )
     const send = `
       const { wakeMachine } = await import('${root}/src/node/boot/wake.ts')
-      const { udpDatagrams } = await import('${root}/src/platform/datagrams.ts')
+      const { udpDatagrams } = await import('${root}/src/platform/sockets/datagrams.ts')
       const { systemClock } = await import('${root}/src/platform/clock.ts')
       const context = { datagrams: udpDatagrams('${t.testdir()}'), clock: systemClock() }
       const wake = (address) => wakeMachine(context, { macs: ['${mac}'], addresses: [address] })

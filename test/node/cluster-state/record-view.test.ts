@@ -1,7 +1,7 @@
 /** Views of many records: they are read in parts, and they can be paused. */
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
-import { runWithoutPause } from '../../../src/base/parts.ts'
+import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import { crashes } from '../../../src/core/records/keyspace.ts'
 import type { KeyValue, StoreEvent } from '../../../src/core/store/types.ts'
 import { follow } from '../../../src/node/cluster-state/follow.ts'

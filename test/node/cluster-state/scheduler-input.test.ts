@@ -8,7 +8,7 @@ import type {
   UnitRecord,
 } from '../../../src/core/records/schemas.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
-import { runWithoutPause } from '../../../src/base/parts.ts'
+import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import {
   SchedulerInput,
   snapshotYielding,

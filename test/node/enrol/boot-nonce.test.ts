@@ -1,5 +1,5 @@
 import t from 'tap'
-import { toHex, utf8 } from '../../../src/base/bytes.ts'
+import { toHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import { readNonce, verifyNonce } from '../../../src/core/netboot/nonce.ts'
 import { bindingsByAddress, nonces } from '../../../src/core/records/keyspace.ts'

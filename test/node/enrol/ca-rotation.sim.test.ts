@@ -5,7 +5,7 @@ import type { CaResponse, CaRotated } from '../../../src/node/api/response-schem
 
 import { SeededRandom } from '../../../src/base/random.ts'
 import { issueCertificate } from '../../../src/node/enrol/issue.ts'
-import type { StreamError } from '../../../src/ports/streams.ts'
+import type { StreamError } from '../../../src/ports/network/streams.ts'
 import { SimulatedClock } from '../../sim/ports/clock.ts'
 import { startCluster, timeoutMs, votersOf } from '../../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'

@@ -7,7 +7,7 @@ import { machineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import type { ProfileRecord } from '../../../src/core/records/schemas.ts'
 import { assertPresent } from '../../../src/base/assert.ts'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { putCloudConfig } from '../../../src/node/enrol/cloud-configs.ts'
 import {
   admit,

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
 import { writeHardware, checkAndRecordHardware } from '../../../src/node/enrol/hardware.ts'
-import { directoryDisk } from '../../../src/platform/disk.ts'
+import { directoryDisk } from '../../../src/platform/files/disk.ts'
 
 const id = machineId('4f1c5bd20f3a4b529d7e1c2b3a4d5e6f')
 const ownHardware = {

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t, { type Test } from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { clusterId, machineId } from '../../../src/base/ids.ts'
 import {
   loadOrCreateKey,
@@ -13,9 +13,9 @@ import {
   writePeers,
   type IdentityFiles,
 } from '../../../src/node/enrol/identity-files.ts'
-import { nodeCrypto } from '../../../src/platform/crypto.ts'
-import { directoryDisk } from '../../../src/platform/disk.ts'
-import { replaceFile } from '../../../src/ports/disk.ts'
+import { nodeCrypto } from '../../../src/platform/crypto/crypto.ts'
+import { directoryDisk } from '../../../src/platform/files/disk.ts'
+import { replaceFile } from '../../../src/ports/files/disk.ts'
 
 const crypto = nodeCrypto()
 

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { joinWithNonce } from '../../../src/node/enrol/join.ts'

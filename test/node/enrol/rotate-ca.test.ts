@@ -1,6 +1,6 @@
 /** Rotations of the CA with real keys and the real store. */
 import t, { type Test } from 'tap'
-import { fromBase64, fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { fromBase64, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import { decideAndCommit, readRecord } from '../../../src/node/cluster-state/record-access.ts'
 import { revoke } from '../../../src/node/enrol/admit.ts'

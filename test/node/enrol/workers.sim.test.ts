@@ -3,7 +3,7 @@
  * but the worker's own records.
  */
 import t from 'tap'
-import { fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas.ts'

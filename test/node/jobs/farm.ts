@@ -2,7 +2,7 @@
  * The job controller alone, with a real store and simulated time. A few lines stand in for the scheduler and for the
  * agents of any number of machines.
  */
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision, term } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import type { InstanceReport, RowResult } from '../../../src/core/jobs/results.ts'

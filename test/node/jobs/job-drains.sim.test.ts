@@ -1,6 +1,6 @@
 /** The instances of jobs finish on a draining machine, because a move discards their work. */
 import t from 'tap'
-import { drainWaitsForJobsMs } from '../../../src/base/jobs.ts'
+import { drainWaitsForJobsMs } from '../../../src/base/units/jobs.ts'
 import { machines } from '../../../src/core/records/keyspace.ts'
 import type { MachinesResponse } from '../../../src/node/api/response-schemas.ts'
 import { startCluster, timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'

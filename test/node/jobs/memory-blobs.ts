@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { concat } from '../../../src/base/bytes.ts'
+import { concat } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import type { JobBlobs } from '../../../src/node/jobs/context.ts'
 

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { storeBlob, storeTable, TableReader } from '../../../src/node/jobs/tables.ts'
 import { memoryBlobs } from './memory-blobs.ts'
 

@@ -1,7 +1,7 @@
 /** A leader removes old records from the store. A wrong wall clock causes no removal. */
 import type { Test } from 'tap'
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { term } from '../../../src/base/ids.ts'
 import {
   admissions,

@@ -1,11 +1,11 @@
 /** `GET /v1/logs` in simulated clusters: restarts, moves, machines that fail, and workers that lie. */
 import t from 'tap'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { encodeCopy } from '../../../src/node/logs/copy-store.ts'
 import type { LogRecord } from '../../../src/node/logs/log-records.ts'
-import { replaceFile } from '../../../src/ports/disk.ts'
+import { replaceFile } from '../../../src/ports/files/disk.ts'
 import { callApi } from '../../support/call-api.ts'
 import { linesOf } from '../../support/fixed-logs.ts'
 import { startCluster, timeoutMs, votersOf } from '../../sim/helpers/cluster-helpers.ts'

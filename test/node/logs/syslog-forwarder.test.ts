@@ -1,6 +1,6 @@
 /** Forwarding to a syslog server that fails. `test/platform/syslog.test.ts` sends to a real server. */
 import t from 'tap'
-import { parseSyslogServer } from '../../../src/base/syslog.ts'
+import { parseSyslogServer } from '../../../src/base/logs/syslog.ts'
 import { clusterSettings } from '../../../src/core/records/keyspace.ts'
 import { NodeLogs } from '../../../src/node/logs/node-logs.ts'
 import type { Metrics } from '../../../src/ports/metrics.ts'

@@ -1,11 +1,11 @@
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
-import { runWithoutPause } from '../../../src/base/parts.ts'
+import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import { clusterKey, findRow } from '../../../src/core/metrics/frame.ts'
 import { Recorder } from '../../../src/node/metrics/recorder.ts'
 import { countUnits } from '../../../src/node/metrics/reports.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
-import { newSha256 } from '../../../src/platform/digest.ts'
+import { newSha256 } from '../../../src/platform/crypto/digest.ts'
 
 /** A leader that was elected at the time 0, with the ready machines `a` and `b`. Each machine uses one core. */
 function newLeader() {

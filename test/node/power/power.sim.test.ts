@@ -1,6 +1,6 @@
 /** Machines are switched off, and woken for units that wait. Simulated clusters, with all invariants checked. */
 import t from 'tap'
-import { statusOf } from '../../../src/base/machine-status.ts'
+import { statusOf } from '../../../src/base/machines/status.ts'
 import { countsForMassLoss } from '../../../src/core/liveness/mass-loss.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas.ts'
 import type { MachinesResponse } from '../../../src/node/api/response-schemas.ts'

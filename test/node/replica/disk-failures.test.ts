@@ -8,7 +8,7 @@ import path from 'node:path'
 import { crc32 } from 'node:zlib'
 import t from 'tap'
 import type * as Tap from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import {
   cannotMount,
   restartInOwnMountNamespace,

@@ -1,6 +1,6 @@
 /** Jangada relies on these answers of croner. Lisbon's clocks change on 28 March and 31 October 2027, at 01:00 UTC. */
 import t from 'tap'
-import { utcText } from '../../../src/base/schedules.ts'
+import { utcText } from '../../../src/base/units/schedules.ts'
 import { calendarOf } from '../../../src/node/schedules/calendar.ts'
 
 const lisbon = 'Europe/Lisbon'

@@ -1,6 +1,6 @@
 /** Schedules in whole clusters: each time starts one job, whatever happens to the leader and its clock. */
 import t from 'tap'
-import { scheduledJobName } from '../../../src/base/schedules.ts'
+import { scheduledJobName } from '../../../src/base/units/schedules.ts'
 import { jobs, scheduleStatuses } from '../../../src/core/records/keyspace.ts'
 import type {
   NewSchedule,

@@ -1,6 +1,6 @@
 /** Secrets in simulated clusters: which machines can read them, and what a partition changes. */
 import t from 'tap'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
 import { startCluster, timeoutMs, votersOf } from '../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'

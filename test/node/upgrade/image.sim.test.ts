@@ -1,7 +1,7 @@
 /** Netbooted machines get a new system image one after the other: the leader drains and reboots each of them. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
-import { rootImageOf } from '../../../src/base/image-manifest.ts'
+import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
 import { clusterSettings, machines, upgrades } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas.ts'
 import type { ImageRow } from '../../../src/node/api/response-schemas.ts'

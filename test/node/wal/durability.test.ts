@@ -2,10 +2,10 @@
  * Crash scenarios in which the write-ahead logs of other databases have lost data. This log must lose no synced data.
  */
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { index } from '../../../src/base/ids.ts'
 import { Wal } from '../../../src/node/wal/wal.ts'
-import type { Disk } from '../../../src/ports/disk.ts'
+import type { Disk } from '../../../src/ports/files/disk.ts'
 import {
   codeOf,
   zeroFrom,

@@ -5,7 +5,7 @@ import type { JangadaError } from '../../../src/base/errors.ts'
 import type { Entry, HardState, SnapshotRef } from '../../../src/core/raft/types.ts'
 import type { WalIdentity } from '../../../src/node/wal/identity.ts'
 import { type OpenedWal, Wal, type WalOptions } from '../../../src/node/wal/wal.ts'
-import type { Disk } from '../../../src/ports/disk.ts'
+import type { Disk } from '../../../src/ports/files/disk.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 
 export const identity: WalIdentity = {

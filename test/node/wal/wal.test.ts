@@ -4,9 +4,9 @@
  */
 import t from 'tap'
 import { index } from '../../../src/base/ids.ts'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { identityOf, Wal } from '../../../src/node/wal/wal.ts'
-import type { Disk } from '../../../src/ports/disk.ts'
+import type { Disk } from '../../../src/ports/files/disk.ts'
 import {
   codeOf,
   entries,

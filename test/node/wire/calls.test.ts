@@ -1,6 +1,6 @@
 import t from 'tap'
-import type { KeyStatus, StreamHandlers } from '../../../src/ports/streams.ts'
-import { concat, utf8 } from '../../../src/base/bytes.ts'
+import type { KeyStatus, StreamHandlers } from '../../../src/ports/network/streams.ts'
+import { concat, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { memberId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'

@@ -2,7 +2,7 @@
  * Clients that write and read a few keys through any node, and record the outcomes. If a request is not
  * answered in time, its outcome is unknown, as for a real client.
  */
-import { fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
 import type { SeededRandom } from '../../../src/base/random.ts'
 import type { StoreAccess } from '../../../src/node/replica/store-access.ts'

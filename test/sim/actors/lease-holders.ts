@@ -2,7 +2,7 @@
  * Clients that use leases. Each client grants a lease, attaches a key to it, and sends keep-alives for a
  * while. Then it either revokes the lease or stops sending keep-alives, as a crashed client does.
  */
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
 import type { SeededRandom } from '../../../src/base/random.ts'
 import type { LeaseId } from '../../../src/core/store/types.ts'

@@ -2,7 +2,7 @@
  * Helpers for tests of whole clusters: start a cluster of a given size, find its voters, write records and
  * read events.
  */
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import type { MemberId } from '../../../src/base/ids.ts'
 import { clusterSettings, votingPreferences } from '../../../src/core/records/keyspace.ts'

@@ -1,5 +1,5 @@
 /** Helpers for tests of jobs in a simulated cluster. */
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import type { RowResult } from '../../../src/core/jobs/results.ts'
 import type {
   JobPermissions,

@@ -1,7 +1,7 @@
 /** A committed entry never changes, and a majority of the voters has it. */
 import type { MemberId } from '../../../src/base/ids.ts'
 import type { RaftStatus } from '../../../src/core/raft/types.ts'
-import type { Member } from '../../../src/node/replica/member.ts'
+import type { Member } from '../../../src/node/replica/member/member.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 

@@ -1,7 +1,7 @@
 /**
  * At the end, every member has the same keys and values, including members that received them in a snapshot.
  */
-import { bytesEqual } from '../../../src/base/bytes.ts'
+import { bytesEqual } from '../../../src/base/encoding/bytes.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 

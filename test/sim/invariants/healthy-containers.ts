@@ -6,7 +6,7 @@
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { deadlines } from '../../../src/core/liveness/deadlines.ts'
 import { placements, units } from '../../../src/core/records/keyspace.ts'
-import type { ContainerFacts } from '../../../src/ports/containers.ts'
+import type { ContainerFacts } from '../../../src/ports/engine/containers.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'

@@ -1,5 +1,5 @@
 /** A property that must hold in every history. Each invariant has its own file in this directory. */
-import type { MemberStore } from '../../../src/node/replica/member-store.ts'
+import type { MemberStore } from '../../../src/node/replica/store/member-store.ts'
 import type { EventBatch } from '../../../src/core/store/types.ts'
 import type { ContainerStop } from '../ports/engine/engine-connection.ts'
 import type { SimulatedMachine } from '../machine.ts'

@@ -1,5 +1,5 @@
 /** While a process runs, the term, the applied index and the revision of its member never decrease. */
-import type { Member } from '../../../src/node/replica/member.ts'
+import type { Member } from '../../../src/node/replica/member/member.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 
 interface Progress {

@@ -4,7 +4,7 @@
  * fails with real keys, such as decrypting with the wrong key, fails here too.
  */
 import { createCipheriv, createHmac, hash } from 'node:crypto'
-import { bytesEqual, concat, fromUtf8, toHex, utf8 } from '../../../src/base/bytes.ts'
+import { bytesEqual, concat, fromUtf8, toHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { assert } from '../../../src/base/assert.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import type { SeededRandom } from '../../../src/base/random.ts'

@@ -6,7 +6,7 @@
 import type { SeededRandom } from '../../../src/base/random.ts'
 import { FencerState } from '../../../src/core/liveness/fencer.ts'
 import type { Clock, Timer } from '../../../src/ports/clock.ts'
-import type { Fencer } from '../../../src/ports/fencer.ts'
+import type { Fencer } from '../../../src/ports/host/fencer.ts'
 import { SimulatedClock, type SimulatedTime } from './clock.ts'
 import type { SimulatedEngine } from './engine/engine.ts'
 

@@ -1,12 +1,12 @@
 /**
  * The systemd of a simulated machine. It keeps running when the agent's process ends. The program in `ExecStart=`
  * decides what a service does: `/bin/true` and `/bin/false` exit at once, and any other program keeps running.
- * `test/scenarios/host-units.test.ts` checks the same behaviour with a real systemd.
+ * `test/node/agent/host-units.rack.test.ts` checks the same behaviour with a real systemd.
  */
 import { JangadaError } from '../../../src/base/errors.ts'
-import type { HostUnitOwner, HostUnitStatus } from '../../../src/base/host-units.ts'
+import type { HostUnitOwner, HostUnitStatus } from '../../../src/base/units/host-units.ts'
 import type { UnitName } from '../../../src/base/ids.ts'
-import type { HostUnits } from '../../../src/ports/host-units.ts'
+import type { HostUnits } from '../../../src/ports/host/host-units.ts'
 import type { SimulatedTime } from './clock.ts'
 import { SimulatedOutput } from './engine/output.ts'
 

@@ -1,5 +1,5 @@
 /** Logs, metrics and other simple port implementations for the simulation and for tests. */
-import type { Broadcasts } from '../../../src/ports/broadcasts.ts'
+import type { Broadcasts } from '../../../src/ports/network/broadcasts.ts'
 import type { Log, LogFields } from '../../../src/ports/log.ts'
 import type { MetricLabels, MetricName, Metrics, Sample } from '../../../src/ports/metrics.ts'
 import type { AddressSource } from '../../../src/node/wire/own-address.ts'

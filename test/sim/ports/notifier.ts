@@ -1,7 +1,7 @@
 /** The servers outside a simulated cluster that get its notifications. */
 import type { Clock } from '../../../src/ports/clock.ts'
 import { sleep } from '../../../src/ports/clock.ts'
-import type { Notifier, SendResult } from '../../../src/ports/notifier.ts'
+import type { Notifier, SendResult } from '../../../src/ports/network/notifier.ts'
 
 /** Each way. */
 const travelMs = 20

@@ -1,7 +1,11 @@
 /** A simulated overlay device. It remembers the last tables, and lets a test query the name server. */
-import type { Subnet } from '../../../src/base/ipv4.ts'
-import type { OverlayTables } from '../../../src/base/overlay.ts'
-import type { EncryptionSetup, OverlayDevice, ResolveName } from '../../../src/ports/overlay.ts'
+import type { Subnet } from '../../../src/base/network/ipv4.ts'
+import type { OverlayTables } from '../../../src/base/network/overlay.ts'
+import type {
+  EncryptionSetup,
+  OverlayDevice,
+  ResolveName,
+} from '../../../src/ports/network/overlay.ts'
 
 export class SimulatedOverlay implements OverlayDevice {
   tables: OverlayTables | undefined

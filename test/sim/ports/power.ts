@@ -1,6 +1,6 @@
 /** The power supply and the network card of a simulated machine. */
-import type { Link } from '../../../src/ports/datagrams.ts'
-import type { Power } from '../../../src/ports/power.ts'
+import type { Link } from '../../../src/ports/network/datagrams.ts'
+import type { Power } from '../../../src/ports/host/power.ts'
 import type { SimulatedTime } from './clock.ts'
 import type { SimulatedMachine } from '../machine.ts'
 

@@ -1,5 +1,5 @@
 /** The `jangada` binary of a simulated machine. Any bytes work, unless a test marks their digest as broken. */
-import { concat, fromUtf8 } from '../../../src/base/bytes.ts'
+import { concat, fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import { chunkBytesMax } from '../../../src/node/assets/stream-file.ts'
@@ -9,7 +9,7 @@ import type {
   ProgramFile,
   ProgramInfo,
   StoredProgram,
-} from '../../../src/ports/program.ts'
+} from '../../../src/ports/host/program.ts'
 import type { SimulatedTime } from './clock.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { sha256Of } from '../system-images.ts'

@@ -1,6 +1,6 @@
 /** The operating system of a simulated netbooted machine. Each boot may start a different image. */
 import type { JangadaError } from '../../../src/base/errors.ts'
-import type { RunningSystem } from '../../../src/ports/running-system.ts'
+import type { RunningSystem } from '../../../src/ports/host/running-system.ts'
 import type { SimulatedTime } from './clock.ts'
 import type { SimulatedMachine } from '../machine.ts'
 

@@ -1,5 +1,5 @@
 /** The secret files of a simulated machine. They are kept in memory, so a reboot erases them. */
-import type { SecretFile, SecretFiles } from '../../../src/ports/secret-files.ts'
+import type { SecretFile, SecretFiles } from '../../../src/ports/files/secret-files.ts'
 
 export class SimulatedSecretFiles implements SecretFiles {
   #files = new Map<string, ReadonlyMap<string, SecretFile>>()

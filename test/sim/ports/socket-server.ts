@@ -1,6 +1,6 @@
 /** A simulated cluster socket. It serves only the most recent unit to listen. Tests send requests with `get`. */
-import type { DockerResponse } from '../../../src/base/docker-api.ts'
-import type { SocketHandler, SocketServer } from '../../../src/ports/cluster-socket.ts'
+import type { DockerResponse } from '../../../src/base/protocols/docker-api.ts'
+import type { SocketHandler, SocketServer } from '../../../src/ports/engine/cluster-socket.ts'
 
 export class SimulatedSocketServer implements SocketServer {
   readonly directoryOf = (unit: string): string => `/run/jangada/cluster-socket/${unit}`

@@ -1,6 +1,6 @@
 /** A syslog server that keeps the messages that it receives. */
-import type { SyslogServer } from '../../../src/base/syslog.ts'
-import type { Syslog, SyslogConnection } from '../../../src/ports/syslog.ts'
+import type { SyslogServer } from '../../../src/base/logs/syslog.ts'
+import type { Syslog, SyslogConnection } from '../../../src/ports/network/syslog.ts'
 
 export class SimulatedSyslog implements Syslog {
   isUp = true

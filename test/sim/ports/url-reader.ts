@@ -1,6 +1,6 @@
 /** The servers outside a simulated cluster whose URLs its autoscalers read. */
 import { type Clock, sleep } from '../../../src/ports/clock.ts'
-import type { ReadResult, UrlReader } from '../../../src/ports/url-reader.ts'
+import type { ReadResult, UrlReader } from '../../../src/ports/network/url-reader.ts'
 
 const roundTripMs = 40
 

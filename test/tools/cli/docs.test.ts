@@ -3,7 +3,7 @@ import t from 'tap'
 import { embeddedAsset } from '../../../src/platform/assets.ts'
 import { documentedRemedy } from '../../../src/tools/cli/docs.ts'
 import { documentationPages } from '../../../src/tools/cli/docs-pages.ts'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { errorCodes, JangadaError } from '../../../src/base/errors.ts'
 import { makeTestCluster } from './fixture.ts'
 

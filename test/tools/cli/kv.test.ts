@@ -1,10 +1,10 @@
 /** `jangada kv`, as a user or a script runs it. */
 import t from 'tap'
-import { fromUtf8, utf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { quotaAlarm } from '../../../src/core/records/keyspace.ts'
-import { openHttpClient } from '../../../src/platform/http-client.ts'
-import type { ClientResponse } from '../../../src/ports/http-client.ts'
+import { openHttpClient } from '../../../src/platform/http/client.ts'
+import type { ClientResponse } from '../../../src/ports/network/http-client.ts'
 import { makeTestCluster } from './fixture.ts'
 
 t.test('a value is written, listed, printed byte for byte, and deleted', async (t) => {

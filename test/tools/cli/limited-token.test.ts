@@ -1,8 +1,8 @@
 /** Runs commands with a limited token, over the listener that other machines use. */
 import t from 'tap'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
-import type { HttpClient } from '../../../src/ports/http-client.ts'
-import { utf8 } from '../../../src/base/bytes.ts'
+import type { HttpClient } from '../../../src/ports/network/http-client.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents, type TestCluster } from './fixture.ts'
 

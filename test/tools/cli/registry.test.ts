@@ -1,5 +1,5 @@
 import t from 'tap'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { registries, systemPrefix } from '../../../src/core/records/keyspace.ts'
 import { openRegistry } from '../../../src/node/enrol/registries.ts'
 import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'

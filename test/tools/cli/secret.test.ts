@@ -1,5 +1,5 @@
 import t from 'tap'
-import { fromUtf8, toBase64, utf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8, toBase64, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { secrets, systemPrefix } from '../../../src/core/records/keyspace.ts'
 import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
 import { openSecret } from '../../../src/node/secrets/secrets.ts'

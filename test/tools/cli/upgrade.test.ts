@@ -1,7 +1,7 @@
 import t from 'tap'
-import { utf8 } from '../../../src/base/bytes.ts'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { type MachineId, machineId } from '../../../src/base/ids.ts'
-import { rootImageOf } from '../../../src/base/image-manifest.ts'
+import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import {
   admissions,
@@ -9,7 +9,7 @@ import {
   systemImages,
   upgrades,
 } from '../../../src/core/records/keyspace.ts'
-import type { Program } from '../../../src/ports/program.ts'
+import type { Program } from '../../../src/ports/host/program.ts'
 import { machine, ids } from '../../node/api/fixture.ts'
 import { plainImage } from '../../sim/system-images.ts'
 import { makeTestCluster } from './fixture.ts'

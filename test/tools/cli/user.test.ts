@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t from 'tap'
 import type { Test } from 'tap'
-import { openListener } from '../../../src/platform/http-server.ts'
+import { openListener } from '../../../src/platform/http/server.ts'
 import { crypto, silentLog } from '../../node/api/fixture.ts'
 import { makeTestCluster, type TestCluster } from './fixture.ts'
 

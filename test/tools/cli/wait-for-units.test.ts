@@ -3,7 +3,7 @@ import t from 'tap'
 import {
   containerServiceMessage,
   missingServiceMessage,
-} from '../../../src/base/activation-messages.ts'
+} from '../../../src/base/units/activation-messages.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
-import { sha256OfText } from '../../../src/platform/digest.ts'
+import { sha256OfText } from '../../../src/platform/crypto/digest.ts'
 import { untilLinkRuns } from '../../node/boot/namespaces.ts'
 import { initramfsShell } from './initramfs-shell.ts'
 

@@ -3,9 +3,9 @@ import { spawn } from 'node:child_process'
 import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import type { Test } from 'tap'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { embeddedAsset } from '../../../src/platform/assets.ts'
-import { writeTree } from '../../../src/platform/file-tree.ts'
+import { writeTree } from '../../../src/platform/files/file-tree.ts'
 import { initramfsEntries } from '../../../src/tools/image/initramfs.ts'
 
 export const readAsset = (name: string): string => fromUtf8(embeddedAsset(name))

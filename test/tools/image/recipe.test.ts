@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import { fromUtf8 } from '../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import t from 'tap'
 import { parse } from 'yaml'
 import { embeddedAsset } from '../../../src/platform/assets.ts'

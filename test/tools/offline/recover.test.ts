@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
-import { directoryDisk } from '../../../src/platform/disk.ts'
+import { directoryDisk } from '../../../src/platform/files/disk.ts'
 import { planRecovery, recover } from '../../../src/tools/offline/recover.ts'
 import { digestsOf, put, startMember, createSurvivor, textOf } from './fixture.ts'
 

@@ -16,7 +16,7 @@ import {
 } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
-import { SnapshotSaver } from '../../../src/node/replica/snapshot-save.ts'
+import { SnapshotSaver } from '../../../src/node/replica/store/snapshot-save.ts'
 import { planRestore } from '../../../src/tools/offline/restore.ts'
 import { saveSnapshot } from '../../../src/tools/offline/save.ts'
 import { verifySnapshot } from '../../../src/tools/offline/snapshot-file.ts'

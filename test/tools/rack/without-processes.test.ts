@@ -2,7 +2,7 @@
 import t from 'tap'
 import { isJangadaError } from '../../../src/base/errors.ts'
 import { qemuArguments } from '../../../src/tools/rack/blank.ts'
-import { hierarchyArguments, parseCgroupLayout } from '../../../src/tools/rack/cgroups.ts'
+import { hierarchyArguments, parseCgroupLayout } from '../../../src/tools/rack/processes/cgroups.ts'
 import { statusTable } from '../../../src/tools/rack/commands.ts'
 import {
   faultRules,
@@ -10,13 +10,13 @@ import {
   noFaults,
   withLoss,
   withPartition,
-} from '../../../src/tools/rack/faults.ts'
+} from '../../../src/tools/rack/network/faults.ts'
 import { checkMachineName, checkRackName } from '../../../src/tools/rack/names.ts'
-import { canShare } from '../../../src/tools/rack/host-disk.ts'
-import { findLeftovers, inRackCgroup } from '../../../src/tools/rack/leftovers.ts'
-import type { SystemResource } from '../../../src/tools/rack/leftovers.ts'
-import { checkCgroups, checkSystem } from '../../../src/tools/rack/requirements.ts'
-import { execQuote } from '../../../src/tools/rack/systemd.ts'
+import { canShare } from '../../../src/tools/rack/host/disk.ts'
+import { findLeftovers, inRackCgroup } from '../../../src/tools/rack/lifecycle/leftovers.ts'
+import type { SystemResource } from '../../../src/tools/rack/lifecycle/leftovers.ts'
+import { checkCgroups, checkSystem } from '../../../src/tools/rack/lifecycle/requirements.ts'
+import { execQuote } from '../../../src/tools/rack/host/systemd.ts'
 
 await t.test('the error for an unsupported system or user contains the next step', async (t) => {
   const refusal = (platform: string, uid: number | undefined): unknown => {

@@ -6,7 +6,7 @@
 import * as Type from 'typebox'
 import { assertNever, assertPresent } from '../../../base/assert.ts'
 import { macPattern } from '../../../base/ids.ts'
-import { statusOf } from '../../../base/machine-status.ts'
+import { statusOf } from '../../../base/machines/status.ts'
 import type { AdmissionRecord, MachineRecord } from '../../records/schemas.ts'
 import type { DhcpClient } from '../dhcp/client.ts'
 import type { BootStep } from './step.ts'

@@ -3,7 +3,7 @@
  * themselves as boot firmware or iPXE get boot options. A phone on the link gets an address and
  * nothing else.
  */
-import { fromUtf8 } from '../../../base/bytes.ts'
+import { fromUtf8 } from '../../../base/encoding/bytes.ts'
 import { option, readEncapsulated } from './options.ts'
 import type { Options } from './options.ts'
 

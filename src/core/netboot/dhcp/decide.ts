@@ -1,8 +1,8 @@
 /** Decides how to answer a DHCP packet (RFC 2131, section 4.3). */
 import { assertNever } from '../../../base/assert.ts'
 import type { Mac } from '../hardware.ts'
-import { ipv4FromBytes, isHostIn, unspecified } from '../../../base/ipv4.ts'
-import type { Ipv4 } from '../../../base/ipv4.ts'
+import { ipv4FromBytes, isHostIn, unspecified } from '../../../base/network/ipv4.ts'
+import type { Ipv4 } from '../../../base/network/ipv4.ts'
 import { classifyClient, observedClient } from './client.ts'
 import type { LinkContext, MachineView } from './link.ts'
 import { option } from './options.ts'

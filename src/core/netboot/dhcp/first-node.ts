@@ -1,7 +1,7 @@
 /** Chooses the boot node that gives a new machine its address. */
 import { assertPresent } from '../../../base/assert.ts'
 import { hashOfMac, type Mac } from '../hardware.ts'
-import type { Ipv4 } from '../../../base/ipv4.ts'
+import type { Ipv4 } from '../../../base/network/ipv4.ts'
 
 /**
  * Every node makes the same choice, and each of `nodes` gets an equal share of the machines. `nodes` must not be empty.

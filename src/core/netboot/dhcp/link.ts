@@ -2,7 +2,7 @@
  * The input for answering a DHCP packet: the settings of the client's link, and the facts about the client.
  */
 import type { Mac } from '../hardware.ts'
-import type { Ipv4, Subnet } from '../../../base/ipv4.ts'
+import type { Ipv4, Subnet } from '../../../base/network/ipv4.ts'
 import type { Loaders } from '../profiles/profile.ts'
 
 /** The settings that the machines of a subnet get together with their address. */

@@ -2,7 +2,7 @@
  * DHCP option numbers, and functions that read and write option fields (RFC 2132, RFC 3396, RFC
  * 4578).
  */
-import { concat } from '../../../base/bytes.ts'
+import { concat } from '../../../base/encoding/bytes.ts'
 
 export const option = {
   pad: 0,

@@ -1,9 +1,9 @@
 /** Decodes and encodes DHCP messages (RFC 2131, section 2). */
 import { assert } from '../../../base/assert.ts'
-import { utf8 } from '../../../base/bytes.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
 import { macFromBytes } from '../hardware.ts'
 import type { Mac } from '../hardware.ts'
-import type { Ipv4 } from '../../../base/ipv4.ts'
+import type { Ipv4 } from '../../../base/network/ipv4.ts'
 import { messageType, option, readOptions, writeOptions } from './options.ts'
 import type { Options } from './options.ts'
 

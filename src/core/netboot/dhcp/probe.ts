@@ -3,10 +3,10 @@
  * own address. The boot nodes of this cluster do not answer such a packet (`findClientSubnet`), and other servers
  * do.
  */
-import { fromHex } from '../../../base/bytes.ts'
+import { fromHex } from '../../../base/encoding/bytes.ts'
 import type { Mac } from '../hardware.ts'
-import { ipv4FromBytes, unspecified } from '../../../base/ipv4.ts'
-import type { Ipv4 } from '../../../base/ipv4.ts'
+import { ipv4FromBytes, unspecified } from '../../../base/network/ipv4.ts'
+import type { Ipv4 } from '../../../base/network/ipv4.ts'
 import type { DhcpMode } from './link.ts'
 import { messageType, option } from './options.ts'
 import { decodePacket, encodePacket } from './packet.ts'

@@ -2,7 +2,7 @@
  * Builds the reply for each kind of client. The values and the reasons for them come from
  * measurements of firmware (SeaBIOS with iPXE, OVMF) and from bug reports of earlier boot servers.
  */
-import { concat, utf8 } from '../../../base/bytes.ts'
+import { concat, utf8 } from '../../../base/encoding/bytes.ts'
 import { assert, assertNever } from '../../../base/assert.ts'
 import { formatUuid, uuidFromOption97 } from '../hardware.ts'
 import {
@@ -11,9 +11,9 @@ import {
   ipv4ToBytes,
   isHostIn,
   limitedBroadcast,
-} from '../../../base/ipv4.ts'
-import { netmask, unspecified } from '../../../base/ipv4.ts'
-import type { Ipv4 } from '../../../base/ipv4.ts'
+} from '../../../base/network/ipv4.ts'
+import { netmask, unspecified } from '../../../base/network/ipv4.ts'
+import type { Ipv4 } from '../../../base/network/ipv4.ts'
 import type { DhcpClient } from './client.ts'
 import type { LinkContext, MachineView } from './link.ts'
 import { messageType, option, readEncapsulated, uint32Bytes, writeOptions } from './options.ts'

@@ -9,8 +9,8 @@
  * - Any other source must be the address that the client says it owns (`ciaddr`). The packets of a container
  *   leave its host with the host's address, so a container can at most renew its host's own lease.
  */
-import { ipv4FromBytes, isHostIn, isIn, unspecified } from '../../../base/ipv4.ts'
-import type { Ipv4, Subnet } from '../../../base/ipv4.ts'
+import { ipv4FromBytes, isHostIn, isIn, unspecified } from '../../../base/network/ipv4.ts'
+import type { Ipv4, Subnet } from '../../../base/network/ipv4.ts'
 import { option, readEncapsulated } from './options.ts'
 import type { DhcpPacket } from './packet.ts'
 import { clientPort, type Destination, isRelayed } from './reply.ts'

@@ -6,7 +6,7 @@ import * as Type from 'typebox'
 import type { TSchema } from 'typebox'
 import { Compile } from 'typebox/compile'
 import { type Document, isMap, isScalar, LineCounter, parseDocument } from 'yaml'
-import { nearestWord } from '../../../base/nearest.ts'
+import { nearestWord } from '../../../base/text/nearest.ts'
 
 const line = Type.String({ minLength: 1, pattern: '^[^\\n]*$' })
 const hostname = Type.String({ pattern: '^[A-Za-z0-9]([A-Za-z0-9.-]{0,251}[A-Za-z0-9])?$' })

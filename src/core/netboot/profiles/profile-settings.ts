@@ -1,7 +1,7 @@
 /** The settings of boot profiles as operators write them. */
-import { isImageName } from '../../../base/image-manifest.ts'
-import { isKernelArgument } from '../../../base/kernel-argument.ts'
-import { isRestrictedLabel } from '../../../base/restricted-label.ts'
+import { isImageName } from '../../../base/machines/image-manifest.ts'
+import { isKernelArgument } from '../../../base/machines/kernel-argument.ts'
+import { isRestrictedLabel } from '../../../base/machines/restricted-label.ts'
 import type { ProfileRecord } from '../../records/schemas.ts'
 import { formatUuid, parseMac, parseUuid } from '../hardware.ts'
 import { defaultProfile, defaultProfileName, isPattern } from './profile.ts'

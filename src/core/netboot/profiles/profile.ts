@@ -2,7 +2,7 @@
  * Boot profiles: how a machine boots over the network. Operators store them as records. One profile applies to each
  * machine: the most specific one that matches, or `default`.
  */
-import { globMatches } from '../../../base/glob.ts'
+import { globMatches } from '../../../base/text/glob.ts'
 import type { ProfileRecord } from '../../records/schemas.ts'
 import type { Platform } from '../dhcp/client.ts'
 import { uuidForms } from '../hardware.ts'

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../../base/assert.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { withFileUrls } from '../../../base/image-manifest.ts'
+import { withFileUrls } from '../../../base/machines/image-manifest.ts'
 import type { Mac } from '../hardware.ts'
 import type { Profile } from '../profiles/profile.ts'
 

@@ -1,6 +1,6 @@
 /** Decodes and encodes TFTP messages (RFC 1350, 2347, 2348, 2349, 7440). */
 import { assert } from '../../../base/assert.ts'
-import { concat, fromUtf8, pooledBytes, utf8 } from '../../../base/bytes.ts'
+import { concat, fromUtf8, pooledBytes, utf8 } from '../../../base/encoding/bytes.ts'
 
 const opcode = { readRequest: 1, writeRequest: 2, data: 3, ack: 4, error: 5, optionAck: 6 } as const
 

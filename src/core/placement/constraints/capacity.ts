@@ -5,7 +5,12 @@
  */
 import { assertNever } from '../../../base/assert.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
-import { reservesNothing, noNeeds, type HostPort, type Needs } from '../../../base/resources.ts'
+import {
+  reservesNothing,
+  noNeeds,
+  type HostPort,
+  type Needs,
+} from '../../../base/units/resources.ts'
 import type { SchedulerView, ReservingUnit, MachineState } from '../scheduler-view.ts'
 import type { SchedulerLeavingUnit, SchedulerUnit } from '../types.ts'
 import type { Constraint } from './constraint.ts'

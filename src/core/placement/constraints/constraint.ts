@@ -9,7 +9,7 @@
  * indexes that it uses. Both checks of a rule are in one file, because a change to the rule changes both.
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
-import type { Needs } from '../../../base/resources.ts'
+import type { Needs } from '../../../base/units/resources.ts'
 import type { SchedulerView, ReservingUnit, MachineState } from '../scheduler-view.ts'
 import type { SchedulerMachine, SchedulerUnit } from '../types.ts'
 

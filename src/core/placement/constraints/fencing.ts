@@ -6,7 +6,7 @@
  *   (`core/liveness/deadlines.ts`).
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
-import { confirmOffCommand } from '../../../base/machine-argument.ts'
+import { confirmOffCommand } from '../../../base/machines/argument.ts'
 import type { MachineState } from '../scheduler-view.ts'
 import type { SchedulerPlacement, SchedulerUnit, Snapshot } from '../types.ts'
 import type { Constraint } from './constraint.ts'

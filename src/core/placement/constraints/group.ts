@@ -9,7 +9,7 @@
  */
 import { assertPresent } from '../../../base/assert.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
-import type { Needs } from '../../../base/resources.ts'
+import type { Needs } from '../../../base/units/resources.ts'
 import type { MachineState, SchedulerView } from '../scheduler-view.ts'
 import type { SchedulerUnit } from '../types.ts'
 import { capacity, type CapacityObstacle, capacityObstacle } from './capacity.ts'

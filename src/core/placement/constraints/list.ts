@@ -5,7 +5,7 @@
  */
 import { assertPresent } from '../../../base/assert.ts'
 import type { MachineId } from '../../../base/ids.ts'
-import type { Needs } from '../../../base/resources.ts'
+import type { Needs } from '../../../base/units/resources.ts'
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import type { SchedulerUnit } from '../types.ts'
 import { capacity } from './capacity.ts'

@@ -1,5 +1,5 @@
 /** `MachineMetadata=`: for every key, the machine's label must have one of the values. */
-import { isRestrictedLabel } from '../../../base/restricted-label.ts'
+import { isRestrictedLabel } from '../../../base/machines/restricted-label.ts'
 import type { Constraint } from './constraint.ts'
 
 interface MetadataObstacle {

@@ -5,7 +5,7 @@
  * would replace the unit that it follows (`MachineOf=`).
  */
 import type { UnitName } from '../../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../../base/concurrency/parts.ts'
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import { firstMatch, PatternIndex } from '../index/patterns.ts'
 import type { SchedulerUnit } from '../types.ts'

@@ -5,7 +5,7 @@
 import { preferenceWeight } from '../ranking.ts'
 import { BitSet } from './bit-set.ts'
 import type { SchedulerMachine } from '../types.ts'
-import { type PlacementRules, spreadValueOf } from '../../../base/placement-rules.ts'
+import { type PlacementRules, spreadValueOf } from '../../../base/units/placement-rules.ts'
 
 /**
  * The maximum number of entries in each cache. A full cache is cleared, so that units with many different

@@ -6,8 +6,8 @@
  *
  * Invariant: results are correct for all machines that have not changed since `CachedResults.version`.
  */
-import { forEachYielding } from '../../../base/parts.ts'
-import type { PlacementRules } from '../../../base/placement-rules.ts'
+import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import type { PlacementRules } from '../../../base/units/placement-rules.ts'
 import type { Availability } from '../availability.ts'
 import type { MachineState } from '../scheduler-view.ts'
 import type { SchedulerState } from '../scheduler-state.ts'

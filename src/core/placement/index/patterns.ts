@@ -2,7 +2,7 @@
  * Patterns of unit names (`Conflicts=`, `Replaces=`), compiled and indexed. A plan compares the same few
  * patterns with thousands of names.
  */
-import { globMatcher } from '../../../base/glob.ts'
+import { globMatcher } from '../../../base/text/glob.ts'
 
 /**
  * The maximum number of compiled patterns. When it is reached, all are dropped, so that many different

@@ -2,23 +2,28 @@
  * Reads a host unit. systemd interprets the file on the machine, so this code reads only what the cluster needs:
  * placement, dependencies, and a few facts about the service. It also reports mistakes that systemd would only log.
  */
-import { nearestWord } from '../../../base/nearest.ts'
-import { noNeeds } from '../../../base/resources.ts'
-import type { Diagnostics, Report } from '../diagnostics.ts'
-import { readExclusions } from '../exclusions.ts'
-import { readFencing } from '../fencing.ts'
-import { groupKeys, readChoice, readGroup } from '../group.ts'
-import { withCurrentKeyNames } from '../ignored-keys.ts'
-import { refuseImpossibleNames } from '../impossible-names.ts'
-import { keyRefusal } from '../keys.ts'
+import { nearestWord } from '../../../base/text/nearest.ts'
+import { noNeeds } from '../../../base/units/resources.ts'
+import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
+import { readExclusions } from '../sections/exclusions.ts'
+import { readFencing } from '../sections/fencing.ts'
+import { groupKeys, readChoice, readGroup } from '../sections/group.ts'
+import { withCurrentKeyNames } from '../sections/ignored-keys.ts'
+import { refuseImpossibleNames } from '../sections/impossible-names.ts'
+import { keyRefusal } from '../sections/keys.ts'
 import { parseUnitName, stemOf, type UnitType, unitTypeOf } from '../names.ts'
-import { overlayKeys } from '../overlay.ts'
-import { readBoolean, readPlacement } from '../placement.ts'
-import { readNeeds, readPreferences } from '../preferences.ts'
-import { coreosServices, readDescription, servicesOnEveryMachine, valuesOfKey } from '../service.ts'
+import { overlayKeys } from '../sections/overlay.ts'
+import { readBoolean, readPlacement } from '../sections/placement.ts'
+import { readNeeds, readPreferences } from '../sections/preferences.ts'
+import {
+  coreosServices,
+  readDescription,
+  servicesOnEveryMachine,
+  valuesOfKey,
+} from '../sections/service.ts'
 import type { Dependencies, HostUnitSpec, LocatedOption, ParsedUnitName } from '../types.ts'
-import { formatUnexpanded, splitWords, parseUnexpanded } from '../words.ts'
-import { isSystemdKey, systemdKeys } from './systemd-keys.ts'
+import { formatUnexpanded, splitWords, parseUnexpanded } from '../syntax/words.ts'
+import { isSystemdKey, systemdKeys } from '../sections/systemd-keys.ts'
 
 const containerOnlyKeys: ReadonlySet<string> = new Set([
   ...groupKeys.filter((key) => key !== 'Group'),

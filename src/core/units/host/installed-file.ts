@@ -1,9 +1,9 @@
 /** Writes the unit file that systemd gets for a host unit. `docs/host-units.md` lists the changes. */
-import { hostUnitLabel } from '../../../base/host-units.ts'
-import { machineVariables } from '../environment.ts'
+import { hostUnitLabel } from '../../../base/units/host-units.ts'
+import { machineVariables } from '../syntax/environment.ts'
 import { unitTypeOf } from '../names.ts'
-import { formatOptions } from '../options.ts'
-import { servicesOnEveryMachine } from '../service.ts'
+import { formatOptions } from '../syntax/options.ts'
+import { servicesOnEveryMachine } from '../sections/service.ts'
 import type { HostUnitSpec, UnitOption } from '../types.ts'
 import { expandUnitName } from './host-unit.ts'
 

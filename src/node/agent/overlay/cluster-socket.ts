@@ -1,10 +1,10 @@
 /** `ClusterSocket=`: serves a `docker.sock` for each such unit on this machine, and mounts it in the unit's containers. */
-import type { ContainerSpec, Mount } from '../../../base/container-spec.ts'
+import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import type { DesiredUnit } from '../../../core/reconcile/types.ts'
-import { mountTargetsOf } from '../../../core/units/docker-volumes.ts'
+import { mountTargetsOf } from '../../../core/units/docker/volumes.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
-import { socketFileName } from '../../../ports/cluster-socket.ts'
+import { socketFileName } from '../../../ports/engine/cluster-socket.ts'
 import { StartNotAllowed } from '../fence.ts'
 import { UnitSocket, type UnitSocketOptions } from './unit-socket.ts'
 

@@ -3,11 +3,11 @@
  * containers. It does nothing until the leader has given the machine a subnet. Without contact to the cluster, it keeps
  * the last known tables and names.
  */
-import { CoalescedTask } from '../../../base/coalesced-task.ts'
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
-import { portKey } from '../../../base/overlay.ts'
-import { sameJson } from '../../../base/same-json.ts'
+import { portKey } from '../../../base/network/overlay.ts'
+import { sameJson } from '../../../base/encoding/same-json.ts'
 import { NameTable } from '../../../core/network/names.ts'
 import { findOverlaps, tablesFor } from '../../../core/network/tables.ts'
 import { endpoints, machines, overlaySubnets } from '../../../core/records/keyspace.ts'
@@ -16,7 +16,7 @@ import type { EncryptionRecord, EndpointRecord } from '../../../core/records/ser
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
 import type { Log } from '../../../ports/log.ts'
-import type { OverlayDevice } from '../../../ports/overlay.ts'
+import type { OverlayDevice } from '../../../ports/network/overlay.ts'
 import { follow } from '../../cluster-state/follow.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'

@@ -2,7 +2,7 @@
  * The `docker.sock` of one unit with `ClusterSocket=`. It lists the containers that share a network with the unit. A
  * proxy must not see other containers, because the overlay would let it publish them.
  */
-import { CoalescedTask } from '../../../base/coalesced-task.ts'
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../../base/errors.ts'
 import { clusterContainerOf } from '../../../core/docker-api/objects.ts'
 import { answerRequest, eventsBetween, isEventsRequest } from '../../../core/docker-api/requests.ts'
@@ -11,7 +11,7 @@ import { descriptions, endpoints, machines } from '../../../core/records/keyspac
 import type { Stored } from '../../../core/records/record.ts'
 import type { EndpointRecord } from '../../../core/records/service-schemas.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
-import type { SocketHandler, SocketServer } from '../../../ports/cluster-socket.ts'
+import type { SocketHandler, SocketServer } from '../../../ports/engine/cluster-socket.ts'
 import type { Log } from '../../../ports/log.ts'
 import { follow } from '../../cluster-state/follow.ts'
 import { readRecord } from '../../cluster-state/record-access.ts'

@@ -1,10 +1,10 @@
 /** Runs a loop for each autoscaler while this node leads, and passes the API's questions to the leader. */
-import { ConcurrencyLimit } from '../../../base/concurrency-limit.ts'
+import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { parseUrlNumber, type UrlNumber } from '../../../core/autoscale/url-number.ts'
 import type { AutoscalerRecord } from '../../../core/records/autoscale-schemas.ts'
 import { autoscalers } from '../../../core/records/keyspace.ts'
-import { readTimeoutMs, type UrlReader } from '../../../ports/url-reader.ts'
+import { readTimeoutMs, type UrlReader } from '../../../ports/network/url-reader.ts'
 import type { ClusterKeys } from '../../enrol/secrets.ts'
 import { type ControllerContext, type LeaderTerm, viewOf } from '../../leader/context.ts'
 import type { CallMethods } from '../../wire/calls.ts'

@@ -1,5 +1,5 @@
 /** Finds out which instances run and are ready, and whose measurements an autoscaler may use. */
-import { forEachYielding } from '../../../base/parts.ts'
+import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import type { Sample, UsageGoal } from '../../../core/autoscale/formula.ts'
 import { finestStepMs } from '../../../core/metrics/series.ts'
 import { machines, placements, states } from '../../../core/records/keyspace.ts'

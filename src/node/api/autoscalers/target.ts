@@ -1,7 +1,7 @@
 /** The target of an autoscaler: a project's service or a template. If both have the name, the service is used. */
 import { JangadaError } from '../../../base/errors.ts'
-import { templateOfService, unitsOfService } from '../../../base/projects.ts'
-import type { Needs } from '../../../base/resources.ts'
+import { templateOfService, unitsOfService } from '../../../base/units/projects.ts'
+import type { Needs } from '../../../base/units/resources.ts'
 import type { UsageGoal } from '../../../core/autoscale/formula.ts'
 import type { Bound } from '../../../core/autoscale/scaler.ts'
 import { allowsOneReplica } from '../../../core/compose/replicas.ts'

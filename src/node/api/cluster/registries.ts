@@ -1,5 +1,5 @@
 /** The credentials of container registries: stores them, lists them without passwords, removes them. */
-import { isRegistryName, registryName, registryOfImage } from '../../../base/registry-name.ts'
+import { isRegistryName, registryName, registryOfImage } from '../../../base/units/registry-name.ts'
 import { registries } from '../../../core/records/keyspace.ts'
 import type { RegistryRecord } from '../../../core/records/schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'

@@ -1,6 +1,6 @@
 /** The secrets of units: stores them, lists them without their values, removes them. */
 import * as Type from 'typebox'
-import { fromBase64, utf8 } from '../../../base/bytes.ts'
+import { fromBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { secrets } from '../../../core/records/keyspace.ts'
 import { secretBytesMax, type SecretRecord } from '../../../core/records/schemas.ts'

@@ -1,7 +1,7 @@
 /** The settings that users may change for the whole cluster while it runs: `core/records/settings.ts`. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { nearestWord } from '../../../base/nearest.ts'
+import { nearestWord } from '../../../base/text/nearest.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../../core/records/schemas.ts'
 import { findSettingsConflict, type Setting, settingsList } from '../../../core/records/settings.ts'

@@ -4,7 +4,7 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { type ImageManifest, isSha256, rootImageOf } from '../../../base/image-manifest.ts'
+import { type ImageManifest, isSha256, rootImageOf } from '../../../base/machines/image-manifest.ts'
 import { binaryFeatureLevel, firstFeatureLevel } from '../../../core/records/features.ts'
 import {
   clusterSettings,
@@ -34,7 +34,7 @@ import {
   startUpgrade,
   type UpgradeConditions,
 } from '../../../core/upgrade/requests.ts'
-import type { Program, ProgramFile } from '../../../ports/program.ts'
+import type { Program, ProgramFile } from '../../../ports/host/program.ts'
 import { readClusterWithFiles, timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { findUnmovableUnits } from '../../cluster-state/drain-progress.ts'
 import { manifestOf, readImageVersions } from '../../cluster-state/image-versions.ts'
@@ -47,12 +47,12 @@ import {
   type RecordReader,
   unchanged,
 } from '../../cluster-state/record-access.ts'
-import type { QuorumReport } from '../../leader/quorum-report.ts'
+import type { QuorumReport } from '../../leader/voters/quorum-report.ts'
 import {
   type ImageMachine,
   readImageMachines,
   toUpgradeMachines,
-} from '../../leader/upgrade-machines.ts'
+} from '../../leader/upgrade/machines.ts'
 import {
   type ImagePlanResponse,
   imagePlanResponseSchema,

@@ -3,10 +3,10 @@
  * placement. A page gets the last response at once, and a new one is fetched in the background. So a slow machine
  * never delays a page. The routes check the viewer's permissions, as they do for any other client.
  */
-import { fromUtf8 } from '../../../base/bytes.ts'
+import { fromUtf8 } from '../../../base/encoding/bytes.ts'
 import { assert } from '../../../base/assert.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { TokenBucket } from '../../../base/token-bucket.ts'
+import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
 import { includesScope } from '../../../core/trust/token-check.ts'
 import { limitsOf } from '../../../core/trust/token-limits.ts'
 import { RecordedReply, requireValid } from '../call-route.ts'

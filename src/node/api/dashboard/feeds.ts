@@ -2,13 +2,13 @@
  * Sends the changes of views to browsers, as server-sent events. All browsers with the same page and the same permissions
  * share one feed, so a change is built, compared and encoded once.
  *
- * A stream begins with the event `view`, and continues with `delta` events (`base/json-delta.ts`). A browser that
+ * A stream begins with the event `view`, and continues with `delta` events (`base/encoding/json-delta.ts`). A browser that
  * reads slowly skips changes and gets a whole `view` again, so nothing is queued for it.
  */
-import { utf8 } from '../../../base/bytes.ts'
-import { CoalescedTask } from '../../../base/coalesced-task.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { deltaOf } from '../../../base/json-delta.ts'
+import { deltaOf } from '../../../base/encoding/json-delta.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { View } from './views.ts'
 import type { WorkQueue } from './work-queue.ts'

@@ -2,9 +2,9 @@
  * The records that the dashboard shows, kept up to date by watches. Reading the whole cluster takes about a second with
  * 50,000 units, so the dashboard does that only once.
  */
-import { CoalescedTask } from '../../../base/coalesced-task.ts'
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { revision } from '../../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../../base/parts.ts'
+import { forEachYielding, runWithoutPause } from '../../../base/concurrency/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
 import type { KeyValue } from '../../../core/store/types.ts'

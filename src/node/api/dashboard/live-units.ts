@@ -1,11 +1,11 @@
 /** The records of each unit, and the rows that they give. A change builds only the rows of the units that it concerns. */
-import { jobNameOf } from '../../../base/jobs.ts'
+import { jobNameOf } from '../../../base/units/jobs.ts'
 import {
   filterYielding,
   forEachYielding,
   mergeYielding,
   sortYielding,
-} from '../../../base/parts.ts'
+} from '../../../base/concurrency/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../../core/records/record.ts'
 import type { CrashRecord, LeavingRecord, PlacementRecord } from '../../../core/records/schemas.ts'

@@ -1,5 +1,5 @@
 /** The cluster as one audience may see it. */
-import { runWithoutPause } from '../../../base/parts.ts'
+import { runWithoutPause } from '../../../base/concurrency/parts.ts'
 import type { JobRecord } from '../../../core/records/job-schemas.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'

@@ -1,5 +1,5 @@
 /**
- * The requests and responses of etcd's APIs, without sockets. `platform/etcd-listener.ts` reads them from its
+ * The requests and responses of etcd's APIs, without sockets. `platform/etcd/listener.ts` reads them from its
  * port, and a restricted worker forwards them to a member (`forward.ts`).
  */
 import type { MachineId } from '../../../base/ids.ts'

@@ -4,17 +4,17 @@
  * So a stolen worker gets no more than any process on any machine gets.
  */
 import * as Type from 'typebox'
-import { toHex } from '../../../base/bytes.ts'
+import { toHex } from '../../../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import {
   grpcRequestBytesMax,
   grpcStreamRequestBytesMax,
   httpBodyBytesMax,
   responseBytesMax,
-} from '../../../base/etcd-limits.ts'
-import { grpcCodes, GrpcError, grpcFrame, GrpcFrameReader } from '../../../base/grpc.ts'
+} from '../../../base/protocols/etcd-limits.ts'
+import { grpcCodes, GrpcError, grpcFrame, GrpcFrameReader } from '../../../base/protocols/grpc.ts'
 import { machineId } from '../../../base/ids.ts'
-import { cutText } from '../../../base/text.ts'
+import { cutText } from '../../../base/text/text.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
 import { checker } from '../../replica/wire-schemas.ts'
 import type { CallContext, CallMethods, CallStream } from '../../wire/calls.ts'

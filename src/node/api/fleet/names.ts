@@ -2,7 +2,7 @@
  * Checks unit names as fleet does, with the same messages in the same order (`api/units.go`, which follows systemd's
  * rules).
  */
-import { utf8 } from '../../../base/bytes.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
 
 const nameBytesMax = 256
 const templateTypes = ['path', 'service', 'socket', 'target', 'timer']

@@ -1,5 +1,5 @@
 /** Responses in the format of fleet's API. */
-import { utf8 } from '../../../base/bytes.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
 import type { ApiReply } from '../route.ts'
 
 /** Thrown by the handlers of this folder. `message` may be empty, as some of fleet's are. */

@@ -6,9 +6,14 @@ import * as Type from 'typebox'
 import { isJangadaError } from '../../../base/errors.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/schemas.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import { toFleetReason } from '../../../core/units/placement.ts'
+import { toFleetReason } from '../../../core/units/sections/placement.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
-import { asWritten, formatOptions, parseOptions, unitHash } from '../../../core/units/options.ts'
+import {
+  asWritten,
+  formatOptions,
+  parseOptions,
+  unitHash,
+} from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName, UnitOption } from '../../../core/units/types.ts'
 import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'

@@ -1,5 +1,5 @@
 /** The routes of jobs. docs/jobs.md explains them for users. */
-import { isScheduledJobName } from '../../../base/schedules.ts'
+import { isScheduledJobName } from '../../../base/units/schedules.ts'
 import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
 import {
   decideRemove,

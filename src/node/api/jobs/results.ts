@@ -1,8 +1,8 @@
 /** Streams the results of a job, and lists its interruptions. */
 import * as Type from 'typebox'
-import { toBase64, utf8 } from '../../../base/bytes.ts'
+import { toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { jobLimits } from '../../../base/jobs.ts'
+import { jobLimits } from '../../../base/units/jobs.ts'
 import type { RowResult } from '../../../core/jobs/results.ts'
 import { rowsIn } from '../../../core/jobs/rows.ts'
 import type { JobStatusRecord } from '../../../core/records/job-schemas.ts'

@@ -1,6 +1,6 @@
 /** The routes of schedules. docs/schedules.md explains them for users. */
 import { JangadaError } from '../../../base/errors.ts'
-import { scheduledJobName, scheduleNamePattern } from '../../../base/schedules.ts'
+import { scheduledJobName, scheduleNamePattern } from '../../../base/units/schedules.ts'
 import { jobStatuses, schedules, scheduleStatuses } from '../../../core/records/keyspace.ts'
 import type { ScheduleRecord, ScheduleSettings } from '../../../core/records/schedule-schemas.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'

@@ -1,6 +1,6 @@
 /** Receives the table of a job as a stream, and stores it block by block. */
-import { jobLimits } from '../../../base/jobs.ts'
-import { lineBatches } from '../../../base/text-lines.ts'
+import { jobLimits } from '../../../base/units/jobs.ts'
+import { lineBatches } from '../../../base/text/lines.ts'
 import { blockBytesMax } from '../../../core/jobs/table.ts'
 import type { TableQuota } from '../../jobs/table-quota.ts'
 import { storeTable } from '../../jobs/tables.ts'

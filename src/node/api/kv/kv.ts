@@ -4,7 +4,7 @@
  * and reading them needs the scope `admin`.
  */
 import * as Type from 'typebox'
-import { concat } from '../../../base/bytes.ts'
+import { concat } from '../../../base/encoding/bytes.ts'
 import { revision } from '../../../base/ids.ts'
 import { faultOfRange, faultOfTransaction } from '../../../core/store/check.ts'
 import {

@@ -1,5 +1,5 @@
 /** Keys, ranges and values as `/v1/kv` writes them, and which keys belong to the system. */
-import { fromBase64, toBase64, utf8 } from '../../../base/bytes.ts'
+import { fromBase64, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { systemPrefix } from '../../../core/records/keyspace.ts'
 import { prefixEnd } from '../../../core/records/record.ts'

@@ -3,7 +3,7 @@
  * over several turns of the event loop, so that heartbeats are not delayed: without this, one change of a
  * value of 200 kB with 200 watchers blocked the loop for 3 s, and the node lost its leadership.
  */
-import { utf8 } from '../../../base/bytes.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
 import type { Revision } from '../../../base/ids.ts'
 import type { StoreEvent } from '../../../core/store/types.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'

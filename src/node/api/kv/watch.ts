@@ -6,7 +6,7 @@
  * A client that reads slowly delays only its own watch: at most one event is rendered ahead of the client.
  * Further events wait in a bounded queue. When that is full, the watch continues from the store's history.
  */
-import { utf8 } from '../../../base/bytes.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type Revision, revision } from '../../../base/ids.ts'
 import { faultOfRange } from '../../../core/store/check.ts'

@@ -1,7 +1,7 @@
 /** Drains machines: sets `drain` in a machine's record, which the scheduler reads. */
 import * as Type from 'typebox'
 import { type MachineId, machineId } from '../../../base/ids.ts'
-import { drainWaitsForJobsMs } from '../../../base/jobs.ts'
+import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'

@@ -1,8 +1,8 @@
 /** The system images of the cluster, which blank machines boot. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { type ImageManifest, isImageName, isSha256 } from '../../../base/image-manifest.ts'
-import { statusOf } from '../../../base/machine-status.ts'
+import { type ImageManifest, isImageName, isSha256 } from '../../../base/machines/image-manifest.ts'
+import { statusOf } from '../../../base/machines/status.ts'
 import { bytesOfImage } from '../../../core/netboot/boot-files.ts'
 import { bootFiles, machines, profiles, systemImages } from '../../../core/records/keyspace.ts'
 import type { BootFilesRecord, MachineRecord } from '../../../core/records/schemas.ts'

@@ -2,7 +2,7 @@
  * Labels that users give to machines, including machines that the cluster does not know yet. As in fleet, the
  * API calls them `metadata`.
  */
-import { hasControlCharacters } from '../../../base/control-characters.ts'
+import { hasControlCharacters } from '../../../base/text/control-characters.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { labels, machines } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -103,7 +103,7 @@ async function decideOne(
   }
 }
 
-/** Stores labels for an unknown machine until it registers (`node/agent/register.ts`). */
+/** Stores labels for an unknown machine until it registers (`node/agent/status/register.ts`). */
 async function decideLabelsOfUnknownMachine(
   context: ApiContext,
   id: MachineId,

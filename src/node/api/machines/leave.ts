@@ -6,7 +6,7 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { machineArgument } from '../../../base/machine-argument.ts'
+import { machineArgument } from '../../../base/machines/argument.ts'
 import { binaryFeatureLevel, features, firstFeatureLevel } from '../../../core/records/features.ts'
 import {
   admissions,

@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import { machineId } from '../../../base/ids.ts'
-import { machineArgument } from '../../../base/machine-argument.ts'
+import { machineArgument } from '../../../base/machines/argument.ts'
 import {
   type PowerFacts,
   whyClusterNeedsMachine,

@@ -1,8 +1,8 @@
 /** Boot profiles: `core/netboot/profiles`. */
 import * as Type from 'typebox'
-import { utf8 } from '../../../base/bytes.ts'
-import { isImageName } from '../../../base/image-manifest.ts'
-import { nearestWord } from '../../../base/nearest.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
+import { isImageName } from '../../../base/machines/image-manifest.ts'
+import { nearestWord } from '../../../base/text/nearest.ts'
 import { parseMac, parseUuid } from '../../../core/netboot/hardware.ts'
 import { defaultProfileName, type ProfileChoice } from '../../../core/netboot/profiles/profile.ts'
 import {

@@ -9,7 +9,7 @@ import { majorityOf } from '../../../core/voters/view.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/record-access.ts'
-import type { MemberReport, QuorumReport } from '../../leader/quorum-report.ts'
+import type { MemberReport, QuorumReport } from '../../leader/voters/quorum-report.ts'
 import {
   type MemberRow,
   type QuorumResponse,

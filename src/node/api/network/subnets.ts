@@ -1,9 +1,9 @@
 /** The DHCP settings of subnets: `core/netboot/subnet-settings.ts`. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { nearestWord } from '../../../base/nearest.ts'
-import { formatSubnet, parseIpv4, parseSubnet } from '../../../base/ipv4.ts'
-import type { Subnet } from '../../../base/ipv4.ts'
+import { nearestWord } from '../../../base/text/nearest.ts'
+import { formatSubnet, parseIpv4, parseSubnet } from '../../../base/network/ipv4.ts'
+import type { Subnet } from '../../../base/network/ipv4.ts'
 import {
   effectiveSettings,
   findSubnetFault,

@@ -1,7 +1,7 @@
 /** Converts typebox's schemas into those of an OpenAPI 3.1 document, and collects the named ones. */
 import type { TSchema } from 'typebox'
 import { assert } from '../../../base/assert.ts'
-import { sameJson } from '../../../base/same-json.ts'
+import { sameJson } from '../../../base/encoding/same-json.ts'
 
 /** The keywords of JSON Schema 2020-12 that the conversion reads. It passes all others on. */
 export interface JsonSchema {

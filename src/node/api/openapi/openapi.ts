@@ -1,6 +1,6 @@
 /** `/openapi.json`: the API document, on every port and without authentication. */
 import * as Type from 'typebox'
-import { utf8 } from '../../../base/bytes.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route, type RouteGroup } from '../route.ts'

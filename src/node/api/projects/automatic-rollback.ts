@@ -4,7 +4,7 @@
  * has to wait.
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
-import { cutText } from '../../../base/text.ts'
+import { cutText } from '../../../base/text/text.ts'
 import {
   machines,
   placements,

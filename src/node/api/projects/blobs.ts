@@ -1,7 +1,7 @@
 /** Uploads of blobs, and builds of images from them. */
 import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { isSha256 } from '../../../base/image-manifest.ts'
+import { isSha256 } from '../../../base/machines/image-manifest.ts'
 import { digest as digestSchema, text } from '../../../core/records/fields.ts'
 import { blobBytesMax } from '../../blobs/blob-files.ts'
 import type { BuildRequest } from '../../blobs/builds.ts'

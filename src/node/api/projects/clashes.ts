@@ -1,10 +1,10 @@
 /** Refuses a deployment whose ports or networks would silently conflict with another project. */
 import { JangadaError } from '../../../base/errors.ts'
-import { portKey } from '../../../base/overlay.ts'
-import { unitsOfService } from '../../../base/projects.ts'
+import { portKey } from '../../../base/network/overlay.ts'
+import { unitsOfService } from '../../../base/units/projects.ts'
 import { projectRevisions, projects } from '../../../core/records/keyspace.ts'
 import type { ServiceRecord } from '../../../core/records/project-schemas.ts'
-import { createdNetworks } from '../../../core/units/network-create.ts'
+import { createdNetworks } from '../../../core/units/docker/network-create.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { listRecords } from '../../cluster-state/follow.ts'

@@ -3,8 +3,8 @@
  * revision. Each unit passes the same checks as a unit that is submitted alone.
  */
 import { JangadaError } from '../../../base/errors.ts'
-import { templateOfService, unitsOfService } from '../../../base/projects.ts'
-import { sameJson } from '../../../base/same-json.ts'
+import { templateOfService, unitsOfService } from '../../../base/units/projects.ts'
+import { sameJson } from '../../../base/encoding/same-json.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
 import {
   autoscalers,
@@ -27,7 +27,7 @@ import type { SecretRecord, UnitRecord } from '../../../core/records/schemas.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
 import { faultOfTransaction } from '../../../core/store/check.ts'
 import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'
-import { parseOptions, unitHash } from '../../../core/units/options.ts'
+import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {

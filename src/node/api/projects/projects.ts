@@ -1,8 +1,8 @@
 /** Projects: sets of units that are deployed as one, with their revisions and secrets. `jangada compose` uses them. */
 import * as Type from 'typebox'
-import { fromBase64, toHex } from '../../../base/bytes.ts'
+import { fromBase64, toHex } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { isProjectName, unitsOfService } from '../../../base/projects.ts'
+import { isProjectName, unitsOfService } from '../../../base/units/projects.ts'
 import { projectRevisions, projects, secrets } from '../../../core/records/keyspace.ts'
 import { type ProjectRecord, projectUnitsMax } from '../../../core/records/project-schemas.ts'
 import { secretBytesMax, type UnitRecord } from '../../../core/records/schemas.ts'

@@ -1,5 +1,5 @@
 /** Answers a request for a file that is embedded in the binary. */
-import type { StaticFile } from '../../../ports/static-files.ts'
+import type { StaticFile } from '../../../ports/files/static-files.ts'
 import type { ApiReply, ApiRequest } from '../route.ts'
 
 /**

@@ -3,8 +3,8 @@
  * rendered once for each revision, in time slices, and all requests share the result. The rest is short and
  * is rendered for each request. If neither part has changed, the previous response is reused.
  */
-import { utf8 } from '../../../base/bytes.ts'
-import { forEachYielding } from '../../../base/parts.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
+import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { BootRow } from '../response-schemas.ts'

@@ -5,7 +5,7 @@
  */
 import { isJangadaError } from '../../../base/errors.ts'
 import { revision } from '../../../base/ids.ts'
-import { statusOf } from '../../../base/machine-status.ts'
+import { statusOf } from '../../../base/machines/status.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { readEvents } from '../../cluster-state/events.ts'
 import type { MemberView } from '../../replica/store-access.ts'

@@ -8,9 +8,9 @@ import type { DesiredState, UnitRecord } from '../../../core/records/schemas.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { secretUseRefusal, limitedTokenSecretRefusal } from '../../../core/trust/secret-access.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import { jobSection, jobSectionRefusal } from '../../../core/units/job-instance.ts'
-import { featureOfKey } from '../../../core/units/keys.ts'
-import { parseOptions, unitHash } from '../../../core/units/options.ts'
+import { jobSection, jobSectionRefusal } from '../../../core/units/sections/job-instance.ts'
+import { featureOfKey } from '../../../core/units/sections/keys.ts'
+import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import type {
   ContainerUnitSpec,
   ParsedUnitName,

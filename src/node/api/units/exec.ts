@@ -1,16 +1,16 @@
-/** Runs a command in a unit's container: frames of `base/exec-frames.ts` go both ways over one POST. */
+/** Runs a command in a unit's container: frames of `base/protocols/exec-frames.ts` go both ways over one POST. */
 import {
   decodeExec,
   encodeExec,
   encodeExecJson,
   type ExecFrame,
   readExecJson,
-} from '../../../base/exec-frames.ts'
+} from '../../../base/protocols/exec-frames.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { features, firstFeatureLevel } from '../../../core/records/features.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
-import { checkExecCommand, checkExecSize, type ExecCommand } from '../../agent/exec.ts'
-import type { ExecInput } from '../../agent/exec-relay.ts'
+import { checkExecCommand, checkExecSize, type ExecCommand } from '../../agent/exec/exec.ts'
+import type { ExecInput } from '../../agent/exec/relay.ts'
 import { machineId } from '../../../base/ids.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'

@@ -1,8 +1,8 @@
 /** The output of units, from all machines that have it. `node/logs` reads and merges it. */
 import * as Type from 'typebox'
-import { utf8 } from '../../../base/bytes.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { packLines } from '../../../base/packed-lines.ts'
+import { packLines } from '../../../base/logs/packed-lines.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'

@@ -5,7 +5,7 @@
 import * as Type from 'typebox'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
-import { reasonsByMachine } from '../../../base/reasons-text.ts'
+import { reasonsByMachine } from '../../../base/text/reasons.ts'
 import type { UnitRecord } from '../../../core/records/schemas.ts'
 import { afterPlan } from '../../../core/placement/verify.ts'
 import {
@@ -17,7 +17,7 @@ import { planYielding } from '../../../core/placement/plan.ts'
 import type { Decision, Plan } from '../../../core/placement/decisions.ts'
 import type { Snapshot } from '../../../core/placement/types.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import { unitHash, unitTextBytesMax } from '../../../core/units/options.ts'
+import { unitHash, unitTextBytesMax } from '../../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import {
   type ClusterRecords,

@@ -1,8 +1,8 @@
 /** The resources that units use now, as their machines report them. */
-import { statusOf } from '../../../base/machine-status.ts'
+import { statusOf } from '../../../base/machines/status.ts'
 import type { MachineRecord } from '../../../core/records/schemas.ts'
-import { noNeeds } from '../../../base/resources.ts'
-import type { UnitUsage } from '../../agent/usage.ts'
+import { noNeeds } from '../../../base/units/resources.ts'
+import type { UnitUsage } from '../../agent/status/usage.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'

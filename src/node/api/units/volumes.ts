@@ -1,6 +1,6 @@
 /** Lists named volumes with their machines and the units that use them, and forgets volumes. */
 import { JangadaError } from '../../../base/errors.ts'
-import { statusOf } from '../../../base/machine-status.ts'
+import { statusOf } from '../../../base/machines/status.ts'
 import { volumes } from '../../../core/records/keyspace.ts'
 import type { VolumeRecord } from '../../../core/records/schemas.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'

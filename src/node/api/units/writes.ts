@@ -1,7 +1,7 @@
 /** Changes of units: submit, start, stop, destroy. Each is one transaction. */
 import * as Type from 'typebox'
 import { isJangadaError } from '../../../base/errors.ts'
-import { unitTextBytesMax } from '../../../core/units/options.ts'
+import { unitTextBytesMax } from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
 import { type UnitChangeResponse, unitChangeResponseSchema } from '../response-schemas.ts'

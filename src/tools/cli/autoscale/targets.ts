@@ -1,5 +1,5 @@
 /** Parses the argument that names the template or service to scale, and formats an autoscaler's metrics. */
-import { templateOfService } from '../../../base/projects.ts'
+import { templateOfService } from '../../../base/units/projects.ts'
 import { withServiceSuffix } from '../../../core/units/names.ts'
 import type {
   AutoscalerRow,

@@ -1,5 +1,5 @@
 /** Asks the user questions on the terminal. */
-import { fromUtf8, utf8 } from '../../../base/bytes.ts'
+import { fromUtf8, utf8 } from '../../../base/encoding/bytes.ts'
 import { usageError } from '../command.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 

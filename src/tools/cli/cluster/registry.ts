@@ -1,5 +1,5 @@
 import type { InferredOptionTypes } from 'yargs'
-import { registryName } from '../../../base/registry-name.ts'
+import { registryName } from '../../../base/units/registry-name.ts'
 import type { RegistryRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'

@@ -1,4 +1,4 @@
-import { concat, toBase64, utf8 } from '../../../base/bytes.ts'
+import { concat, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import type { SecretRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'

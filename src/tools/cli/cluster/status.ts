@@ -1,6 +1,6 @@
 import { isJangadaError } from '../../../base/errors.ts'
-import { machineArgument } from '../../../base/machine-argument.ts'
-import { listNames } from '../../../base/text.ts'
+import { machineArgument } from '../../../base/machines/argument.ts'
+import { listNames } from '../../../base/text/text.ts'
 import type { PublicUnitRow, StatusReport, UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, sizeText } from '../format.ts'

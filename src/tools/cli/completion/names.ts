@@ -1,6 +1,6 @@
 /** The names that completion offers: those of units, machines, projects, jobs, schedules, services and contexts. */
 import { assertNever } from '../../../base/assert.ts'
-import { machineArgument } from '../../../base/machine-argument.ts'
+import { machineArgument } from '../../../base/machines/argument.ts'
 import { type ProjectArguments, readProject, readRevision } from '../compose/project.ts'
 import { contextNames } from '../contexts/saved-contexts.ts'
 import { openNode } from '../node-client.ts'

@@ -1,4 +1,4 @@
-import { unitsOfService } from '../../../base/projects.ts'
+import { unitsOfService } from '../../../base/units/projects.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { placeholders, unitFileOf } from '../../../core/compose/unit-file.ts'
 import { toPlainData } from '../../../core/compose/values.ts'

@@ -1,7 +1,7 @@
 /** `compose job`. The instances are units beside the project, and belong to no revision. */
 import { assert } from '../../../base/assert.ts'
 import { isJangadaError } from '../../../base/errors.ts'
-import { jobExistsError } from '../../../base/jobs.ts'
+import { jobExistsError } from '../../../base/units/jobs.ts'
 import { jobOf } from '../../../core/compose/one-off.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { jobOptions, readNewJob, startJob } from '../jobs/new-job.ts'

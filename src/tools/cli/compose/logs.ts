@@ -1,6 +1,6 @@
 /** The commands that reach into the containers of a project: `logs` and `exec`. */
 import { JangadaError } from '../../../base/errors.ts'
-import { execUserPattern } from '../../../base/exec-frames.ts'
+import { execUserPattern } from '../../../base/protocols/exec-frames.ts'
 import type { LogRecord } from '../../../node/api/units/logs.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'

@@ -1,8 +1,8 @@
 /** Uploads the files and secrets of a plan's services, and builds their images. */
-import { blobImageName, blobOfImage, type BlobSource } from '../../../base/blobs.ts'
-import { toBase64, toHex, utf8 } from '../../../base/bytes.ts'
+import { blobImageName, blobOfImage, type BlobSource } from '../../../base/units/blobs.ts'
+import { toBase64, toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { sha1 } from '../../../base/sha1.ts'
+import { sha1 } from '../../../base/encoding/sha1.ts'
 import { resolvePath } from '../../../core/compose/paths.ts'
 import type {
   BlobMountPlan,
@@ -12,7 +12,7 @@ import type {
 } from '../../../core/compose/plan.ts'
 import { type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
 import type { BuildLine, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
-import type { PackedBlob, ProjectFiles } from '../../../ports/blobs.ts'
+import type { PackedBlob, ProjectFiles } from '../../../ports/files/blobs.ts'
 import { sizeText } from '../format.ts'
 import type { NodeClient } from '../node-client.ts'
 import { jsonLines } from '../json-lines.ts'

@@ -9,7 +9,7 @@ import type {
   RevisionResponse,
   ServiceRecord,
 } from '../../../node/api/projects/response-schemas.ts'
-import type { ProjectFiles } from '../../../ports/blobs.ts'
+import type { ProjectFiles } from '../../../ports/files/blobs.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import type { NodeClient } from '../node-client.ts'
 import { text, repeatableText } from '../options.ts'

@@ -1,7 +1,7 @@
 /** The commands that stop the containers of a project, or start them again: `down`, `stop`, `start` and `restart`. */
 import { isJangadaError } from '../../../base/errors.ts'
-import { jobNameOf } from '../../../base/jobs.ts'
-import { unitsOfService } from '../../../base/projects.ts'
+import { jobNameOf } from '../../../base/units/jobs.ts'
+import { unitsOfService } from '../../../base/units/projects.ts'
 import { jobDescription, oneOffDescription } from '../../../core/compose/unit-file.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'

@@ -1,5 +1,5 @@
 /** Waits until the containers of a deployment are ready, and prints each step. */
-import { unitsOfService } from '../../../base/projects.ts'
+import { unitsOfService } from '../../../base/units/projects.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type {
   DeployedUnit,

@@ -3,7 +3,7 @@
  * current context. So commands that run at the same time cannot undo each other's changes.
  */
 import { JangadaError } from '../../../base/errors.ts'
-import type { ConfigFiles } from '../../../ports/config-files.ts'
+import type { ConfigFiles } from '../../../ports/files/config-files.ts'
 import { usageError } from '../command.ts'
 
 export interface Credentials {

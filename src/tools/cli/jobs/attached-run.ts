@@ -3,7 +3,7 @@
  * this client attaches, so the client decides whether the command runs again.
  */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { instanceName, startFailurePrefix } from '../../../base/jobs.ts'
+import { instanceName, startFailurePrefix } from '../../../base/units/jobs.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { GlobalArguments } from '../command.ts'
 import { interruptedCode, noMachineCode } from '../environment.ts'

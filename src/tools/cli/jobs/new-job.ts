@@ -1,7 +1,7 @@
 /** Turns a command line into the request for a new job. */
 import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError } from '../../../base/errors.ts'
-import { jobLimits } from '../../../base/jobs.ts'
+import { jobLimits } from '../../../base/units/jobs.ts'
 import { rowCount } from '../../../core/jobs/table.ts'
 import { withServiceSuffix } from '../../../core/units/names.ts'
 import { type GlobalArguments, usageError } from '../command.ts'

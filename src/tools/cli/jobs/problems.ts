@@ -1,8 +1,8 @@
 /** Explains why a job makes no progress, and why its rows have failed. */
 import { isJangadaError } from '../../../base/errors.ts'
-import { jobNameOf } from '../../../base/jobs.ts'
-import { reasonsByMachine } from '../../../base/reasons-text.ts'
-import { cutText } from '../../../base/text.ts'
+import { jobNameOf } from '../../../base/units/jobs.ts'
+import { reasonsByMachine } from '../../../base/text/reasons.ts'
+import { cutText } from '../../../base/text/text.ts'
 import { withoutColours } from '../colour.ts'
 import type { JobResult, JobSummary } from '../generated/api.ts'
 import type { NodeClient } from '../node-client.ts'

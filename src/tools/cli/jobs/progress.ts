@@ -1,5 +1,5 @@
 /** Shows the progress of a job on one line. */
-import { escapeControlCharacters } from '../../../base/control-characters.ts'
+import { escapeControlCharacters } from '../../../base/text/control-characters.ts'
 import type { Colour } from '../colour.ts'
 import { durationText } from '../format.ts'
 import type { JobSummary } from '../generated/api.ts'

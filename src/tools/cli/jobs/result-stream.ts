@@ -1,7 +1,7 @@
 /** Reads the stream of a job's results. */
 import { JangadaError } from '../../../base/errors.ts'
-import { jobLimits } from '../../../base/jobs.ts'
-import { lineBatches } from '../../../base/text-lines.ts'
+import { jobLimits } from '../../../base/units/jobs.ts'
+import { lineBatches } from '../../../base/text/lines.ts'
 import type { JobResult, JobResultLine } from '../../../node/api/jobs/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 

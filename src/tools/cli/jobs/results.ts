@@ -1,5 +1,5 @@
 /** `job results`. */
-import { fromBase64, utf8 } from '../../../base/bytes.ts'
+import { fromBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import type { JobResult } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'

@@ -1,7 +1,7 @@
 /** The command line of `jangada run`, which mixes its own options with the flags of `docker run`. */
 import type { Flag } from '../../../core/compose/plan.ts'
 import { quoteWord } from '../../../core/compose/unit-file.ts'
-import { longFlag, shortFlag } from '../../../core/units/docker-flags.ts'
+import { longFlag, shortFlag } from '../../../core/units/docker/flags.ts'
 import { usageError } from '../command.ts'
 
 /** The hidden option that takes a flag of Docker, as `NAME` or `NAME=VALUE`. */

@@ -1,5 +1,5 @@
 /** `jangada job schedule`: starts jobs at the times of a cron expression. */
-import { missedPolicies, overlapPolicies, scheduleLimits } from '../../../base/schedules.ts'
+import { missedPolicies, overlapPolicies, scheduleLimits } from '../../../base/units/schedules.ts'
 import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
 import type { Schedule } from '../generated/api.ts'

@@ -1,8 +1,8 @@
 /** Reads the table of a job from CSV or JSON lines, and converts it to the body of `uploadJobTable`. */
-import { utf8 } from '../../../base/bytes.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
 import { describeError, type JangadaError } from '../../../base/errors.ts'
-import { jobLimits } from '../../../base/jobs.ts'
-import { lineBatches } from '../../../base/text-lines.ts'
+import { jobLimits } from '../../../base/units/jobs.ts'
+import { lineBatches } from '../../../base/text/lines.ts'
 import { findColumnsProblem, findRowProblem } from '../../../core/jobs/table.ts'
 import { usageError } from '../command.ts'
 

@@ -1,6 +1,6 @@
 /** Options and helpers that the `kv` commands share. */
 import type { InferredOptionTypes } from 'yargs'
-import { fromBase64, utf8 } from '../../../base/bytes.ts'
+import { fromBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { KvItem, KvRead } from '../../../node/api/kv/response-schemas.ts'
 import { usageError, wordsAfterDashes } from '../command.ts'

@@ -1,11 +1,11 @@
 /** Shared by `drain` and `leave`: requests a drain and waits until it ends. */
 import { isJangadaError } from '../../../base/errors.ts'
-import { machineArgument } from '../../../base/machine-argument.ts'
+import { machineArgument } from '../../../base/machines/argument.ts'
 import {
   reasonsByMachine,
   staysForResultText,
   staysToFinishText,
-} from '../../../base/reasons-text.ts'
+} from '../../../base/text/reasons.ts'
 import type { MachineDetails, UnitRow, WhyResponse } from '../../../node/api/response-schemas.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import { countText, durationText } from '../format.ts'

@@ -1,5 +1,5 @@
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { confirmOffCommand, machineArgument } from '../../../base/machine-argument.ts'
+import { confirmOffCommand, machineArgument } from '../../../base/machines/argument.ts'
 import type { VolumeRow } from '../../../node/api/response-schemas.ts'
 import type { LeaveResponse } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'

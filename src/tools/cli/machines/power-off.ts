@@ -1,4 +1,4 @@
-import { machineArgument } from '../../../base/machine-argument.ts'
+import { machineArgument } from '../../../base/machines/argument.ts'
 import { defineCommand, type GlobalArguments } from '../command.ts'
 import { countText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'

@@ -1,5 +1,5 @@
 /** Describes whether the traffic of the overlay is encrypted. */
-import type { PlainReason } from '../../../base/overlay.ts'
+import type { PlainReason } from '../../../base/network/overlay.ts'
 import type { MachineRow } from '../../../node/api/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 

@@ -1,5 +1,5 @@
 /** Decides when a unit has reached the state that a command waits for. */
-import { isActivationMessage } from '../../../base/activation-messages.ts'
+import { isActivationMessage } from '../../../base/units/activation-messages.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 import { hasEnded, machineOf } from '../units/unit-row.ts'

@@ -1,7 +1,7 @@
 /** Refuses `submit --replace` and `load --replace` where they would restart or stop a unit in use. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import { parseOptions, unitHash } from '../../../core/units/options.ts'
+import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import type { UnitResponse } from '../../../node/api/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 

@@ -3,7 +3,7 @@
  * whenever it changes.
  */
 import { isJangadaError } from '../../../base/errors.ts'
-import { reasonsByMachine } from '../../../base/reasons-text.ts'
+import { reasonsByMachine } from '../../../base/text/reasons.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'

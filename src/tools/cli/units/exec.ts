@@ -1,5 +1,10 @@
-import { decodeExec, encodeExec, encodeExecJson, readExecJson } from '../../../base/exec-frames.ts'
-import { concat, fromUtf8 } from '../../../base/bytes.ts'
+import {
+  decodeExec,
+  encodeExec,
+  encodeExecJson,
+  readExecJson,
+} from '../../../base/protocols/exec-frames.ts'
+import { concat, fromUtf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type CliEnvironment, interruptedCode } from '../environment.ts'

@@ -1,6 +1,6 @@
 /** Requests and prints the output of units, for `logs`, `compose logs` and `status`. */
-import { utf8 } from '../../../base/bytes.ts'
-import { unpackLines } from '../../../base/packed-lines.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
+import { unpackLines } from '../../../base/logs/packed-lines.ts'
 import type { LogLine, LogRecord, SentLogRecord } from '../../../node/api/units/logs.ts'
 import { labelColour } from '../colour.ts'
 import { jsonLineBatches } from '../json-lines.ts'

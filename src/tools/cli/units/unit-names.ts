@@ -1,5 +1,5 @@
 /** Resolves the names of units in a command line. */
-import { globMatches } from '../../../base/glob.ts'
+import { globMatches } from '../../../base/text/glob.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { expandNames, parseUnitName, withServiceSuffix } from '../../../core/units/names.ts'
 import { usageError } from '../command.ts'

@@ -1,5 +1,5 @@
 /** Interprets and formats a row of the unit list. */
-import { subStateText } from '../../../base/sub-state.ts'
+import { subStateText } from '../../../base/units/sub-state.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { Colour } from '../colour.ts'
 

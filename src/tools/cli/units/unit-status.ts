@@ -1,7 +1,7 @@
 /** Shows the status of units in the form of `systemctl status`. */
 import { isJangadaError } from '../../../base/errors.ts'
-import type { Needs } from '../../../base/resources.ts'
-import { subStateText } from '../../../base/sub-state.ts'
+import type { Needs } from '../../../base/units/resources.ts'
+import { subStateText } from '../../../base/units/sub-state.ts'
 import type { UnitResponse, UnitRow } from '../../../node/api/response-schemas.ts'
 import type { GlobalArguments } from '../command.ts'
 import { agoText, countText, machineText, sizeText } from '../format.ts'

@@ -54,7 +54,7 @@ export const verify = defineCommand({
 async function verifyFile(file: string, text: string) {
   // The parser of unit files is large, and only this command needs it.
   const { parseUnit } = await import('../../../core/units/unit.ts')
-  const { unitHash } = await import('../../../core/units/options.ts')
+  const { unitHash } = await import('../../../core/units/syntax/options.ts')
   const { privilegedSettings } = await import('../../../core/units/privileged-settings.ts')
   const parsed = parseUnit(unitOfFile(file), text, { file, isNew: true })
   const { ok, warnings } = parsed

@@ -1,6 +1,6 @@
 import { assertNever } from '../../../base/assert.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { type ImageManifest, rootImageOf } from '../../../base/image-manifest.ts'
+import { type ImageManifest, rootImageOf } from '../../../base/machines/image-manifest.ts'
 import type {
   ImagePlanResponse,
   UpgradeResponse,

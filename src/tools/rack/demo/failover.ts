@@ -7,7 +7,7 @@ import type { PowerCut, Rack } from '../rack.ts'
 import { orUndefined, rackError, timeLimit } from '../until.ts'
 import { stallMs } from './expected-state.ts'
 import type { FileRules } from './unit-rules.ts'
-import { onUnitStart } from '../engine.ts'
+import { onUnitStart } from '../host/engine.ts'
 import { containersOn, isRunning } from './view.ts'
 
 /** The engines are asked for their containers when one of them reports a start, and also at this interval. */

@@ -1,10 +1,10 @@
 /** Observes the cluster from outside: through its engines, its sockets and the network. */
 import type { StatusReport } from '../../../node/api/response-schemas.ts'
-import { listUnitContainers } from '../engine.ts'
-import { inNetwork } from '../network.ts'
-import { runOrThrow } from '../processes.ts'
+import { listUnitContainers } from '../host/engine.ts'
+import { inNetwork } from '../network/network.ts'
+import { runOrThrow } from '../processes/processes.ts'
 import type { Rack } from '../rack.ts'
-import { requestSocket, requestTimeoutMs } from '../socket.ts'
+import { requestSocket, requestTimeoutMs } from '../host/socket.ts'
 import type { ObservedMachine, ObservedUnit } from './unit-rules.ts'
 
 const plainPort = 7380

@@ -5,7 +5,7 @@
  */
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
-import { noNeeds, type Needs } from '../../../../src/base/resources.ts'
+import { noNeeds, type Needs } from '../../../../src/base/units/resources.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import { checkPlan } from '../../../../src/core/placement/verify.ts'
 import { gib, id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'

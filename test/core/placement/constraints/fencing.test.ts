@@ -1,7 +1,7 @@
 /** `Fencing=stop`: no copy of a unit starts while another copy may still run elsewhere. */
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
-import { noNeeds } from '../../../../src/base/resources.ts'
+import { noNeeds } from '../../../../src/base/units/resources.ts'
 import { describeObstacleCounts } from '../../../../src/core/placement/explain.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import type { SchedulerMachine, SchedulerPlacement } from '../../../../src/core/placement/types.ts'

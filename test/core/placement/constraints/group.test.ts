@@ -2,8 +2,8 @@
 import { deepStrictEqual, ok } from 'node:assert/strict'
 import * as fc from 'fast-check'
 import t from 'tap'
-import type { PlacementRules } from '../../../../src/base/placement-rules.ts'
-import { type Needs, noNeeds } from '../../../../src/base/resources.ts'
+import type { PlacementRules } from '../../../../src/base/units/placement-rules.ts'
+import { type Needs, noNeeds } from '../../../../src/base/units/resources.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import type {
   SchedulerPlacement,

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
-import { noNeeds } from '../../../../src/base/resources.ts'
+import { noNeeds } from '../../../../src/base/units/resources.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import type { SchedulerUnit } from '../../../../src/core/placement/types.ts'
 import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'

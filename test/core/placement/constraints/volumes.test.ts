@@ -1,7 +1,7 @@
 /** A named volume exists on only one machine, so the units that use it are placed there. */
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
-import { noNeeds } from '../../../../src/base/resources.ts'
+import { noNeeds } from '../../../../src/base/units/resources.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import { checkPlan } from '../../../../src/core/placement/verify.ts'
 import { gib, id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'

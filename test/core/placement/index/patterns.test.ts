@@ -1,5 +1,5 @@
 import t from 'tap'
-import { globMatches } from '../../../../src/base/glob.ts'
+import { globMatches } from '../../../../src/base/text/glob.ts'
 import { SeededRandom } from '../../../../src/base/random.ts'
 import { firstMatch, PatternIndex } from '../../../../src/core/placement/index/patterns.ts'
 

@@ -1,6 +1,6 @@
 /** How the WireGuard key of a machine reaches the tables of its peers, and how failures affect this. */
 import t from 'tap'
-import { parseSubnet } from '../../../../src/base/ipv4.ts'
+import { parseSubnet } from '../../../../src/base/network/ipv4.ts'
 import type { MachinesResponse } from '../../../../src/node/api/response-schemas.ts'
 import { timeoutMs } from '../../../sim/helpers/cluster-helpers.ts'
 import { Stack } from '../../../sim/helpers/stack-story.ts'

@@ -1,6 +1,6 @@
 /** Autoscalers in whole clusters. */
 import t from 'tap'
-import { fromUtf8 } from '../../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import { autoscalers } from '../../../../src/core/records/keyspace.ts'
 import type { AutoscalersResponse } from '../../../../src/node/api/autoscalers/response-schemas.ts'
 import type {

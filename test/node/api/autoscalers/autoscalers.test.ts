@@ -2,7 +2,7 @@
 import t from 'tap'
 import { autoscalers, secrets, units } from '../../../../src/core/records/keyspace.ts'
 import type { TokenRecord } from '../../../../src/core/records/schemas.ts'
-import { instanceFile } from '../../../../src/core/units/job-instance.ts'
+import { instanceFile } from '../../../../src/core/units/sections/job-instance.ts'
 import { readScaleTarget } from '../../../../src/node/api/autoscalers/target.ts'
 import { restorePermissions } from '../../../../src/node/api/permissions.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'

@@ -1,6 +1,6 @@
 /** `GET /v1/snapshot`: the whole state of the cluster, for admins. */
 import t from 'tap'
-import { utf8 } from '../../../../src/base/bytes.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { type ApiCall, callApi } from '../../../support/call-api.ts'

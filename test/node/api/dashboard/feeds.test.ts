@@ -1,5 +1,5 @@
 import t from 'tap'
-import { fromUtf8 } from '../../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import { Feeds } from '../../../../src/node/api/dashboard/feeds.ts'
 import type { View } from '../../../../src/node/api/dashboard/views.ts'
 import { WorkQueue } from '../../../../src/node/api/dashboard/work-queue.ts'

@@ -1,6 +1,6 @@
 /** The things that each viewer may see. `test/dashboard` looks at the pages in a browser. */
 import t, { type Test } from 'tap'
-import { fromUtf8 } from '../../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import { eventRecord } from '../../../../src/core/records/schemas.ts'
 import { pagePaths, type Screen } from '../../../../src/node/api/dashboard/views.ts'

@@ -3,11 +3,11 @@ import { once } from 'node:events'
 import { connect } from 'node:http2'
 import { Etcd3, type IOptions } from 'etcd3'
 import type { Test } from 'tap'
-import { toBase64, utf8 } from '../../../../src/base/bytes.ts'
+import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { commonDnsName } from '../../../../src/core/trust/certificate.ts'
 import { createEtcdApi } from '../../../../src/node/api/etcd/etcd.ts'
 import type { EtcdApi, EtcdClient, EtcdMode } from '../../../../src/node/api/etcd/exchange.ts'
-import { EtcdListener } from '../../../../src/platform/etcd-listener.ts'
+import { EtcdListener } from '../../../../src/platform/etcd/listener.ts'
 import { type TestResponse, ids, makeNode, type Node, silentLog } from '../fixture.ts'
 
 export interface ListeningNode extends Node {

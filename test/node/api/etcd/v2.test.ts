@@ -7,7 +7,7 @@ import { maxKeysDeletedTogether } from '../../../../src/core/store/types.ts'
 import { listedNodesMax } from '../../../../src/node/api/etcd/v2/tree.ts'
 import { sweepDirectories } from '../../../../src/node/cluster-state/etcd-v2-sweep.ts'
 import { systemClock } from '../../../../src/platform/clock.ts'
-import { kernelEntropy } from '../../../../src/platform/entropy.ts'
+import { kernelEntropy } from '../../../../src/platform/crypto/entropy.ts'
 import { V2Client } from '../../../support/etcd-v2-client.ts'
 import { LocalStore } from '../../../support/local-store.ts'
 

@@ -1,9 +1,9 @@
 /** The behaviour of the v3 API that `test/etcd/v3-compared.test.ts` cannot compare: sizes, races and revisions. */
 import { once } from 'node:events'
 import t from 'tap'
-import { fromBase64, fromUtf8, utf8 } from '../../../../src/base/bytes.ts'
+import { fromBase64, fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import { grpcFrame } from '../../../../src/base/grpc.ts'
+import { grpcFrame } from '../../../../src/base/protocols/grpc.ts'
 import { revision } from '../../../../src/base/ids.ts'
 import { createEtcdApi } from '../../../../src/node/api/etcd/etcd.ts'
 import type { LocalStore } from '../../../support/local-store.ts'

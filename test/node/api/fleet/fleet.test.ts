@@ -4,9 +4,9 @@
  */
 import { createHash } from 'node:crypto'
 import t from 'tap'
-import { utf8 } from '../../../../src/base/bytes.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { units } from '../../../../src/core/records/keyspace.ts'
-import { register } from '../../../../src/node/agent/register.ts'
+import { register } from '../../../../src/node/agent/status/register.ts'
 import {
   type AskOptions,
   clock,

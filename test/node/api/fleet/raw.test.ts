@@ -6,7 +6,7 @@ import { request, type IncomingHttpHeaders } from 'node:http'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t from 'tap'
-import { openListener } from '../../../../src/platform/http-server.ts'
+import { openListener } from '../../../../src/platform/http/server.ts'
 import { ids, machine, makeNode, silentLog } from '../fixture.ts'
 
 const directory = mkdtempSync(path.join(tmpdir(), 'fleet-raw-'))

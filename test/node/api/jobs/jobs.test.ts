@@ -1,5 +1,5 @@
 import t from 'tap'
-import { utf8 } from '../../../../src/base/bytes.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { jobInterruptions } from '../../../../src/core/records/keyspace.ts'
 import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
 import { findUnitProblem, firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'

@@ -9,8 +9,8 @@ import { kvLeaseRoutes } from '../../../../src/node/api/kv/leases.ts'
 import { kvQuotaRoutes } from '../../../../src/node/api/kv/quota.ts'
 import { kvTxnRoutes } from '../../../../src/node/api/kv/txn.ts'
 import { kvWatchRoutes } from '../../../../src/node/api/kv/watch.ts'
-import { maxBytesQueued } from '../../../../src/node/replica/watch-hub.ts'
-import { bodyBytesMax } from '../../../../src/platform/http-app.ts'
+import { maxBytesQueued } from '../../../../src/node/replica/member/watch-hub.ts'
+import { bodyBytesMax } from '../../../../src/platform/http/app.ts'
 import { makeNode } from '../fixture.ts'
 
 const document = readFileSync(new URL('../../../../docs/kv.md', import.meta.url), 'utf8')

@@ -1,6 +1,6 @@
 /** Keys through the API: writes, reads, refusals, and the shape of each response. */
 import t from 'tap'
-import { utf8 } from '../../../../src/base/bytes.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { quotaAlarm } from '../../../../src/core/records/keyspace.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { unknownOutcomeError } from '../../../../src/node/replica/errors.ts'

@@ -1,7 +1,7 @@
 /** Sending a change to many watchers must not block the node. */
 import t from 'tap'
 import type { Test } from 'tap'
-import { fromUtf8 } from '../../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
 import { callApi } from '../../../support/call-api.ts'
 import { makeNode } from '../fixture.ts'

@@ -1,7 +1,7 @@
 /** Watches over the API: what a client of server-sent events receives, and how it resumes. */
 import t from 'tap'
 import type { Test } from 'tap'
-import { fromUtf8 } from '../../../../src/base/bytes.ts'
+import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import {
   readEvents,

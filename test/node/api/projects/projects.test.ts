@@ -1,5 +1,5 @@
 import t from 'tap'
-import { toBase64, utf8 } from '../../../../src/base/bytes.ts'
+import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { clusterSettings, secrets, units } from '../../../../src/core/records/keyspace.ts'
 import type { ServiceRecord } from '../../../../src/core/records/project-schemas.ts'

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { memberId, term } from '../../../../src/base/ids.ts'
-import { fromUtf8, utf8 } from '../../../../src/base/bytes.ts'
+import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import type { StatusReport } from '../../../../src/node/api/response-schemas.ts'
 import { createApi } from '../../../../src/node/api/api.ts'

@@ -5,7 +5,7 @@
  * In the log, only sectors before the last valid frame are damaged. If the last frame is lost, a reader
  * cannot know whether the disk ever received it.
  */
-import { concat } from '../../../../src/base/bytes.ts'
+import { concat } from '../../../../src/base/encoding/bytes.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import { readFrame } from '../../../../src/node/wal/frame.ts'
 import { sequenceOf, walPaths } from '../../../../src/node/wal/paths.ts'

@@ -3,7 +3,7 @@
  * between them.
  */
 import type { SeededRandom } from '../../../../src/base/random.ts'
-import { DiskError } from '../../../../src/ports/disk.ts'
+import { DiskError } from '../../../../src/ports/files/disk.ts'
 import type { FileNode } from './disk-file-node.ts'
 import type { DiskFaultCounts } from './disk.ts'
 

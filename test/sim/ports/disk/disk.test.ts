@@ -1,8 +1,8 @@
 /** The simulated disk must be able to lose all data that the `Disk` port does not guarantee. */
 import t from 'tap'
-import { fromUtf8, utf8 } from '../../../../src/base/bytes.ts'
+import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { SeededRandom } from '../../../../src/base/random.ts'
-import type { Disk } from '../../../../src/ports/disk.ts'
+import type { Disk } from '../../../../src/ports/files/disk.ts'
 import { SimulatedTime, settlePromises } from '../clock.ts'
 import { SimulatedDisk } from './disk.ts'
 

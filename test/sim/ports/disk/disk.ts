@@ -5,8 +5,8 @@
  */
 import { assert } from '../../../../src/base/assert.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
-import { DiskError } from '../../../../src/ports/disk.ts'
-import type { Disk, DiskFile } from '../../../../src/ports/disk.ts'
+import { DiskError } from '../../../../src/ports/files/disk.ts'
+import type { Disk, DiskFile } from '../../../../src/ports/files/disk.ts'
 import { FileNode } from './disk-file-node.ts'
 import { DirectoryNode, NameJournal } from './disk-names.ts'
 

@@ -2,9 +2,9 @@
 import { assert } from '../../../../src/base/assert.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
-import type { ImageArchives } from '../../../../src/ports/blobs.ts'
+import type { ImageArchives } from '../../../../src/ports/files/blobs.ts'
 import { type Clock, sleep } from '../../../../src/ports/clock.ts'
-import type { DiskSpace, ImageFacts } from '../../../../src/ports/images.ts'
+import type { DiskSpace, ImageFacts } from '../../../../src/ports/engine/images.ts'
 
 const mebibyte = 2 ** 20
 /** The image size, unless a test sets one. */

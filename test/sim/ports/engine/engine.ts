@@ -2,9 +2,9 @@
  * The simulated container engine of one machine. It keeps running when the agent stops, and its containers
  * keep running when the engine stops, as with dockerd and live-restore.
  */
-import type { ContainerSpec } from '../../../../src/base/container-spec.ts'
+import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts'
 import { isJangadaError, JangadaError } from '../../../../src/base/errors.ts'
-import type { OutputLine } from '../../../../src/base/output-lines.ts'
+import type { OutputLine } from '../../../../src/base/logs/output-lines.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import type {
   ContainerEvent,
@@ -14,11 +14,11 @@ import type {
   EngineInfo,
   LogOptions,
   VolumeFacts,
-} from '../../../../src/ports/containers.ts'
+} from '../../../../src/ports/engine/containers.ts'
 import type { ResourceUsage } from '../../../../src/ports/usage.ts'
-import type { DiskSpace, ImageFacts, PullOptions } from '../../../../src/ports/images.ts'
+import type { DiskSpace, ImageFacts, PullOptions } from '../../../../src/ports/engine/images.ts'
 import { dataPathsOf } from '../../../../src/core/units/data-paths.ts'
-import { localVolumesOf } from '../../../../src/core/units/docker-volumes.ts'
+import { localVolumesOf } from '../../../../src/core/units/docker/volumes.ts'
 import type { Timer } from '../../../../src/ports/clock.ts'
 import type { SimulatedTime } from '../clock.ts'
 import { SimulatedImages } from './engine-images.ts'

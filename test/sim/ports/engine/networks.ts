@@ -1,8 +1,8 @@
 /** The networks of a simulated engine. */
-import type { NetworkSpec } from '../../../../src/base/container-spec.ts'
+import type { NetworkSpec } from '../../../../src/base/units/container-spec.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import type { AgentBlobs } from '../../../../src/node/agent/unit-blobs.ts'
-import type { NetworkFacts, Networks } from '../../../../src/ports/networks.ts'
+import type { AgentBlobs } from '../../../../src/node/agent/resources/blobs.ts'
+import type { NetworkFacts, Networks } from '../../../../src/ports/engine/networks.ts'
 
 export class SimulatedNetworks implements Networks {
   /** Keyed by name. */

@@ -1,6 +1,6 @@
 /** The output of one simulated container or host unit. */
-import { lastItems, type OutputLine } from '../../../../src/base/output-lines.ts'
-import type { LogOptions } from '../../../../src/ports/containers.ts'
+import { lastItems, type OutputLine } from '../../../../src/base/logs/output-lines.ts'
+import type { LogOptions } from '../../../../src/ports/engine/containers.ts'
 
 /** Like a socket, a stream delivers a long output in pieces. */
 const linesPerBatch = 500

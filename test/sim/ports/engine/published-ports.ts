@@ -1,5 +1,5 @@
 /** Host ports of simulated containers. Only one running container can bind a port. */
-import type { ContainerSpec } from '../../../../src/base/container-spec.ts'
+import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 
 /** The host ports that a container binds. The address `0.0.0.0` means all addresses. */

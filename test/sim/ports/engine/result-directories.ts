@@ -1,8 +1,8 @@
 /** The results directories of a simulated machine. */
-import { utf8 } from '../../../../src/base/bytes.ts'
-import type { ContainerSpec } from '../../../../src/base/container-spec.ts'
-import { jobLimits, type ResultFile } from '../../../../src/base/jobs.ts'
-import type { ResultDirectories } from '../../../../src/ports/result-directories.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
+import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts'
+import { jobLimits, type ResultFile } from '../../../../src/base/units/jobs.ts'
+import type { ResultDirectories } from '../../../../src/ports/files/result-directories.ts'
 
 const top = '/results-of/'
 

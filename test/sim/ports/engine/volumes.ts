@@ -1,4 +1,4 @@
-import type { Volumes } from '../../../../src/ports/volumes.ts'
+import type { Volumes } from '../../../../src/ports/engine/volumes.ts'
 
 /** For an agent whose images declare no volumes. */
 export const noVolumes: Volumes = {

@@ -1,7 +1,7 @@
 /**
  * Broadcasts between simulated hosts. Hosts whose addresses are in the same /24 network are on the same link.
  */
-import type { Broadcasts } from '../../../../src/ports/broadcasts.ts'
+import type { Broadcasts } from '../../../../src/ports/network/broadcasts.ts'
 import type { SimulatedEndpoints } from './streams.ts'
 
 const subnetOf = (address: string): string => address.slice(0, address.lastIndexOf('.'))

@@ -2,7 +2,7 @@
  * `ports/PinnedHttps` between simulated machines. A request reaches the API if the network paths in both
  * directions work and the pin matches.
  */
-import { fromUtf8, utf8 } from '../../../../src/base/bytes.ts'
+import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import type { Api } from '../../../../src/node/api/api.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
@@ -10,7 +10,7 @@ import type {
   PinnedHttps,
   PinnedRequest,
   PinnedResponse,
-} from '../../../../src/ports/pinned-https.ts'
+} from '../../../../src/ports/network/pinned-https.ts'
 import { callApi } from '../../../support/call-api.ts'
 import type { SimulatedNetwork } from './network.ts'
 

@@ -3,7 +3,7 @@
  * order.
  */
 import t from 'tap'
-import { utf8 } from '../../../../src/base/bytes.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { SeededRandom } from '../../../../src/base/random.ts'
 import { encodeFrame } from '../../../../src/node/wire/frames.ts'
 import { frameKind } from '../../../../src/node/wire/kinds.ts'

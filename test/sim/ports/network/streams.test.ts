@@ -1,9 +1,9 @@
 /** Faults of simulated connections, and what the peers notice. */
 import t from 'tap'
-import { concat, fromUtf8, utf8 } from '../../../../src/base/bytes.ts'
+import { concat, fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { SeededRandom } from '../../../../src/base/random.ts'
-import type { Stream, StreamHandlers } from '../../../../src/ports/streams.ts'
-import { makeTestCluster } from '../../../platform/test-identities.ts'
+import type { Stream, StreamHandlers } from '../../../../src/ports/network/streams.ts'
+import { makeTestCluster } from '../../../platform/crypto/test-identities.ts'
 import { SimulatedClock, SimulatedTime } from '../clock.ts'
 import { simulatedCrypto } from '../crypto.ts'
 import { SimulatedNetwork } from './network.ts'

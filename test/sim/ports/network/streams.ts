@@ -4,9 +4,9 @@
  * process, and `losePower` a power loss.
  */
 import { assert } from '../../../../src/base/assert.ts'
-import { pooledBytes } from '../../../../src/base/bytes.ts'
-import { StreamError } from '../../../../src/ports/streams.ts'
-import type { OnBroadcast } from '../../../../src/ports/broadcasts.ts'
+import { pooledBytes } from '../../../../src/base/encoding/bytes.ts'
+import { StreamError } from '../../../../src/ports/network/streams.ts'
+import type { OnBroadcast } from '../../../../src/ports/network/broadcasts.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
 import type {
   ConnectOptions,
@@ -17,7 +17,7 @@ import type {
   StreamAddress,
   StreamHandlers,
   StreamListener,
-} from '../../../../src/ports/streams.ts'
+} from '../../../../src/ports/network/streams.ts'
 import { readSimulatedCertificate, readUncheckedFacts, simulatedKeyHash } from '../crypto.ts'
 import type { SimulatedNetwork } from './network.ts'
 import { StreamPipe, type Segment } from './stream-pipe.ts'

@@ -5,7 +5,7 @@ import path from 'node:path'
 import t, { type Test } from 'tap'
 import type { CommandModule } from 'yargs'
 import { machineId } from '../../../../src/base/ids.ts'
-import { projectFiles } from '../../../../src/platform/project-files.ts'
+import { projectFiles } from '../../../../src/platform/files/project-files.ts'
 import { commands } from '../../../../src/tools/cli/commands.ts'
 import {
   commandName,

@@ -1,6 +1,6 @@
 /** Runs the commands of jobs against a node without a leader. The tests write the records of the leader. */
 import type { Test } from 'tap'
-import type { JobRow } from '../../../../src/base/jobs.ts'
+import type { JobRow } from '../../../../src/base/units/jobs.ts'
 import { rowCount } from '../../../../src/core/jobs/table.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { TableReader } from '../../../../src/node/jobs/tables.ts'

@@ -1,9 +1,9 @@
 /** `jangada run`. The tests play the leader and the agent. */
 import t, { type Test } from 'tap'
-import { utf8 } from '../../../../src/base/bytes.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { placements, units } from '../../../../src/core/records/keyspace.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
-import { formatUnexpanded } from '../../../../src/core/units/words.ts'
+import { formatUnexpanded } from '../../../../src/core/units/syntax/words.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'

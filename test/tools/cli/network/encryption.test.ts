@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { PlainReason } from '../../../../src/base/overlay.ts'
+import type { PlainReason } from '../../../../src/base/network/overlay.ts'
 import { encryptionText } from '../../../../src/tools/cli/network/encryption.ts'
 
 const encrypted = { name: 'n1', overlay: { isEncrypted: true } } as const

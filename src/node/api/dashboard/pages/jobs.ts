@@ -1,7 +1,7 @@
 /** The pages about jobs: the list, and one job. */
 import { JangadaError } from '../../../../base/errors.ts'
-import { templateOfJob } from '../../../../base/jobs.ts'
-import { cutText } from '../../../../base/text.ts'
+import { templateOfJob } from '../../../../base/units/jobs.ts'
+import { cutText } from '../../../../base/text/text.ts'
 import { speedOf } from '../../../../core/jobs/progress.ts'
 import type { JobAndStatus } from '../../../jobs/decisions.ts'
 import type { JobInterruption, JobResult, JobResultLine } from '../../jobs/response-schemas.ts'

@@ -1,6 +1,6 @@
 /** The pages about units: the list, and one unit or template. */
 import { JangadaError } from '../../../../base/errors.ts'
-import { unitsOfService } from '../../../../base/projects.ts'
+import { unitsOfService } from '../../../../base/units/projects.ts'
 import { allowsOneReplica } from '../../../../core/compose/replicas.ts'
 import { projectUnitsMax } from '../../../../core/records/project-schemas.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'

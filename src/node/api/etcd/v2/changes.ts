@@ -2,7 +2,7 @@
  * Decides what a PUT, POST or DELETE changes, by etcd's rules. A change has guards for everything that the
  * decision has read, so it is committed only if the decision is still right.
  */
-import { utf8 } from '../../../../base/bytes.ts'
+import { utf8 } from '../../../../base/encoding/bytes.ts'
 import {
   childrenRange,
   creationKey,

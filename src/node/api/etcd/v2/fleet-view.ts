@@ -2,8 +2,8 @@
  * `/_coreos.com/fleet`: a read-only view of the cluster's records, with the key layout and JSON format of fleet's registry
  * (`registry/*.go` of fleet 1.0).
  */
-import { fromHex } from '../../../../base/bytes.ts'
-import { forEachYielding } from '../../../../base/parts.ts'
+import { fromHex } from '../../../../base/encoding/bytes.ts'
+import { forEachYielding } from '../../../../base/concurrency/parts.ts'
 import { isWithin, type Path, pathText } from '../../../../core/records/etcd-v2-keys.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
 import {

@@ -1,7 +1,7 @@
 /** The files and directories of the v2 tree, and their JSON. */
 import { JangadaError } from '../../../../base/errors.ts'
 import type { Revision } from '../../../../base/ids.ts'
-import { forEachYielding, sortYielding } from '../../../../base/parts.ts'
+import { forEachYielding, sortYielding } from '../../../../base/concurrency/parts.ts'
 import {
   parentOf,
   type Path,

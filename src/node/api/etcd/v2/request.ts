@@ -2,7 +2,7 @@
  * Parses a request below `/v2/keys`. The fields are checked in etcd's order, so a request with several mistakes
  * gets the error that etcd would return.
  */
-import { fromUtf8 } from '../../../../base/bytes.ts'
+import { fromUtf8 } from '../../../../base/encoding/bytes.ts'
 import {
   parsePath,
   type Path,

@@ -1,5 +1,5 @@
 /** `GET …?wait=true`: finds the v2 events in the store's history. A revision has at most one. */
-import { fromUtf8 } from '../../../../base/bytes.ts'
+import { fromUtf8 } from '../../../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
 import {

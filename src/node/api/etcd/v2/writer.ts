@@ -5,7 +5,7 @@
 import { assert } from '../../../../base/assert.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
 import type { Revision } from '../../../../base/ids.ts'
-import { KeyedQueues } from '../../../../base/keyed-queues.ts'
+import { KeyedQueues } from '../../../../base/concurrency/keyed-queues.ts'
 import { pathText, sweepKey } from '../../../../core/records/etcd-v2-keys.ts'
 import type { LeaseId } from '../../../../core/store/types.ts'
 import { releaseLease, sweepDirectory } from '../../../cluster-state/etcd-v2-sweep.ts'

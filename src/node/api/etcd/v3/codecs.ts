@@ -11,9 +11,9 @@ import {
   toJson,
 } from '@bufbuild/protobuf'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
-import { concat, fromUtf8 } from '../../../../base/bytes.ts'
-import { GrpcError } from '../../../../base/grpc.ts'
-import { cutText } from '../../../../base/text.ts'
+import { concat, fromUtf8 } from '../../../../base/encoding/bytes.ts'
+import { GrpcError } from '../../../../base/protocols/grpc.ts'
+import { cutText } from '../../../../base/text/text.ts'
 import type { Clock } from '../../../../ports/clock.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
 import { etcdError, invalidError } from './errors.ts'

@@ -1,5 +1,5 @@
 /** The compares of a transaction. The store evaluates the usual ones itself; `txn.ts` evaluates the others. */
-import { compareBytes } from '../../../../base/bytes.ts'
+import { compareBytes } from '../../../../base/encoding/bytes.ts'
 import type { Compare, KeyValue } from '../../../../core/store/types.ts'
 import { rejectSystemKeys } from '../../kv/shapes.ts'
 import { nameOf, unsupportedError } from './errors.ts'

@@ -1,6 +1,6 @@
 /** The errors of the v3 API. Clients recognise etcd's errors by their texts, so these must stay exact. */
 import { describeError, type ErrorCode, isJangadaError } from '../../../../base/errors.ts'
-import { grpcCodes, GrpcError } from '../../../../base/grpc.ts'
+import { grpcCodes, GrpcError } from '../../../../base/protocols/grpc.ts'
 import type { Log } from '../../../../ports/log.ts'
 
 const { invalidArgument, failedPrecondition, outOfRange, resourceExhausted, unavailable } =

@@ -1,5 +1,5 @@
 /** Converts between etcd's keys, which are bytes, and the store's keys, which are text. */
-import { compareBytes, utf8 } from '../../../../base/bytes.ts'
+import { compareBytes, utf8 } from '../../../../base/encoding/bytes.ts'
 import { type KeyValue, type LeaseId, maxKeyLength } from '../../../../core/store/types.ts'
 import { endAfterPrefix, excludeSystemKeys, isSystemKey, type Selection } from '../../kv/shapes.ts'
 import { etcdError, invalidError } from './errors.ts'

@@ -1,5 +1,5 @@
 /** The service `Lease`. Its leases are leases of the store whose ids are decimal numbers. */
-import { toHex, utf8 } from '../../../../base/bytes.ts'
+import { toHex, utf8 } from '../../../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
 import { type LeaseListing, maxLeaseTtlMs } from '../../../../core/store/types.ts'
 import { sleep } from '../../../../ports/clock.ts'

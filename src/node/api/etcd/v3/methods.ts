@@ -1,6 +1,6 @@
 /** The methods of the v3 API: their names in gRPC and in the gateway, their messages, permissions and handlers. */
-import { fromUtf8 } from '../../../../base/bytes.ts'
-import type { GrpcError } from '../../../../base/grpc.ts'
+import { fromUtf8 } from '../../../../base/encoding/bytes.ts'
+import type { GrpcError } from '../../../../base/protocols/grpc.ts'
 import { maxKeyLength } from '../../../../core/store/types.ts'
 import type { ApiScope } from '../../../../core/trust/token-check.ts'
 import type { Call, StreamCall } from './call.ts'

@@ -1,7 +1,7 @@
 /** `Range` and `Compact`. The store reads keys in order; counting, filtering and sorting happen here. */
-import { compareBytes } from '../../../../base/bytes.ts'
+import { compareBytes } from '../../../../base/encoding/bytes.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
-import { forEachYielding, sortYielding } from '../../../../base/parts.ts'
+import { forEachYielding, sortYielding } from '../../../../base/concurrency/parts.ts'
 import { type KeyValue, maxRowsPerRange } from '../../../../core/store/types.ts'
 import type { Clock } from '../../../../ports/clock.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'

@@ -1,7 +1,7 @@
 /** etcd's v3 API: over gRPC, and over the JSON gateway, which has the same methods and messages. */
-import { fromUtf8, utf8 } from '../../../../base/bytes.ts'
-import { grpcCodes, type GrpcError } from '../../../../base/grpc.ts'
-import { cutText } from '../../../../base/text.ts'
+import { fromUtf8, utf8 } from '../../../../base/encoding/bytes.ts'
+import { grpcCodes, type GrpcError } from '../../../../base/protocols/grpc.ts'
+import { cutText } from '../../../../base/text/text.ts'
 import type { EtcdAccess } from '../access.ts'
 import {
   type EtcdApi,

@@ -2,7 +2,7 @@
  * The service `Watch`. One stream carries many watches. Each of them waits until the client has read its last
  * response, so a slow client costs no memory here: the store's watches continue from the history.
  */
-import { utf8 } from '../../../../base/bytes.ts'
+import { utf8 } from '../../../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
 import type { EventBatch, KeyValue, StoreEvent } from '../../../../core/store/types.ts'

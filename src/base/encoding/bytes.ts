@@ -1,0 +1,132 @@
+/** Small functions for `Uint8Array`. Modules without I/O use them instead of `Buffer`. */
+import { assert } from '../assert.ts'
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder()
+
+export const utf8 = (text: string): Uint8Array => encoder.encode(text)
+/** Invalid sequences become U+FFFD. Use this only where that is harmless. */
+export const fromUtf8 = (bytes: Uint8Array): string => decoder.decode(bytes)
+
+/** Maps each byte to one character. Works for arbitrary bytes. */
+export const toLatin1 = (bytes: Uint8Array): string =>
+  Buffer.prototype.latin1Slice.call(bytes, 0, bytes.length)
+
+/** Reverses `toLatin1`. */
+export function fromLatin1(text: string): Uint8Array {
+  const bytes = new Uint8Array(text.length)
+  Buffer.prototype.latin1Write.call(bytes, text, 0, text.length)
+  return bytes
+}
+
+const poolBytes = 32_768
+let pool = new ArrayBuffer(0)
+let poolUsed = 0
+
+/**
+ * Returns zeros, like `new Uint8Array(length)`, but cuts short arrays from a shared buffer, as `Buffer.allocUnsafe` does.
+ * An array with a buffer of its own costs a call of `malloc`, and work in each garbage collection. Use this only for
+ * short-lived bytes, because each array keeps the whole buffer in memory.
+ */
+export function pooledBytes(length: number): Uint8Array {
+  if (length > poolBytes / 4) return new Uint8Array(length)
+  if (poolUsed + length > pool.byteLength) {
+    pool = new ArrayBuffer(poolBytes)
+    poolUsed = 0
+  }
+  poolUsed += length
+  return new Uint8Array(pool, poolUsed - length, length)
+}
+
+export function concat(parts: readonly Uint8Array[]): Uint8Array {
+  let length = 0
+  for (const part of parts) length += part.length
+  const joined = new Uint8Array(length)
+  let at = 0
+  for (const part of parts) {
+    joined.set(part, at)
+    at += part.length
+  }
+  return joined
+}
+
+const hexOfByte = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'))
+
+/** Lower-case hex, two digits for each byte. */
+export function toHex(bytes: Uint8Array, separator = ''): string {
+  let text = ''
+  for (const byte of bytes) text += (text === '' ? '' : separator) + hexOfByte[byte]
+  return text
+}
+
+/** Throws `AssertionError` unless `text` is an even number of hex digits. */
+export function fromHex(text: string): Uint8Array {
+  assert(/^([0-9a-fA-F]{2})*$/.test(text), 'hex digits come in pairs')
+  const bytes = new Uint8Array(text.length / 2)
+  for (let i = 0; i < bytes.length; i += 1) bytes[i] = parseInt(text.slice(2 * i, 2 * i + 2), 16)
+  return bytes
+}
+
+/** Negative if `a` sorts before `b`, 0 if they are equal, and positive otherwise. */
+export function compareBytes(a: Uint8Array, b: Uint8Array): number {
+  const length = Math.min(a.length, b.length)
+  for (let at = 0; at < length; at += 1) if (a[at] !== b[at]) return a[at]! - b[at]!
+  return a.length - b.length
+}
+
+export function bytesEqual(a: Uint8Array, b: Uint8Array): boolean {
+  if (a.length !== b.length) return false
+  for (let i = 0; i < a.length; i += 1) if (a[i] !== b[i]) return false
+  return true
+}
+
+/** The number of arguments that a function call can safely have. */
+const argumentsMax = 8192
+
+/** Standard base64 with padding (RFC 4648, section 4). */
+export function toBase64(bytes: Uint8Array): string {
+  let binary = ''
+  for (let at = 0; at < bytes.length; at += argumentsMax) {
+    binary += String.fromCharCode(...bytes.subarray(at, at + argumentsMax))
+  }
+  return btoa(binary)
+}
+
+/** Undefined when `text` is not base64. */
+export function fromBase64(text: string): Uint8Array | undefined {
+  if (!/^[A-Za-z0-9+/]*={0,2}$/.test(text) || text.length % 4 !== 0) return undefined
+  const binary = atob(text)
+  const bytes = new Uint8Array(binary.length)
+  for (let at = 0; at < binary.length; at += 1) bytes[at] = binary.charCodeAt(at)
+  return bytes
+}
+
+/**
+ * Collects a message that arrives in chunks, in at most twice its size. A list of the chunks would not be bounded:
+ * a chunk of one byte costs an object, and may keep a whole buffer of its socket alive.
+ */
+export class GrowingBytes {
+  #buffer = new Uint8Array(0)
+  #length = 0
+
+  get length(): number {
+    return this.#length
+  }
+
+  /** Later calls of `append` do not change the result. */
+  get bytes(): Uint8Array {
+    return this.#buffer.subarray(0, this.#length)
+  }
+
+  /** Copies `chunk`. */
+  append(chunk: Uint8Array): void {
+    const length = this.#length + chunk.length
+    if (length > this.#buffer.length) {
+      const larger = new Uint8Array(Math.max(length, 2 * this.#buffer.length))
+      larger.set(this.bytes)
+      this.#buffer = larger
+    }
+    this.#buffer.set(chunk, this.#length)
+    this.#length = length
+  }
+}

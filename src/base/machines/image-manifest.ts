@@ -1,0 +1,167 @@
+/**
+ * The manifest of a system image: `manifest.json`, the first file of the archive. `tools/image` writes it and
+ * `node/assets` reads it.
+ */
+import { JangadaError } from '../errors.ts'
+import { isKernelArgument } from './kernel-argument.ts'
+
+/** Increased when earlier releases cannot boot from new images. */
+export const imageFormat = 1
+
+/** Limited because a manifest is read into memory as a whole. */
+export const manifestBytesMax = 64 * 1024
+export const imageFilesMax = 16
+/** The limit for each file of an image. */
+export const imageFileBytesMax = 4 * 1024 * 1024 * 1024
+const fieldCharactersMax = 512
+
+export interface ImageManifest {
+  readonly format: typeof imageFormat
+  /** The name that profiles use: `jangada`. A later import with the same name replaces the image. */
+  readonly name: string
+  /** Consists of the product's version, the kernel's version and a digest of the build inputs. */
+  readonly version: string
+  /** The kernel version, as `uname -r` prints it. */
+  readonly kernel: string
+  readonly architecture: 'amd64'
+  /**
+   * Kernel arguments that the image needs on every machine. Contains nothing about a cluster or a machine. In the
+   * image of another operating system, `{{NAME}}` stands for the URL of the file with this name.
+   */
+  readonly bootArguments: string
+  /** Present when the image contains another operating system. Machines that boot it do not join the cluster. */
+  readonly joins?: false
+  /** In the order of the archive. See `imageFileNames`. */
+  readonly files: readonly ImageFile[]
+}
+
+export interface ImageFile {
+  readonly name: string
+  /** 64 lower-case hex digits. */
+  readonly sha256: string
+  readonly size: number
+}
+
+/**
+ * Every image has these files. A manifest without one of them is refused. The image of another operating system needs
+ * only the first two, and may have more files with any names.
+ */
+export const imageFileNames = ['vmlinuz', 'initrd.img', 'root.squashfs'] as const
+const otherSystemFileNames = imageFileNames.slice(0, 2)
+
+const plainName = /^[a-z0-9][a-z0-9._-]{0,63}$/
+const digest = /^[0-9a-f]{64}$/
+
+/** Whether the name is safe as a file name and in a URL. `none` is reserved: in a profile it means "no image". */
+export const isImageName = (text: string): boolean => plainName.test(text) && text !== 'none'
+export const isSha256 = (text: string): boolean => digest.test(text)
+
+/** Throws `JGD_IMAGE_FORMAT`, naming the wrong field, unless `text` is a complete manifest of format 1. */
+export function parseImageManifest(text: string): ImageManifest {
+  const value = parseObject(text)
+  if (value['format'] !== imageFormat) {
+    throw invalidManifestError(
+      `its format is ${String(value['format'])}, and this version reads ${imageFormat}`,
+    )
+  }
+  const name = textField(value, 'name')
+  if (!isImageName(name)) throw invalidManifestError(`its name is ${JSON.stringify(name)}`)
+  if (value['architecture'] !== 'amd64') throw invalidManifestError('its architecture is not amd64')
+  const bootArguments = textField(value, 'bootArguments')
+  if (!/^[\x20-\x7e]*$/.test(bootArguments))
+    throw invalidManifestError('its bootArguments have invalid characters')
+  const joins = value['joins'] !== false
+  const files = parseFiles(value['files'], joins ? imageFileNames : otherSystemFileNames)
+  if (!joins) validateArguments(bootArguments, files)
+  return {
+    format: imageFormat,
+    name,
+    version: textField(value, 'version'),
+    kernel: textField(value, 'kernel'),
+    architecture: 'amd64',
+    bootArguments,
+    ...(joins ? {} : { joins }),
+    files,
+  }
+}
+
+/**
+ * The digest of the root image, which identifies the image that a machine runs. Undefined for another operating
+ * system.
+ */
+export const rootImageOf = ({ files, joins }: ImageManifest): string | undefined =>
+  joins === false ? undefined : files.find(({ name }) => name === 'root.squashfs')?.sha256
+
+/** The arguments of an image with the URL of each file in place of `{{NAME}}`. */
+export const withFileUrls = (
+  bootArguments: string,
+  urlOf: (name: string) => string | undefined,
+): string => bootArguments.replace(/\{\{([^{}]*)\}\}/g, (text, name: string) => urlOf(name) ?? text)
+
+/**
+ * Validates the kernel arguments of another operating system, because they are operator input and end up in the boot
+ * script.
+ */
+function validateArguments(bootArguments: string, files: readonly ImageFile[]): void {
+  const names = new Set(files.map(({ name }) => name))
+  const text = withFileUrls(bootArguments, (name) => (names.has(name) ? 'x' : undefined))
+  const invalidWord = text.split(' ').find((word) => word !== '' && !isKernelArgument(word))
+  if (invalidWord === undefined) return
+  const [, name] = /\{\{([^{}]*)\}\}/.exec(invalidWord) ?? []
+  throw invalidManifestError(
+    name === undefined ? `it has the kernel argument ${invalidWord}` : `it has no file ${name}`,
+  )
+}
+
+function parseObject(text: string): Record<string, unknown> {
+  try {
+    const value: unknown = JSON.parse(text)
+    if (isObject(value)) return value
+  } catch (cause) {
+    throw invalidManifestError('it is not valid JSON', cause)
+  }
+  throw invalidManifestError('it is not a JSON object')
+}
+
+const isObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+
+function textField(value: Record<string, unknown>, field: string): string {
+  const text = value[field]
+  if (typeof text !== 'string' || text.length > fieldCharactersMax) {
+    throw invalidManifestError(`its ${field} is missing or too long`)
+  }
+  return text
+}
+
+function parseFiles(value: unknown, needed: readonly string[]): readonly ImageFile[] {
+  if (!Array.isArray(value) || value.length > imageFilesMax) {
+    throw invalidManifestError(`its files are not a list, or more than ${imageFilesMax}`)
+  }
+  const files = value.map(parseFile)
+  const names = new Set(files.map((file) => file.name))
+  if (names.size !== files.length) throw invalidManifestError('it names a file twice')
+  for (const name of needed)
+    if (!names.has(name)) throw invalidManifestError(`it does not list ${name}`)
+  return files
+}
+
+function parseFile(value: unknown): ImageFile {
+  if (!isObject(value)) throw invalidManifestError('a file is not an object')
+  const { name, sha256, size } = value
+  if (typeof name !== 'string' || !isImageName(name))
+    throw invalidManifestError('a file name is missing or has invalid characters')
+  if (typeof sha256 !== 'string' || !isSha256(sha256))
+    throw invalidManifestError(`${name} has no sha256`)
+  if (!Number.isSafeInteger(size) || (size as number) < 1 || (size as number) > imageFileBytesMax) {
+    throw invalidManifestError(`${name} has no size between 1 byte and 4 GiB`)
+  }
+  return { name, sha256, size: size as number }
+}
+
+function invalidManifestError(what: string, cause?: unknown): JangadaError {
+  return new JangadaError('JGD_IMAGE_FORMAT', `the manifest of the image is invalid: ${what}`, {
+    hint: 'import an image that was built with "jangada image build" of this version or an older one',
+    ...(cause === undefined ? {} : { cause }),
+  })
+}

@@ -1,0 +1,95 @@
+/** The terms and limits of jobs that clients, the leader and agents share. docs/jobs.md explains them. */
+import { JangadaError } from '../errors.ts'
+
+/** A job's name is the prefix of the names of its instances, such as `load@17.service`. */
+export const jobNamePattern = '^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$'
+
+export const jobLimits = {
+  /** The jobs of a cluster, including those that have ended. */
+  jobs: 2000,
+  rows: 1_000_000,
+  columns: 256,
+  /** The UTF-8 bytes of one row as JSON. */
+  rowBytes: 16 * 1024,
+  /** The blocks of one table. A block has at most 1,000 rows and 256 KiB. */
+  blocks: 2048,
+  /** The rows of one instance. */
+  batchRows: 1000,
+  /** The rows of one instance as JSON. They are passed in one environment variable, which Linux limits to 128 KiB. */
+  batchBytes: 96 * 1024,
+  /** With its rows, the file of an instance must stay below the limit for all unit files. */
+  fileBytes: 128 * 1024,
+  parallel: 100_000,
+  attempts: 100,
+  /** The files that one instance leaves in its results directory. */
+  resultBytes: 4 * 2 ** 20,
+  /** Files and directories. */
+  resultEntries: 4096,
+  /** The end of an instance's output that its result keeps, in characters. */
+  outputLength: 16 * 1024,
+  /** The interruptions that a job lists. Further interruptions are only counted. */
+  interruptions: 10_000,
+} as const
+
+/**
+ * How long an upgrade, or `leave` without a deadline, waits for the instances on a machine. The wait needs a limit,
+ * because an instance may run for ever. Nomad's drains have the same default.
+ */
+export const drainWaitsForJobsMs = 3_600_000
+
+/** The path of the results directory in a container. */
+export const resultsPath = '/results'
+
+/** In a batch, the container can write this file into a row's directory to set the exit code of that row. */
+export const exitCodeFile = 'exit-code'
+
+/** One row of a job's table. Rows are numbered from 1. */
+export interface JobRow {
+  readonly row: number
+  /** Keyed by column. */
+  readonly values: Readonly<Record<string, string>>
+}
+
+/** The facts that make a unit an instance of a job. */
+export interface JobInstance {
+  readonly job: string
+  /** Differs between two jobs of the same name, and between the rounds of a job. */
+  readonly id: string
+  /** From 1. */
+  readonly attempt: number
+  /** In ascending order. Not empty. Exactly one row unless `isBatch`. */
+  readonly rows: readonly JobRow[]
+  readonly isBatch: boolean
+  /** The agent stops a container that has run for this long. */
+  readonly timeoutMs: number | undefined
+}
+
+export interface ResultFile {
+  /** The path below the results directory. */
+  readonly name: string
+  readonly bytes: Uint8Array
+}
+
+/** The name of the instance whose first attempt begins with this row. */
+export const instanceName = (job: string, firstRow: number): string => `${job}@${firstRow}.service`
+
+/** The name that stands for all instances of a job in events, alerts and metrics. */
+export const templateOfJob = (job: string): string => `${job}@.service`
+
+/** The job to which a unit of this name may belong. Only the unit's file tells whether it does. */
+export const jobNameOf = (unit: string): string | undefined =>
+  /^([^@]+)@\d+\.service$/.exec(unit)?.[1]
+
+export const jobExistsError = (name: string): JangadaError =>
+  new JangadaError('JGD_CONFLICT', `the job ${name} exists already`, {
+    hint: `choose another name with --name, or remove the job and its results: jangada job rm ${name}`,
+  })
+
+/** The message of a row whose container has not started begins with this text. */
+export const startFailurePrefix = 'cannot start the container: '
+
+/** The longest time for which an agent delays the first state of an instance. */
+export const instanceStateHoldMs = 5000
+
+/** The sub state of an instance that is recorded as ended, and whose machine cannot report its result any more. */
+export const resultLostSubState = 'result-lost'

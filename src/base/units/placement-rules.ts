@@ -1,0 +1,106 @@
+/**
+ * The placement rules of a unit file (`[X-Fleet]`). `core/units` reads these rules,
+ * and `core/placement` applies them.
+ */
+
+/** In a template, the strings may contain `%n`, `%N` and `%i`. */
+/** `Spread=@machine` spreads over machines instead of the values of a label. No label's name begins with `@`. */
+export const eachMachine = '@machine'
+
+/** The value by which `Spread=LABEL` groups the machine. Undefined if the machine does not have the label. */
+export const spreadValueOf = (
+  machine: { readonly id: string; readonly metadata: Readonly<Record<string, string>> },
+  label: string,
+): string | undefined => (label === eachMachine ? machine.id : machine.metadata[label])
+
+export interface PlacementRules {
+  /** The id of the only machine that may run the unit: 32 lower-case hex digits, or the first 8 of them. */
+  readonly machineId: string | undefined
+  /** The unit runs on every machine that may run it. */
+  readonly global: boolean
+  /** Exact unit names. The unit runs only on a machine where all of them are placed. */
+  readonly machineOf: readonly string[]
+  /** Patterns for `base/text/glob`. A conflict applies in both directions. */
+  readonly conflicts: readonly string[]
+  /** Patterns for `base/text/glob`. Matching units leave the machine on which this unit is placed. */
+  readonly replaces: readonly string[]
+  /** For every key, the machine's label must have one of the values. */
+  readonly metadata: Readonly<Record<string, readonly string[]>>
+  /** The unit never runs on these machines. The ids are full or short, as in `machineId`. */
+  readonly excludedMachineIds: readonly string[]
+  /** The unit never runs on a machine that has one of these labels. */
+  readonly excludedMetadata: readonly { readonly key: string; readonly value: string }[]
+  /**
+   * The instances of one template are spread over the values of these labels. Earlier labels take precedence.
+   */
+  readonly spread: readonly string[]
+  /** Labels that the unit prefers on its machine. With a weight below 0, the unit avoids them. */
+  readonly prefer: readonly {
+    readonly key: string
+    readonly value: string
+    /** From -100 to 100. */
+    readonly weight: number
+  }[]
+  /** Of otherwise equal machines, `spread` takes the emptiest and `pack` the fullest. */
+  readonly strategy: 'spread' | 'pack'
+  /** 0 to 100. Units of higher priority are placed first, and may preempt units of lower priority. */
+  readonly priority: number
+  /** `stop`: the unit is stopped when its machine is cut off, so that it never runs twice. */
+  readonly fencing: 'keep' | 'stop'
+  /** The time between the stop signal and SIGKILL when a unit is stopped because its machine is cut off. */
+  readonly fencingGraceMs: number
+  /**
+   * While fewer than this many other instances of the template are available, this instance is not preempted,
+   * and stops only when its replacement runs.
+   */
+  readonly minAvailable: number
+  /** The maximum number of the template's instances on one machine. Undefined means no limit. */
+  readonly maxPerMachine: number | undefined
+  /** The units of one group are placed on one machine, and move together. */
+  readonly group: string | undefined
+  /** The unit is a host unit. */
+  readonly needsSystemd?: true
+}
+
+export const startConditionKinds = ['started', 'healthy', 'completed'] as const
+
+/** How the changed instances of a template are replaced. */
+export interface UpdateRule {
+  /** The maximum number of instances that are updated at a time. At least 1. */
+  readonly parallelism: number
+  /** A new container counts as available when it has run for this long, and is healthy. */
+  readonly delayMs: number
+  /** The earlier container stops only when the new one is available. */
+  readonly startsFirst: boolean
+}
+
+/** `OrderScope=`: whether `DependsOn=` and `UpdateParallelism=` apply per machine or across the cluster. */
+export type OrderScope = 'machine' | 'cluster'
+
+/** `DependsOn=`: the state that a dependency must reach before a unit starts for the first time. */
+export interface StartCondition {
+  /** A unit, or a template, which stands for all its instances on the machine. */
+  readonly unit: string
+  readonly kind: (typeof startConditionKinds)[number]
+}
+
+/** The rules of a unit whose file says nothing about them. */
+export const defaultPlacementRules: PlacementRules = {
+  machineId: undefined,
+  global: false,
+  machineOf: [],
+  conflicts: [],
+  replaces: [],
+  metadata: {},
+  excludedMachineIds: [],
+  excludedMetadata: [],
+  spread: [],
+  prefer: [],
+  strategy: 'spread',
+  priority: 50,
+  fencing: 'keep',
+  fencingGraceMs: 0,
+  minAvailable: 0,
+  maxPerMachine: undefined,
+  group: undefined,
+}

@@ -1,0 +1,486 @@
+/**
+ * Converts the words after `docker run` to the body of the engine's create request. The result depends only
+ * on the words, variables and files. `test/contract/docker-run.test.ts` compares it with the request that
+ * Docker 20.10's own command sends.
+ */
+import type { BlobMount } from '../../../base/units/blobs.ts'
+import type { ContainerSpec, EndpointSettings } from '../../../base/units/container-spec.ts'
+import type { Needs } from '../../../base/units/resources.ts'
+import { longFlag, shortFlag } from './flags.ts'
+import type { DockerFlag } from './flag-kinds.ts'
+import { newDraft } from './draft.ts'
+import type { Draft, RunContext } from './draft.ts'
+import { containerInMode, isUserDefinedNetwork, toRecord } from './setters.ts'
+import { type SecretUse, secretConflicts } from '../secret-uses.ts'
+import { isOmittedWord, missingPart, withoutMarks } from './empty-variables.ts'
+import { localVolumesOf } from './volumes.ts'
+import type { PullPolicy } from '../types.ts'
+import { unknownValue } from '../syntax/words.ts'
+
+export interface RunLine {
+  /** Undefined while a word depends on the machine. */
+  readonly container: ContainerSpec | undefined
+  /** Undefined while the image depends on the machine. */
+  readonly image: string | undefined
+  /** The value of `--name`. Only the unit's own kill, rm and stop lines use it. */
+  readonly name: string | undefined
+  readonly pullPolicy: PullPolicy
+  /** Covers only the values that are known. A value that depends on the machine reserves nothing. */
+  readonly needs: Needs
+  /**
+   * Ways in which the line does not mean what its author intended. They cause a newly submitted unit to be refused. A
+   * unit that an earlier release accepted still starts.
+   */
+  readonly errorsIfNew: readonly string[]
+  /**
+   * Empty variables that make a flag allow more than its author wrote. The container must not start, unless
+   * an earlier release accepted its unit.
+   */
+  readonly unsafeEmptyVariables: readonly string[]
+  readonly warnings: readonly string[]
+  /** The `--name` values of other units' containers that this line links to, or shares volumes or a namespace with. */
+  readonly links: readonly string[]
+  /** The known uses of secrets. */
+  readonly secrets: readonly SecretUse[]
+  readonly blobMounts: readonly BlobMount[]
+  /** The name of a secret depends on the machine, or on the instance of a template. */
+  readonly hasUnknownSecret: boolean
+  /** The line has a long flag after a single dash, which earlier releases refuse. */
+  readonly hasOldFlags: boolean
+}
+
+export type RunResult =
+  | { readonly ok: true; readonly run: RunLine }
+  | { readonly ok: false; readonly reasons: readonly string[] }
+
+/**
+ * Reads `words`. A word that contains `unknownValue` depends on the machine, and only the rest of the word is
+ * checked. Checking stops at the first such word that could be either a flag or the image. Empty variables appear in
+ * `words` as marks (`empty-variables.ts`).
+ */
+export function parseDockerRun(words: readonly string[], context: RunContext): RunResult {
+  const reader = new FlagReader(words, context)
+  const rest = reader.readFlags()
+  const { draft } = reader
+  if (reader.reasons.length > 0) {
+    const image = rest?.[0]
+    const imageReasons = rest === undefined ? [] : imageProblems(image)
+    const text = [...reader.errorsIfNew, ...reader.unsafeEmptyVariables, ...reader.reasons]
+    const reasons = [...text, ...imageReasons, ...conflicts(draft)]
+    return { ok: false, reasons }
+  }
+  const partial: RunLine = {
+    container: undefined,
+    image: undefined,
+    name: draft.name,
+    pullPolicy: draft.pullPolicy,
+    needs: needsOf(draft),
+    errorsIfNew: [...reader.errorsIfNew, ...shellInFlags(reader.values, rest?.[0])],
+    unsafeEmptyVariables: reader.unsafeEmptyVariables,
+    links: linkedContainers(draft.host),
+    secrets: draft.secrets,
+    blobMounts: draft.blobMounts,
+    hasUnknownSecret: reader.hasUnknownSecret,
+    hasOldFlags: reader.warnings.length > 0,
+    warnings: [...reader.warnings, ...warningsOf(draft), ...shellInCommand(rest?.slice(1) ?? [])],
+  }
+  if (rest === undefined) return { ok: true, run: partial }
+  const [image, ...command] = rest.map(withoutMarks)
+  const refusal = imageProblems(image)
+  if (refusal.length > 0) return { ok: false, reasons: [...partial.errorsIfNew, ...refusal] }
+  if (image === undefined || image.includes(unknownValue)) return { ok: true, run: partial }
+  if (reader.isIncomplete) return { ok: true, run: { ...partial, image } }
+  const reasons = conflicts(draft)
+  if (reasons.length > 0) return { ok: false, reasons }
+  const isIncomplete = command.some((word) => word.includes(unknownValue))
+  const container = isIncomplete ? undefined : toContainerSpec(draft, image, command)
+  return { ok: true, run: { ...partial, image, container } }
+}
+
+const linkedContainers = ({
+  Links = [],
+  VolumesFrom = [],
+  NetworkMode,
+  PidMode,
+  IpcMode,
+}: Draft['host']): string[] => [
+  ...[...Links, ...VolumesFrom].map((link) => link.replace(/:.*$/s, '')),
+  ...[NetworkMode, PidMode, IpcMode].flatMap((mode) => containerInMode(mode) ?? []),
+]
+
+/** An image that depends on the machine is not refused. */
+function imageProblems(image: string | undefined): readonly string[] {
+  if (image === undefined) return ['the image is missing']
+  if (image.includes(unknownValue) || isImageReference(image)) return []
+  return [`${JSON.stringify(image)} is not a valid image name`]
+}
+
+/** Reads flags as Docker's command does: up to the first word that is not a flag. */
+class FlagReader {
+  readonly draft: Draft = newDraft()
+  readonly reasons: string[] = []
+  readonly errorsIfNew: string[] = []
+  readonly unsafeEmptyVariables: string[] = []
+  readonly warnings: string[] = []
+  /**
+   * The flag values, each with the text that represents it in messages. Excludes values that are interpreted by a
+   * shell in the container.
+   */
+  readonly values: { readonly value: string; readonly text: string }[] = []
+  /** A value depends on the machine, so the draft is incomplete. */
+  isIncomplete = false
+  /** The name of a secret depends on the machine, or on the instance of a template. */
+  hasUnknownSecret = false
+  readonly #words: readonly string[]
+  readonly #context: RunContext
+  /** The variables that `unsafeEmptyVariables` already names. */
+  readonly #namedVariables = new Set<string>()
+  #at = 0
+
+  constructor(words: readonly string[], context: RunContext) {
+    this.#words = words
+    this.#context = context
+  }
+
+  /** Returns the image and the words after it. Undefined when the image cannot be distinguished from flags yet. */
+  readFlags(): readonly string[] | undefined {
+    for (; this.#at < this.#words.length; this.#at += 1) {
+      const word = this.#words[this.#at] as string
+      if (isOmittedWord(word)) continue
+      if (word === '--') return this.#wordsFrom(this.#at + 1)
+      if (!word.startsWith('-') || word === '-') {
+        return word.startsWith(unknownValue) ? undefined : this.#wordsFrom(this.#at)
+      }
+      const isLong = word.startsWith('--') || this.#isOldLong(word)
+      const isKnown = isLong ? this.#readLong(word.replace(/^--?/, '')) : this.#readShort(word)
+      if (!isKnown) return undefined
+    }
+    return []
+  }
+
+  #wordsFrom(at: number): readonly string[] {
+    return this.#words.slice(at).filter((word) => !isOmittedWord(word))
+  }
+
+  /**
+   * Whether `word` is a long flag after a single dash, which Docker accepted until 1.0. Today `-rm` is an
+   * error, so it can only mean `--rm`. But `-link db:db` is valid today: it is `-l ink`, a label, followed by
+   * the image `db:db`.
+   */
+  #isOldLong(word: string): boolean {
+    const name = word.slice(1).replace(/=.*$/s, '')
+    const letters = [...name].map(shortFlag)
+    const areShortFlags = letters.every((flag) => flag !== undefined)
+    if (name.length < 2 || longFlag(name) === undefined || areShortFlags) return false
+    const isError = letters.findIndex((flag) => flag === undefined) < firstWithValue(letters)
+    if (isError) this.warnings.push(`-${name}: this is the old form of --${name}`)
+    else
+      this.errorsIfNew.push(
+        `-${name}: write --${name}, because Docker reads one dash as -${name[0]} and a value`,
+      )
+    return isError
+  }
+
+  /** Returns false when the remaining words cannot be parsed. */
+  #readLong(body: string): boolean {
+    const equals = body.indexOf('=')
+    const name = equals < 0 ? body : body.slice(0, equals)
+    if (name.includes(unknownValue)) return false
+    const flag = longFlag(name)
+    if (flag === undefined) {
+      this.reasons.push(`--${name}: Docker 20.10 does not have this flag`)
+      return false
+    }
+    const given = equals < 0 ? undefined : body.slice(equals + 1)
+    return this.#applyFlag(flag, `--${name}`, given)
+  }
+
+  /** Reads `-it`, `-p 80:80`, `-p80:80` and `-p=80:80`. */
+  #readShort(word: string): boolean {
+    for (let at = 1; at < word.length; at += 1) {
+      // Only empty variables follow.
+      if (withoutMarks(word.slice(at)) === '') return true
+      const letter = word[at] as string
+      if (letter === unknownValue) return false
+      const flag = shortFlag(letter)
+      if (flag === undefined) {
+        this.reasons.push(`-${letter}: Docker 20.10 does not have this flag`)
+        return false
+      }
+      const rest = word.slice(at + 1)
+      if (rest.startsWith('=')) return this.#applyFlag(flag, `-${letter}`, rest.slice(1))
+      if (flag.takes === 'value') {
+        return this.#applyFlag(flag, `-${letter}`, withoutMarks(rest) === '' ? undefined : rest)
+      }
+      this.#applyFlag(flag, `-${letter}`, undefined)
+    }
+    return true
+  }
+
+  #applyFlag(flag: DockerFlag, written: string, given: string | undefined): boolean {
+    let value = given ?? 'true'
+    if (given === undefined && flag.takes === 'value') {
+      this.#at += 1
+      const next = this.#words[this.#at]
+      if (next === undefined) {
+        this.reasons.push(`${written}: a value is missing`)
+        return false
+      }
+      value = next
+    }
+    if (flag.handling.kind === 'refused') {
+      this.reasons.push(`${written}: ${flag.handling.reason}`)
+      return true
+    }
+    const isChecked = restrictingFlags.has(flag.name) || isOmittedWord(value)
+    const missing = isChecked ? missingPart(value) : undefined
+    if (missing !== undefined && !this.#namedVariables.has(missing)) {
+      this.#namedVariables.add(missing)
+      this.unsafeEmptyVariables.push(
+        `${written}: \${${missing}} is empty, and the flag would then allow more: ` +
+          'set the variable with Environment= or EnvironmentFile=, or write the value',
+      )
+    }
+    value = isOmittedWord(value) ? '' : withoutMarks(value)
+    // The value of a variable may be a password.
+    const text = flag.name === 'env' ? value.replace(/=.*$/s, '=…') : value
+    if (flag.name !== 'health-cmd') this.values.push({ value, text: `${written}: ${text}` })
+    const isLater = value.includes(unknownValue)
+    if (isLater) this.isIncomplete = true
+    if (isLater && flag.name === 'secret') this.hasUnknownSecret = true
+    // The name is kept because other lines of the unit are compared with it. They contain the same
+    // placeholder.
+    if (isLater && flag.name === 'name') this.draft.name = value
+    if (isLater) return true
+    const refusal = flag.handling.apply(this.draft, value, this.#context)
+    if (refusal !== undefined) this.reasons.push(`${written}: ${refusal}`)
+    return true
+  }
+}
+
+/**
+ * Flags that restrict what a container can reach or who can reach it, and that allow more when a part of
+ * their value is missing. `--pid` and `--userns` are not here because their only value is `host`.
+ * `--cpuset-cpus` is not here because it gives no access. Checking these three would gain nothing, and could keep
+ * stored units from starting.
+ */
+const restrictingFlags: ReadonlySet<string> = new Set([
+  ...['publish', 'volume', 'mount', 'device', 'network'],
+  ...['user', 'runtime', 'ipc', 'cgroupns', 'cap-drop', 'security-opt'],
+  ...['memory', 'cpus', 'pids-limit'],
+])
+
+/** The index of the first flag that takes a value. The rest of the word after it is that value. */
+function firstWithValue(letters: readonly (DockerFlag | undefined)[]): number {
+  const at = letters.findIndex((flag) => flag?.takes === 'value')
+  return at < 0 ? letters.length : at
+}
+
+/** The word has an unpaired backquote. A shell would have joined the words between the two backquotes. */
+const isHalfQuoted = (word: string): boolean => word.split('`').length % 2 === 0
+
+/**
+ * Whether the word contains a command substitution. Backquotes within parentheses do not count: programs use
+ * them as quotes, as in Traefik's labels: "Host(`example.com`)".
+ */
+function runsCommand(word: string): boolean {
+  const from = word.indexOf('(`')
+  const to = word.lastIndexOf('`)')
+  const isRule = from >= 0 && to > from + 1 && word[from - 1] !== '$'
+  const rest = isRule ? word.slice(0, from) + word.slice(to + 2) : word
+  return isHalfQuoted(rest) || /`.+`|\$\(/.test(rest)
+}
+
+function shellInFlags(values: FlagReader['values'], image = ''): string[] {
+  const flag = values.find(({ value }) => runsCommand(value))
+  if (flag === undefined && !runsCommand(image)) return []
+  const found = flag?.text ?? withoutMarks(image)
+  return [
+    `${found}: only a shell replaces \`…\` and $(…) by the output of a command, and this line does not run in a shell: ` +
+      'write the value, or set it with EnvironmentFile=',
+  ]
+}
+
+/**
+ * Finds shell operators among the arguments. systemd passes them to the program unchanged, which the author
+ * hardly ever intends.
+ */
+function shellInCommand(command: readonly string[]): string[] {
+  const found = command.find(
+    (word) =>
+      /^(?:&|\||&&|\|\||[12]?>&[12]|[12&]?>>?|[12&]?>>?\/.+)$/.test(word) || isHalfQuoted(word),
+  )
+  if (found === undefined) return []
+  return [
+    `${found}: this line does not run in a shell, so the program in the container gets this text as an argument`,
+  ]
+}
+
+const namePart = '[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*'
+const domainPart = '(?:[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?)'
+const domain = `(?:${domainPart}(?:\\.${domainPart})+(?::\\d+)?|${domainPart}:\\d+|localhost)`
+const reference = new RegExp(
+  `^(?:${domain}/)?${namePart}(?:/${namePart})*(?::\\w[\\w.-]{0,127})?(?:@[a-zA-Z0-9+._-]+:[0-9a-fA-F]{32,})?$`,
+)
+/** Longer than any useful reference. It also limits the time for the regular expression above. */
+const referenceCharactersMax = 512
+
+export const isImageReference = (text: string): boolean =>
+  text.length <= referenceCharactersMax && (reference.test(text) || /^[0-9a-f]{64}$/.test(text))
+
+/** Limited because each volume is a separate record in the transaction that places the unit. */
+const volumesMax = 64
+
+/** Finds conflicts between several flags. */
+function conflicts(draft: Draft): string[] {
+  const reasons: string[] = []
+  if (draft.noHealthcheck && Object.values(draft.health).some((value) => value !== 0)) {
+    reasons.push('--no-healthcheck contradicts the --health flags')
+  }
+  if (draft.logDriver === 'none' && draft.logOptions.length > 0) {
+    reasons.push('--log-opt: the log driver "none" has no options')
+  }
+  const network = draft.networks[0]
+  const wantsNetwork =
+    draft.aliases.length > 0 ||
+    Object.keys(draft.address).length > 0 ||
+    Object.keys(network?.address ?? {}).length > 0 ||
+    (network?.aliases.length ?? 0) > 0
+  if (wantsNetwork && !isUserDefinedNetwork(network?.name ?? 'default')) {
+    reasons.push('aliases and addresses need --network with a network that you have created')
+  }
+  if (draft.aliases.length > 0 && (network?.aliases.length ?? 0) > 0) {
+    reasons.push('--network-alias contradicts the alias in --network')
+  }
+  if (draft.host.Links !== undefined && network !== undefined && network.name !== 'bridge') {
+    reasons.push('--link works only on the default network; on other networks, use container names')
+  }
+  if (containerInMode(network?.name) !== undefined && Object.keys(draft.portBindings).length > 0) {
+    reasons.push('--publish: publish the port in the unit whose network this container uses')
+  }
+  reasons.push(...secretConflicts(draft.secrets))
+  const volumes = localVolumesOf(draft.host)
+  if (volumes.length > volumesMax)
+    reasons.push(`a unit can have at most ${volumesMax} named volumes`)
+  const bad = volumes.find((name) => !/^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/.test(name))
+  if (bad !== undefined) reasons.push(`${bad} is not a valid volume name`)
+  if (draft.host.NanoCpus !== undefined && (draft.host.CpuPeriod ?? draft.host.CpuQuota ?? 0)) {
+    reasons.push('--cpus contradicts --cpu-period and --cpu-quota')
+  }
+  return reasons
+}
+
+function toContainerSpec(draft: Draft, image: string, command: readonly string[]): ContainerSpec {
+  const { config, host, health, logDriver, logOptions } = draft
+  const environment = lastOfEachName([...draft.environmentFromFiles, ...draft.environment])
+  const labels = [...draft.labelsFromFiles, ...draft.labels]
+  const hasHealth = Object.values(health).some((value) => value !== 0)
+  const endpoints = endpointsOf(draft)
+  const { exposedPorts, portBindings, anonymousVolumes } = draft
+  const hostConfig = {
+    ...host,
+    ...recordOf('Sysctls', draft.sysctls),
+    ...recordOf('StorageOpt', draft.storageOptions),
+    ...recordOf('Tmpfs', draft.tmpfs),
+    ...(Object.keys(portBindings).length === 0 ? {} : { PortBindings: portBindings }),
+    ...(logDriver === '' && logOptions.length === 0
+      ? {}
+      : { LogConfig: { Type: logDriver, Config: toRecord(logOptions) } }),
+  }
+  return {
+    Image: image,
+    ...config,
+    ...(Object.keys(exposedPorts).length === 0 ? {} : { ExposedPorts: exposedPorts }),
+    ...recordOf(
+      'Volumes',
+      anonymousVolumes.map((path) => [path, {}]),
+    ),
+    ...(command.length === 0 ? {} : { Cmd: command }),
+    ...(environment.length === 0 ? {} : { Env: environment }),
+    ...(labels.length === 0 ? {} : { Labels: toRecord(labels) }),
+    ...(draft.noHealthcheck ? { Healthcheck: { Test: ['NONE'] } } : {}),
+    ...(hasHealth && !draft.noHealthcheck ? { Healthcheck: health } : {}),
+    ...(Object.keys(hostConfig).length === 0 ? {} : { HostConfig: hostConfig }),
+    ...(endpoints === undefined ? {} : { NetworkingConfig: { EndpointsConfig: endpoints } }),
+  }
+}
+
+/** Returns `{ [field]: … }`, or an empty object if there are no entries. For a repeated key, the last value wins. */
+const recordOf = <K extends string, V>(
+  field: K,
+  entries: readonly (readonly [string, V])[],
+): Partial<Record<K, Readonly<Record<string, V>>>> =>
+  entries.length === 0
+    ? {}
+    : ({ [field]: Object.fromEntries(entries) } as Record<K, Readonly<Record<string, V>>>)
+
+/** The engine publishes no ports of a container that has no network of its own. */
+const canPublishPorts = ({ NetworkMode }: Draft['host']): boolean =>
+  NetworkMode !== 'host' && NetworkMode !== 'none'
+
+function warningsOf({ host, portBindings }: Draft): readonly string[] {
+  const [port] = Object.keys(portBindings)
+  const warnings: string[] = []
+  if (port !== undefined && !canPublishPorts(host))
+    warnings.push(`--publish: no port is published with --network ${host.NetworkMode}`)
+  if (host.VolumesFrom !== undefined) {
+    warnings.push(
+      '--volumes-from: the other container must keep running, and its volumes without a name start empty when it restarts. To keep data, name the volume there: --volume NAME:/path',
+    )
+  }
+  return warnings
+}
+
+/** The engine's default of `--cpu-period`, in microseconds. */
+const defaultCpuPeriod = 100_000
+
+/**
+ * The memory need is the soft limit (`--memory-reservation`) if there is one, because it states what the
+ * container must be able to get.
+ */
+function needsOf({ host, portBindings }: Draft): Needs {
+  const quota = Math.max(0, host.CpuQuota ?? 0)
+  const period =
+    host.CpuPeriod === undefined || host.CpuPeriod === 0 ? defaultCpuPeriod : host.CpuPeriod
+  const ports = Object.entries(canPublishPorts(host) ? portBindings : {}).flatMap(
+    ([containerPort, bindings]) =>
+      bindings.flatMap(({ HostIp: ip, HostPort: port }) =>
+        // For a range of ports, the engine takes any free port, so none is reserved.
+        /^\d+$/.test(port) && port !== '0'
+          ? { port: `${port}/${containerPort.split('/')[1] ?? 'tcp'}`, ip }
+          : [],
+      ),
+  )
+  const volumes = localVolumesOf(host)
+  return {
+    memoryBytes: host.MemoryReservation || host.Memory || 0,
+    nanoCpus: host.NanoCpus ?? Math.round((quota / period) * 1e9),
+    ports,
+    ...(volumes.length === 0 ? {} : { volumes }),
+  }
+}
+
+/** Keeps the last value of each variable. With duplicates, a program might use either value. */
+function lastOfEachName(variables: readonly string[]): readonly string[] {
+  const byName = new Map<string, string>()
+  for (const variable of variables) byName.set(variable.replace(/=.*$/s, ''), variable)
+  return [...byName.values()]
+}
+
+/** `--network-alias`, `--ip` and `--ip6` apply to the first network. */
+function endpointsOf(draft: Draft): Readonly<Record<string, EndpointSettings>> | undefined {
+  const endpoints = draft.networks.map((network, at): [string, EndpointSettings] => {
+    const aliases = [...network.aliases, ...(at === 0 ? draft.aliases : [])]
+    const address = { ...network.address, ...(at === 0 && draft.address) }
+    const { driverOptions } = network
+    const settings = {
+      ...(aliases.length > 0 && { Aliases: aliases }),
+      ...(Object.keys(driverOptions).length > 0 && { DriverOpts: driverOptions }),
+      ...(Object.keys(address).length > 0 && { IPAMConfig: address }),
+    }
+    return [network.name, settings]
+  })
+  // `NetworkMode` already names the first network.
+  const isNeeded = endpoints.some(([, settings], at) => at > 0 || Object.keys(settings).length > 0)
+  return isNeeded ? Object.fromEntries(endpoints) : undefined
+}

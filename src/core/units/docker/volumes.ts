@@ -1,0 +1,38 @@
+/**
+ * Finds the named volumes in a `docker run` line that keep their data on a single machine. Excludes host paths,
+ * anonymous volumes, volumes of drivers other than `local`, and `local` volumes that mount a network
+ * file system (`volume-opt=type=nfs`).
+ */
+import type { HostConfig } from '../../../base/units/container-spec.ts'
+
+/** Types of `mount` whose data is on the network. */
+const networkFileSystems = new Set(['nfs', 'nfs4', 'cifs', 'smb3', 'ceph', 'glusterfs', '9p'])
+
+/** Sorted, without duplicates. */
+export function localVolumesOf({ Binds = [], Mounts = [], VolumeDriver }: HostConfig): string[] {
+  const ofBinds = Binds.map((bind) => bind.split(':')[0] ?? '').filter((source) => {
+    return !source.startsWith('/') && (VolumeDriver === undefined || isLocal(VolumeDriver))
+  })
+  const ofMounts = Mounts.flatMap(({ Type, Source, VolumeOptions }) => {
+    if (Type !== 'volume' || Source === undefined) return []
+    const { Name: driver = VolumeDriver ?? '', Options = {} } = VolumeOptions?.DriverConfig ?? {}
+    return isLocal(driver) && !networkFileSystems.has(Options['type'] ?? '') ? [Source] : []
+  })
+  return [...new Set([...ofBinds, ...ofMounts])].toSorted()
+}
+
+const isLocal = (driver: string): boolean => driver === '' || driver === 'local'
+
+/** The engine treats `data`, `/data` and `/data/` as one path in a container. */
+export function normalizeTarget(path: string): string {
+  const parts = path.split('/').filter((part) => part !== '' && part !== '.')
+  return `/${parts.join('/')}`
+}
+
+/** The paths in the container at which something is mounted, apart from anonymous volumes. */
+export const mountTargetsOf = ({ Binds = [], Mounts = [], Tmpfs = {} }: HostConfig): string[] =>
+  [
+    ...Binds.map((bind) => bind.split(':')[1] ?? ''),
+    ...Mounts.map(({ Target }) => Target),
+    ...Object.keys(Tmpfs),
+  ].map(normalizeTarget)

@@ -1,0 +1,42 @@
+/** The keys of `[X-Fleet]` that state what happens to a unit when its machine is cut off. */
+import type { Report } from '../syntax/diagnostics.ts'
+import { valuesOfKey } from './service.ts'
+import { parseTimeSpan } from '../syntax/time-span.ts'
+import type { LocatedOption } from '../types.ts'
+import type { PlacementRules } from '../../../base/units/placement-rules.ts'
+
+export type FencingRules = Pick<PlacementRules, 'fencing' | 'fencingGraceMs'>
+
+export const fencingKeys: readonly string[] = ['Fencing', 'FencingGrace']
+
+/**
+ * The limit for `FencingGrace=`, the time from SIGTERM to SIGKILL. No other machine runs the unit until the grace
+ * period is over.
+ */
+const graceMsMax = 60_000
+
+export function readFencing(
+  options: readonly LocatedOption[],
+  { global }: Pick<PlacementRules, 'global'>,
+  report: Report,
+): FencingRules {
+  const last = (key: string): LocatedOption | undefined =>
+    valuesOfKey(options, 'X-Fleet', key).at(-1)
+  const fencing = last('Fencing')
+  const isStop = fencing?.value === 'stop'
+  if (fencing !== undefined && !isStop && fencing.value !== 'keep') {
+    report(fencing.line, `Fencing=${fencing.value}: expected keep or stop`)
+  }
+  if (fencing !== undefined && isStop && global) {
+    report(fencing.line, 'Fencing=stop cannot be used with Global: that unit runs on every machine')
+  }
+  const grace = last('FencingGrace')
+  const graceMs = grace === undefined ? 0 : parseTimeSpan(grace.value)
+  if (grace !== undefined && (graceMs === undefined || graceMs > graceMsMax)) {
+    report(
+      grace.line,
+      `FencingGrace=${grace.value}: expected a time of at most ${graceMsMax / 1000} s`,
+    )
+  }
+  return { fencing: isStop ? 'stop' : 'keep', fencingGraceMs: graceMs ?? 0 }
+}

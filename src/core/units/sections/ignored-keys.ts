@@ -1,0 +1,87 @@
+/**
+ * systemd keys that a unit may contain although Jangada ignores them, and older spellings of keys that it
+ * reads. Source: systemd 252, `load-fragment-gperf.gperf.in`.
+ */
+import type { LocatedOption } from '../types.ts'
+
+const clientReason = 'it applies to the docker client, not to the container'
+const outputReason = 'the output of a unit is that of its container: read it with "jangada logs"'
+const readinessReason = 'a unit is started as soon as its container runs'
+
+/** The reason for ignoring each key, by section. */
+const reasonsByKey: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  Unit: {
+    ...sameReason('units are not jobs of systemd', [
+      ...['DefaultDependencies', 'IgnoreOnIsolate', 'IgnoreOnSnapshot', 'StopWhenUnneeded'],
+      ...['RefuseManualStart', 'RefuseManualStop', 'JobTimeoutSec', 'SourcePath'],
+    ]),
+    Name: 'the name of the file is the name of the unit',
+    PartOf: 'stopping the other unit does not stop this one; for that, use BindsTo=',
+    RequiresMountsFor:
+      'a unit waits automatically for a disk with its data; before its first start, mount the disk',
+  },
+  Service: {
+    ...sameReason(clientReason, [
+      ...['User', 'Group', 'SupplementaryGroups', 'WorkingDirectory', 'RootDirectory', 'UMask'],
+      ...['Nice', 'OOMScoreAdjust', 'IOSchedulingClass', 'IOSchedulingPriority', 'CPUAffinity'],
+      ...['CPUSchedulingPolicy', 'CPUSchedulingPriority', 'PermissionsStartOnly', 'Slice'],
+      ...['LimitAS', 'LimitCORE', 'LimitCPU', 'LimitDATA', 'LimitFSIZE', 'LimitLOCKS'],
+      ...['LimitMEMLOCK', 'LimitMSGQUEUE', 'LimitNICE', 'LimitNOFILE', 'LimitNPROC', 'LimitRSS'],
+      ...['LimitRTPRIO', 'LimitRTTIME', 'LimitSIGPENDING', 'LimitSTACK', 'Delegate'],
+      ...['MemoryAccounting', 'MemoryLimit', 'MemoryMax', 'MemoryHigh', 'MemoryLow', 'MemoryMin'],
+      ...['CPUAccounting', 'CPUShares', 'CPUQuota', 'CPUWeight', 'StartupCPUShares'],
+      ...['BlockIOAccounting', 'BlockIOWeight', 'IOAccounting', 'IOWeight', 'TasksAccounting'],
+      ...['TasksMax', 'PrivateTmp', 'PrivateDevices', 'PrivateNetwork', 'ProtectHome'],
+      ...['ProtectSystem', 'NoNewPrivileges', 'CapabilityBoundingSet', 'AmbientCapabilities'],
+      ...['ReadOnlyDirectories', 'ReadWriteDirectories', 'InaccessibleDirectories', 'PAMName'],
+    ]),
+    ...sameReason(outputReason, [
+      ...['StandardInput', 'StandardOutput', 'StandardError', 'SyslogIdentifier'],
+      ...['SyslogFacility', 'SyslogLevel', 'SyslogLevelPrefix', 'TTYPath'],
+    ]),
+    ...sameReason(readinessReason, ['NotifyAccess', 'WatchdogSec', 'PIDFile', 'GuessMainPID']),
+    ExecReload: 'units cannot be reloaded: restart the unit, or send a signal to the container',
+    SuccessExitStatus: 'every exit code other than 0 is a failure for Restart=on-failure',
+  },
+  Install: { DefaultInstance: 'write the name of the instance' },
+}
+
+function sameReason(reason: string, keys: readonly string[]): Record<string, string> {
+  return Object.fromEntries(keys.map((key) => [key, reason]))
+}
+
+/** The reason for ignoring this key. Undefined for a key that is read or unknown. */
+export function reasonIgnored(section: string, key: string): string | undefined {
+  const keys = Object.hasOwn(reasonsByKey, section) ? reasonsByKey[section] : undefined
+  return keys !== undefined && Object.hasOwn(keys, key) ? keys[key] : undefined
+}
+
+export const ignoredKeys: Readonly<Record<string, readonly string[]>> = Object.fromEntries(
+  Object.entries(reasonsByKey).map(([section, keys]) => [section, Object.keys(keys)]),
+)
+
+type Place = readonly [section: string, key: string]
+
+/** Older spellings, each with its current keys. */
+export const oldKeyNames: Readonly<Record<string, readonly Place[]>> = {
+  'Unit.BindTo': [['Unit', 'BindsTo']],
+  'Unit.StartLimitInterval': [['Unit', 'StartLimitIntervalSec']],
+  'Service.StartLimitInterval': [['Unit', 'StartLimitIntervalSec']],
+  'Service.StartLimitBurst': [['Unit', 'StartLimitBurst']],
+  'Service.TimeoutSec': [
+    ['Service', 'TimeoutStartSec'],
+    ['Service', 'TimeoutStopSec'],
+  ],
+}
+
+export const isOldKeyName = (section: string, key: string): boolean =>
+  Object.hasOwn(oldKeyNames, `${section}.${key}`)
+
+/** Replaces older spellings of keys with the current ones. */
+export const withCurrentKeyNames = (options: readonly LocatedOption[]): readonly LocatedOption[] =>
+  options.flatMap((option) => {
+    const places = isOldKeyName(option.section, option.name)
+      ? oldKeyNames[`${option.section}.${option.name}`]
+      : undefined
+    return places?.map(([section, name]) => ({ ...option, section, name })) ?? [option]
+  })

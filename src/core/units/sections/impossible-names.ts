@@ -1,0 +1,24 @@
+/**
+ * Refuses names in a unit file that no unit can have, because they are probably typing errors. Applies to
+ * newly submitted units only. Stored units stay valid.
+ */
+import type { Report } from '../syntax/diagnostics.ts'
+import { valuesOfKey } from './service.ts'
+import type { LocatedOption } from '../types.ts'
+
+/**
+ * A name with one of these characters is not checked: `*`, `?`, `[` and `\` belong to patterns, which may
+ * match a full name; `%` begins a specifier, which is expanded later; `"` quotes values.
+ */
+const uncheckedCharacters = /[*?[\\%"]/
+
+export function refuseImpossibleNames(options: readonly LocatedOption[], report: Report): void {
+  for (const key of ['Conflicts', 'X-Conflicts', 'Replaces']) {
+    for (const { value, line } of valuesOfKey(options, 'X-Fleet', key)) {
+      for (const name of value.split(/\s+/)) {
+        if (name === '' || uncheckedCharacters.test(name) || name.includes('.')) continue
+        report(line, `${key}=${name}: this is not a unit name; write ${name}.service`)
+      }
+    }
+  }
+}

@@ -1,0 +1,126 @@
+/**
+ * Reads the keys of `[X-Fleet]` that fleet does not have, such as `Spread=`, `Priority=` and `Memory=`.
+ * `fencing.ts` reads two more of them, and `placement.ts` reads fleet's own keys.
+ */
+import type { Needs } from '../../../base/units/resources.ts'
+import type { Feature } from '../../records/features.ts'
+import { splitOnce, parseBytes, parseInteger, parseNanoCpus } from '../docker-values.ts'
+import type { Report } from '../syntax/diagnostics.ts'
+import type { ExclusionRules } from './exclusions.ts'
+import type { FencingRules } from './fencing.ts'
+import { type FleetRules, valuesOf } from './placement.ts'
+import { valuesOfKey } from './service.ts'
+import type { LocatedOption, ParsedUnitName } from '../types.ts'
+import { defaultPlacementRules, type PlacementRules } from '../../../base/units/placement-rules.ts'
+
+/** Each key, and the feature that every member must have before a unit with this key may be submitted. */
+export const preferenceKeys: Readonly<Record<string, Feature>> = {
+  Spread: 'ownUnitKeys',
+  Prefer: 'ownUnitKeys',
+  Strategy: 'ownUnitKeys',
+  Priority: 'ownUnitKeys',
+  Memory: 'ownUnitKeys',
+  Cpus: 'ownUnitKeys',
+  MinAvailable: 'failureKeys',
+  MaxPerMachine: 'fleetUnits',
+}
+
+const weightMax = 100
+const defaultWeight = 50
+/**
+ * The limit for each of `Spread=` and `Prefer=`, because the scheduler weighs each entry for every machine.
+ */
+const preferencesMax = 16
+
+const instancesMax = 10_000
+const priorityMax = 100
+
+/** The rules that fleet does not have, except those of `exclusions.ts`, `fencing.ts` and `group.ts`. */
+type OwnRules = Omit<
+  PlacementRules,
+  keyof FleetRules | keyof ExclusionRules | keyof FencingRules | 'group' | 'needsSystemd'
+>
+
+export function readPreferences(
+  options: readonly LocatedOption[],
+  name: ParsedUnitName,
+  report: Report,
+): OwnRules {
+  const read = (key: string): { value: string; line: number }[] =>
+    valuesOfKey(options, 'X-Fleet', key).flatMap((option) =>
+      (valuesOf(option, name, report) ?? []).map((value) => ({ value, line: option.line })),
+    )
+  const spread = read('Spread').map(({ value, line }) => {
+    if (/[=\s]/.test(value)) report(line, `Spread=${value}: expected the name of a label`)
+    return value
+  })
+  const prefer = read('Prefer').flatMap(({ value, line }) => {
+    const preference = readPreference(value)
+    if (preference !== undefined) return [preference]
+    const range = `-${weightMax} to ${weightMax}`
+    report(
+      line,
+      `Prefer=${value}: expected label=value:weight, with a whole number from ${range} as weight`,
+    )
+    return []
+  })
+  const [strategy] = read('Strategy').slice(-1)
+  const isPack = strategy?.value === 'pack'
+  if (strategy !== undefined && !isPack && strategy.value !== 'spread') {
+    report(strategy.line, `Strategy=${strategy.value}: expected spread or pack`)
+  }
+  const sectionLine = options.find(({ section }) => section === 'X-Fleet')?.line ?? 0
+  if (spread.length > preferencesMax || prefer.length > preferencesMax) {
+    report(sectionLine, `[X-Fleet]: at most ${preferencesMax} of Spread= and of Prefer=`)
+  }
+  const number = (key: string, min: number, max: number): number | undefined => {
+    const option = read(key).at(-1)
+    if (option === undefined) return undefined
+    const value = parseInteger(option.value, min, max)
+    if (value === undefined) {
+      report(option.line, `${key}=${option.value}: expected a whole number from ${min} to ${max}`)
+    }
+    return value
+  }
+  return {
+    spread,
+    prefer,
+    strategy: isPack ? 'pack' : 'spread',
+    priority: number('Priority', 0, priorityMax) ?? defaultPlacementRules.priority,
+    minAvailable: number('MinAvailable', 0, instancesMax) ?? 0,
+    maxPerMachine: number('MaxPerMachine', 1, instancesMax),
+  }
+}
+
+/** Parses `disk=ssd:50`. The default weight is 50. */
+function readPreference(text: string): PlacementRules['prefer'][number] | undefined {
+  const [key, rest = ''] = splitOnce(text, '=')
+  const colon = rest.lastIndexOf(':')
+  const value = colon < 0 ? rest : rest.slice(0, colon)
+  const weight =
+    colon < 0 ? defaultWeight : parseInteger(rest.slice(colon + 1), -weightMax, weightMax)
+  return key === '' || value === '' || weight === undefined ? undefined : { key, value, weight }
+}
+
+/**
+ * Replaces parts of `needs` with the `Memory=` and `Cpus=` of the section. These reserve capacity without
+ * limiting the container.
+ */
+export function readNeeds(options: readonly LocatedOption[], needs: Needs, report: Report): Needs {
+  const read = (
+    key: 'Memory' | 'Cpus',
+    parse: (text: string) => number | undefined,
+    example: string,
+  ): number | undefined => {
+    const option = valuesOfKey(options, 'X-Fleet', key).at(-1)
+    if (option === undefined) return undefined
+    const amount = parse(option.value)
+    if (amount === undefined) report(option.line, `${key}=${option.value}: expected ${example}`)
+    return amount
+  }
+  return {
+    ...needs,
+    memoryBytes: read('Memory', parseBytes, 'a size, such as 512m') ?? needs.memoryBytes,
+    nanoCpus: read('Cpus', parseNanoCpus, 'a number of processors, such as 1.5') ?? needs.nanoCpus,
+  }
+}

@@ -1,0 +1,89 @@
+/** Collects all problems of one unit file, so that its author sees them together. */
+import type { Feature } from '../../records/features.ts'
+import { problemsMax } from './options.ts'
+import type { UnitProblem, UnitWarning } from '../types.ts'
+import { unknownValue } from './words.ts'
+
+/** A limit is needed because a reason quotes its line, which may be as long as the file. */
+const reasonCharactersMax = 1000
+
+/** Reports what is wrong and what to do instead. Line 0: the problem belongs to no single line. */
+export type Report = (line: number, reason: string) => void
+
+export class Diagnostics {
+  readonly #file: string
+  readonly #isNew: boolean
+  readonly #problems: UnitProblem[] = []
+  readonly #warnings: UnitWarning[] = []
+  readonly #features = new Set<Feature>()
+  readonly #needingSystemd = new Set<UnitProblem | undefined>()
+
+  constructor({ file, isNew }: { readonly file: string; readonly isNew: boolean }) {
+    this.#file = file
+    this.#isNew = isNew
+  }
+
+  /** The unit is refused. */
+  readonly error: Report = (line, reason) => this.add(line, reason, 'JGD_UNIT_UNSUPPORTED')
+
+  /** The unit cannot run as a container, but systemd could run it. */
+  readonly needsSystemd: Report = (line, reason) => {
+    this.error(line, reason)
+    this.#needingSystemd.add(this.#problems.at(-1))
+  }
+
+  /**
+   * Refuses the unit only when it is being submitted. A unit that an earlier release accepted stays valid.
+   */
+  readonly errorOnSubmit: Report = (line, reason) => {
+    if (this.#isNew) this.error(line, reason)
+  }
+
+  /** Accepts the unit, and warns that something in it has no effect or an unexpected one. */
+  readonly warn: Report = (line, reason) => {
+    if (this.#warnings.length >= problemsMax) return
+    this.#warnings.push({ file: this.#file, line, reason: shortened(reason) })
+  }
+
+  /**
+   * Earlier releases refuse this unit, so every member must know `feature` before the unit can be submitted.
+   */
+  readonly requireFeature = (feature: Feature): void => {
+    this.#features.add(feature)
+  }
+
+  add(line: number, reason: string, code: UnitProblem['code']): void {
+    if (this.#problems.length >= problemsMax) return
+    this.#problems.push({ file: this.#file, line, reason: shortened(reason), code })
+  }
+
+  /** Some lines could not be parsed. A key that seems to be missing may be on one of them. */
+  get hasSyntaxErrors(): boolean {
+    return this.#problems.some(({ code }) => code === 'JGD_UNIT_SYNTAX')
+  }
+
+  /** In the order of the file. */
+  get problems(): readonly UnitProblem[] {
+    return this.#problems.toSorted((a, b) => a.line - b.line)
+  }
+
+  get firstNeedingSystemd(): UnitProblem | undefined {
+    return this.problems.find((problem) => this.#needingSystemd.has(problem))
+  }
+
+  get features(): readonly Feature[] {
+    return [...this.#features]
+  }
+
+  get warnings(): readonly UnitWarning[] {
+    return this.#warnings.toSorted((a, b) => a.line - b.line)
+  }
+}
+
+/**
+ * Replaces the placeholders for machine-specific and instance-specific values with `…`, and limits the length.
+ */
+const shortened = (text: string): string => {
+  const reason = text.replaceAll(unknownValue, '…')
+  return reason.length > reasonCharactersMax ? `${reason.slice(0, reasonCharactersMax)}…` : reason
+}

@@ -1,0 +1,97 @@
+/** The `jangada` binary that this boot node serves to netbooting machines. */
+import { createReadStream } from 'node:fs'
+import path from 'node:path'
+import { Readable } from 'node:stream'
+import { describeError } from '../../base/errors.ts'
+import { filePath } from '../../node/assets/assets.ts'
+import type { FileContent, NodeBinary } from '../../node/assets/image-copies.ts'
+import { compressFile } from '../../platform/files/archive.ts'
+import { isBinary } from '../../platform/assets.ts'
+import { digestOfFile } from '../../platform/crypto/digest.ts'
+import {
+  fileExists,
+  makeDirectories,
+  namesIn,
+  removePaths,
+  sizeOfFile,
+} from '../../platform/files/file-tree.ts'
+import type { Log } from '../../ports/log.ts'
+
+/** In the state directory. It contains compressed binaries, named by the digests of the originals. */
+const compressedDirectory = 'compressed-binary'
+
+export interface OwnBinaryOptions {
+  readonly stateDirectory: string
+  readonly log: Log
+  /** Cancels the compression. */
+  readonly signal: AbortSignal
+}
+
+/** The running binary, or `dist/jangada` in a checkout. */
+export async function ownBinary(options: OwnBinaryOptions): Promise<NodeBinary> {
+  // During an upgrade, this program's path may already point to the next version. `/proc/self/exe` still points to
+  // the running binary.
+  const file = isBinary()
+    ? '/proc/self/exe'
+    : path.join(import.meta.dirname, '../../../dist/jangada')
+  const { sha256, size } = await digestOfFile(file)
+  const originalOf = (digest: string): string =>
+    digest === sha256 ? file : path.join(options.stateDirectory, filePath(digest))
+  return { sha256, ...contentOf(file, size), compressed: compressedCopies(originalOf, options) }
+}
+
+/**
+ * Returns a function that finds the compressed copy of a binary by the digest of the original. The first call for a
+ * digest starts the compression. Until the copy is complete, the result is undefined.
+ */
+export function compressedCopies(
+  originalOf: (digest: string) => string,
+  { stateDirectory, log, signal }: OwnBinaryOptions,
+): (digest: string) => FileContent | undefined {
+  const directory = path.join(stateDirectory, compressedDirectory)
+  /** Stays small, because a node stores only a few binaries from other nodes. */
+  const copies = new Map<string, FileContent | undefined>()
+  const create = async (digest: string): Promise<void> => {
+    try {
+      const others = [...copies.keys()]
+      copies.set(digest, undefined)
+      const copy = await compressedCopy(originalOf(digest), directory, digest, others, signal)
+      copies.set(digest, copy)
+    } catch (error) {
+      if (signal.aborted) return
+      const cause = describeError(error)
+      log.warn('cannot compress the binary for machines that boot', { cause })
+    }
+  }
+  return (digest) => {
+    if (!copies.has(digest)) void create(digest)
+    return copies.get(digest)
+  }
+}
+
+/**
+ * Compresses `file` into `directory`, or reuses the result of an earlier start. Removes all other copies, except
+ * those with a digest in `used`. Rejects when `signal` aborts.
+ */
+export async function compressedCopy(
+  file: string,
+  directory: string,
+  sha256: string,
+  used: readonly string[],
+  signal: AbortSignal,
+): Promise<FileContent> {
+  const target = path.join(directory, `${sha256}.zst`)
+  if (!(await fileExists(target))) {
+    await makeDirectories(directory)
+    const isUsed = (name: string): boolean => used.some((each) => name.startsWith(each))
+    const others = (await namesIn(directory)).filter((name) => !isUsed(name))
+    await removePaths(directory, others)
+    await compressFile(file, target, signal)
+  }
+  return contentOf(target, await sizeOfFile(target))
+}
+
+const contentOf = (file: string, size: number): FileContent => ({
+  size,
+  open: ({ start, end }) => Readable.from(createReadStream(file, { start, end: end - 1 })),
+})

@@ -1,0 +1,40 @@
+/**
+ * Gets another boot nonce for this machine when the cluster refuses the one on the kernel command line. The
+ * nonce proves that this machine booted from a boot node.
+ */
+import { describeError } from '../../base/errors.ts'
+import { nonceInScript, readNonce } from '../../core/netboot/nonce.ts'
+import { fetchText } from '../../platform/http/plain-http.ts'
+import type { Log } from '../../ports/log.ts'
+import type { BootArguments } from '../machine/machine.ts'
+
+/**
+ * Requests the boot script again, as iPXE does, from each boot node in turn. Undefined if none gives
+ * this machine a nonce, for example because the machine began to boot more than ten minutes ago. Never
+ * rejects.
+ */
+export async function requestBootNonce(
+  { nonce, binaryUrl, servers }: Pick<BootArguments, 'nonce' | 'binaryUrl' | 'servers'>,
+  log: Log,
+  serial: string | undefined,
+): Promise<string | undefined> {
+  const machine = readNonce(nonce)
+  if (machine === undefined) return undefined
+  const { mac, uuid } = machine
+  const query = new URLSearchParams({
+    mac,
+    serial: serial ?? '',
+    ...(uuid === undefined ? {} : { uuid }),
+  })
+  for (const base of [binaryUrl, ...servers.map((server) => `http://${server}`)]) {
+    try {
+      const url = new URL('/boot/script.ipxe', base)
+      url.search = query.toString()
+      const newNonce = nonceInScript(await fetchText(url))
+      if (newNonce !== undefined) return newNonce
+    } catch (error) {
+      log.warn('cannot get a new boot nonce', { server: base, cause: describeError(error) })
+    }
+  }
+  return undefined
+}

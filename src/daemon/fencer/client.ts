@@ -1,0 +1,179 @@
+/** The agent's connection to the fencer of its machine. It uses the running fencer, or starts one. */
+import { type ChildProcess, spawn } from 'node:child_process'
+import { readFile, rm } from 'node:fs/promises'
+import net from 'node:net'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import type { FencerResponse } from '../../core/liveness/fencer.ts'
+import { isBinary } from '../../platform/assets.ts'
+import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
+import type { Fencer } from '../../ports/host/fencer.ts'
+import { kernelMonotonicMs } from '../../platform/clock.ts'
+import { LineReader, pidFile, readResponse, writeRequest } from './messages.ts'
+
+/** A fencer that does not answer in this time is considered dead; the agent starts another. */
+const responseTimeoutMs = 1000
+/**
+ * If a timer fires this late, the machine was suspended. The fencer was suspended too, so its timeout starts over.
+ */
+const suspendedMsMin = 100
+/** How long a new fencer may take to start listening. Allows for a busy machine. */
+const startTimeoutMs = 5000
+const retryMs = 20
+
+interface PendingRequest {
+  readonly resolve: (response: FencerResponse) => void
+  readonly reject: (error: Error) => void
+}
+
+export class FencerClient implements Fencer {
+  readonly #socketPath: string
+  readonly #clock: Clock
+  #connection: Promise<net.Socket> | undefined
+  readonly #pendingRequests = new Map<number, PendingRequest>()
+  #lastRequestNumber = 0
+  /** The fencer that this client has started, while it runs. */
+  #child: ChildProcess | undefined
+  /** The running fencer did not answer a request in time. */
+  #isUnresponsive = false
+
+  constructor(socketPath: string, clock: Clock) {
+    this.#socketPath = socketPath
+    this.#clock = clock
+  }
+
+  async send({ deadlineMs, guard, drop }: Parameters<Fencer['send']>[0]): Promise<FencerResponse> {
+    const socket = await this.#connect()
+    // The agent's clock starts with its process; the kernel's clock is the same for all processes.
+    const shiftMs = kernelMonotonicMs() - this.#clock.monotonicMs()
+    const request = {
+      deadlineMs: deadlineMs === undefined ? undefined : deadlineMs + shiftMs,
+      guard,
+      drop,
+    }
+    this.#lastRequestNumber += 1
+    const number = this.#lastRequestNumber
+    const answered = new Promise<FencerResponse>((resolve, reject) => {
+      this.#pendingRequests.set(number, { resolve, reject })
+    })
+    const timer = this.#afterRunningFor(responseTimeoutMs, () => {
+      this.#isUnresponsive = true
+      socket.destroy(fencerDownError('it does not answer'))
+    })
+    try {
+      socket.write(writeRequest({ number, request }))
+      return await answered
+    } finally {
+      timer.cancel()
+      this.#pendingRequests.delete(number)
+    }
+  }
+
+  /** Calls `fire` after `delayMs` without a suspension of the machine. */
+  #afterRunningFor(delayMs: number, fire: () => void): Timer {
+    const dueMs = this.#clock.monotonicMs() + delayMs
+    let timer = this.#clock.after(delayMs, () => {
+      const wasSuspended = this.#clock.monotonicMs() - dueMs > suspendedMsMin
+      if (wasSuspended) timer = this.#afterRunningFor(delayMs, fire)
+      else fire()
+    })
+    return { cancel: () => timer.cancel() }
+  }
+
+  #connect(): Promise<net.Socket> {
+    this.#connection ??= this.#open().catch((error: unknown) => {
+      this.#connection = undefined
+      throw error
+    })
+    return this.#connection
+  }
+
+  async #open(): Promise<net.Socket> {
+    if (this.#isUnresponsive) await this.#killUnresponsive()
+    const running = await this.#connectSocket().catch(() => undefined)
+    if (running !== undefined) return this.#attach(running)
+    const deadlineMs = this.#clock.monotonicMs() + startTimeoutMs
+    for (;;) {
+      this.#startFencer()
+      try {
+        return this.#attach(await this.#connectSocket())
+      } catch (error) {
+        if (this.#clock.monotonicMs() >= deadlineMs) throw fencerDownError(describeError(error))
+        await sleep(this.#clock, retryMs)
+      }
+    }
+  }
+
+  /**
+   * Kills the unresponsive fencer. If it resumed later, it would stop the containers at their old deadline, because
+   * the agent now sends deadline extensions only to the new fencer.
+   */
+  async #killUnresponsive(): Promise<void> {
+    this.#isUnresponsive = false
+    try {
+      const pid = Number(await readFile(pidFile(this.#socketPath), 'utf8'))
+      const commandLine = (await readFile(`/proc/${pid}/cmdline`, 'latin1')).split('\0')
+      if (commandLine.includes('fencer') && commandLine.includes(this.#socketPath))
+        process.kill(pid, 'SIGKILL')
+    } catch {
+      // The fencer has already exited.
+    }
+    // Remove its socket, so that no connection reaches it, even if it could not be killed.
+    await rm(this.#socketPath, { force: true })
+  }
+
+  /**
+   * Starts a fencer in a session of its own. So it survives the agent's exit, and signals to the agent's
+   * process group do not reach it.
+   */
+  #startFencer(): void {
+    // On a busy machine the fencer may start late. Do not start a second one: it would not know which
+    // containers the first one must stop.
+    if (this.#child !== undefined) return
+    const [, program = ''] = process.argv
+    const args = [...(isBinary() ? [] : [program]), 'fencer', this.#socketPath]
+    const child = spawn(process.execPath, args, { detached: true, stdio: 'ignore', cwd: '/' })
+    const forget = (): void => {
+      if (this.#child === child) this.#child = undefined
+    }
+    child.on('error', forget)
+    child.once('exit', forget)
+    child.unref()
+    this.#child = child
+  }
+
+  #connectSocket(): Promise<net.Socket> {
+    return new Promise((resolve, reject) => {
+      const socket = net.connect(this.#socketPath)
+      socket.once('error', reject)
+      socket.once('connect', () => resolve(socket))
+    })
+  }
+
+  #attach(socket: net.Socket): net.Socket {
+    const lines = new LineReader()
+    let cause = fencerDownError('it has exited')
+    // This socket does not keep the process running.
+    socket.unref()
+    socket.on('data', (bytes) => {
+      try {
+        for (const line of lines.push(bytes)) {
+          const response = readResponse(line)
+          this.#pendingRequests.get(response.number)?.resolve(response)
+        }
+      } catch {
+        socket.destroy(fencerDownError('its response is not valid'))
+      }
+    })
+    socket.on('error', (error) => {
+      cause = fencerDownError(describeError(error))
+    })
+    socket.on('close', () => {
+      this.#connection = undefined
+      for (const { reject } of this.#pendingRequests.values()) reject(cause)
+    })
+    return socket
+  }
+}
+
+const fencerDownError = (why: string): JangadaError =>
+  new JangadaError('JGD_FENCER_DOWN', `the fencer of this machine: ${why}`)

@@ -1,0 +1,82 @@
+/**
+ * The default gateway and the name servers of this machine. Machines on its boot links get them too, unless an
+ * operator has set others.
+ */
+import { sameJson } from '../../base/encoding/same-json.ts'
+import { formatIpv4, formatSubnet, isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
+import type { NodeNetwork } from '../../core/netboot/subnet-settings.ts'
+import type { DhcpSubnetRecord } from '../../core/records/schemas.ts'
+import { readNameServers } from '../../node/agent/name-servers.ts'
+import { readDefaultGateways } from '../../platform/network/routes.ts'
+import { sleep, type Clock } from '../../ports/clock.ts'
+import type { Host } from '../../ports/host/host.ts'
+import { findLink } from './machine.ts'
+
+/** The gateway and the name servers can change with a new DHCP lease, or when an administrator edits a file. */
+const readEveryMs = 30_000
+
+/** More than the three that the C library uses. */
+const nameServersMax = 8
+
+export interface NodeNetworkOptions {
+  readonly host: Pick<Host, 'readTextFile'>
+  readonly clock: Clock
+  readonly signal: AbortSignal
+  readonly onChange: () => void
+}
+
+/**
+ * Polls each interface's gateway and the name servers until `signal` aborts. The returned function gives the latest
+ * values, and returns the same object until they change. Before the first read has ended, the result
+ * has neither a gateway nor name servers.
+ */
+export function followNodeNetwork(options: NodeNetworkOptions): (link: string) => NodeNetwork {
+  const { host, clock, signal, onChange } = options
+  let gateways: ReadonlyMap<string, string> = new Map()
+  let nameServers: readonly string[] = []
+  const networks = new Map<string, NodeNetwork>()
+  const readOnce = async (): Promise<void> => {
+    const before = [[...gateways], nameServers]
+    // A file that cannot be read now may be readable later. Until then, what was read before stays in use.
+    gateways = await readDefaultGateways().catch(() => gateways)
+    nameServers = await readNameServers(host).catch(() => nameServers)
+    if (sameJson(before, [[...gateways], nameServers])) return
+    networks.clear()
+    onChange()
+  }
+  const run = async (): Promise<void> => {
+    while (!signal.aborted) {
+      await readOnce()
+      await sleep(clock, readEveryMs, signal)
+    }
+  }
+  void run()
+  return (link) => {
+    const known = networks.get(link)
+    if (known !== undefined) return known
+    const network = {
+      router: parseIpv4(gateways.get(link) ?? ''),
+      nameServers: nameServers.flatMap((address) => parseIpv4(address) ?? []),
+    }
+    networks.set(link, network)
+    return network
+  }
+}
+
+/** The subnets of these boot links, as in the machine's record. */
+export const dhcpSubnetsOf = (
+  links: readonly string[],
+  networkOf: (link: string) => NodeNetwork,
+): readonly DhcpSubnetRecord[] =>
+  links.flatMap((name) => {
+    const link = findLink(name)
+    const address = parseIpv4(link?.address ?? '')
+    if (link === undefined || address === undefined) return []
+    const subnet = { address, prefixLength: link.prefixLength }
+    const { router, nameServers } = networkOf(name)
+    return {
+      subnet: formatSubnet(subnet),
+      ...(router !== undefined && isHostIn(subnet, router) && { router: formatIpv4(router) }),
+      nameServers: nameServers.slice(0, nameServersMax).map(formatIpv4),
+    }
+  })

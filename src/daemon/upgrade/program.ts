@@ -1,0 +1,221 @@
+/**
+ * Replaces the `jangada` binary of this machine. The directory of `jangada` may also contain `jangada.previous` (the
+ * previous binary) and `jangada.new` (the staged binary, which is not running yet). A file gets one of these names
+ * only when it is complete, so the machine has a working binary at any time.
+ */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { chmod, link, open, rename, rm, stat } from 'node:fs/promises'
+import { createReadStream } from 'node:fs'
+import path from 'node:path'
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { isBinary } from '../../platform/assets.ts'
+import { runCommand } from '../../platform/commands.ts'
+import { digestOfFile, newSha256 } from '../../platform/crypto/digest.ts'
+import type { Program, ProgramFile, ProgramInfo, StoredProgram } from '../../ports/host/program.ts'
+
+/** Much longer than a start takes on a busy machine. */
+const infoTimeoutMs = 30_000
+
+export interface InstalledProgramOptions {
+  /** The absolute path of the binary. */
+  readonly file: string
+  readonly stateDirectory: string
+  /** Ends this node. */
+  readonly restart: () => void
+  /** The file that this process runs. Only tests set it. */
+  readonly runningFile?: string
+}
+
+/**
+ * The binary that this process runs; undefined in a checkout. Call it when the process starts: later, `execPath` may
+ * be the name of another binary.
+ */
+export const installedProgram = (
+  options: Omit<InstalledProgramOptions, 'file'>,
+): InstalledProgram | undefined =>
+  isBinary() ? new InstalledProgram({ ...options, file: process.execPath }) : undefined
+
+export class InstalledProgram implements Program {
+  readonly #options: InstalledProgramOptions
+  /** Digests, cached by path, inode and mtime, because computing a digest takes a quarter of a second. */
+  readonly #digests = new Map<string, Promise<ProgramFile>>()
+
+  constructor(options: InstalledProgramOptions) {
+    this.#options = options
+  }
+
+  get file(): string {
+    return this.#options.file
+  }
+
+  running(): Promise<StoredProgram> {
+    // The path may already point to another binary. `/proc/self/exe` points to the running one.
+    return this.#read(this.#options.runningFile ?? '/proc/self/exe')
+  }
+
+  async find(sha256: string): Promise<StoredProgram | undefined> {
+    const { file } = this.#options
+    const others = [previousOf(file), stagedOf(file)]
+    for (const read of [
+      () => this.running(),
+      ...others.map((name) => () => this.#readIfExists(name)),
+    ]) {
+      const found = await read()
+      if (found?.sha256 === sha256) return found
+    }
+    return undefined
+  }
+
+  async #readIfExists(file: string): Promise<StoredProgram | undefined> {
+    try {
+      return await this.#read(file)
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+      throw error
+    }
+  }
+
+  async #read(file: string): Promise<StoredProgram> {
+    const { ino, mtimeMs } = await stat(file)
+    const key = `${file} ${ino} ${mtimeMs}`
+    let digest = this.#digests.get(key)
+    if (digest === undefined) {
+      digest = digestOfFile(file)
+      this.#digests.set(key, digest)
+      digest.catch(() => this.#digests.delete(key))
+    }
+    const { sha256, size } = await digest
+    return { sha256, size, read: (start) => createReadStream(file, { start }) }
+  }
+
+  async stage(chunks: AsyncIterable<Uint8Array>, expected: ProgramFile): Promise<ProgramInfo> {
+    const { file } = this.#options
+    const part = `${file}.part`
+    try {
+      await rm(part, { force: true })
+      await writeChecked(part, chunks, expected)
+      const info = await readProgramInfo(part)
+      await rename(part, stagedOf(file))
+      return info
+    } catch (error) {
+      await rm(part, { force: true }).catch(() => undefined)
+      throw toStageError(error, path.dirname(file))
+    }
+  }
+
+  async activate(): Promise<void> {
+    const { file, stateDirectory } = this.#options
+    const temporary = `${file}.part`
+    await rm(temporary, { force: true })
+    await link(file, temporary)
+    await rename(temporary, previousOf(file))
+    await rename(stagedOf(file), file)
+    try {
+      await syncDirectory(path.dirname(file))
+      await startTrialWatch(file, stateDirectory)
+    } catch (error) {
+      await restorePrevious(file)
+      throw error
+    }
+  }
+
+  restart(): void {
+    this.#options.restart()
+  }
+}
+
+const previousOf = (file: string): string => `${file}.previous`
+const stagedOf = (file: string): string => `${file}.new`
+
+/** Puts the earlier binary back in its place. */
+export async function restorePrevious(file: string): Promise<void> {
+  const temporary = `${file}.part`
+  await rm(temporary, { force: true })
+  await link(previousOf(file), temporary)
+  await rename(temporary, file)
+  await syncDirectory(path.dirname(file))
+}
+
+/**
+ * Starts `jangada upgrade-trial` with the earlier binary, because that one is known to work. Rejects if it does not
+ * start: without it, nothing would put the earlier binary back.
+ */
+export async function startTrialWatch(file: string, stateDirectory: string): Promise<void> {
+  const args = ['upgrade-trial', path.resolve(stateDirectory), file]
+  // The child runs in its own session, so it survives this node's exit.
+  const child = spawn(previousOf(file), args, { detached: true, stdio: 'ignore', cwd: '/' })
+  child.on('error', () => undefined)
+  await once(child, 'spawn')
+  child.unref()
+}
+
+/** Runs a binary only to see that it works here. Rejects with JGD_COMMAND_FAILED. */
+export async function readProgramInfo(file: string): Promise<ProgramInfo> {
+  const output = await runCommand(file, ['release-info'], { timeoutMs: infoTimeoutMs })
+  try {
+    const { version, featureLevel } = JSON.parse(output) as Partial<ProgramInfo>
+    if (typeof version === 'string' && Number.isInteger(featureLevel))
+      return { version, featureLevel: Number(featureLevel) }
+  } catch {
+    // Reported below.
+  }
+  throw new JangadaError('JGD_COMMAND_FAILED', 'the file is not a jangada binary')
+}
+
+async function writeChecked(
+  file: string,
+  chunks: AsyncIterable<Uint8Array>,
+  { sha256, size }: ProgramFile,
+): Promise<void> {
+  const digest = newSha256()
+  const handle = await open(file, 'wx', 0o755)
+  try {
+    let bytes = 0
+    for await (const chunk of chunks) {
+      bytes += chunk.length
+      if (bytes > size) break
+      digest.update(chunk)
+      await handle.appendFile(chunk)
+    }
+    const actual = digest.digestHex()
+    if (bytes !== size || actual !== sha256) {
+      throw new JangadaError(
+        'JGD_DIGEST_MISMATCH',
+        `the binary has ${bytes} bytes and sha256 ${actual}, not ${size} bytes and ${sha256}`,
+        { hint: 'the file was changed or truncated during the transfer: download it again' },
+      )
+    }
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+  // The node's umask would otherwise make the binary unreadable to other users.
+  await chmod(file, 0o755)
+}
+
+function toStageError(error: unknown, directory: string): unknown {
+  if (isJangadaError(error)) return error
+  const { code = '' } = error as NodeJS.ErrnoException
+  const cause = describeError(error)
+  if (code === 'ENOSPC' || code === 'EDQUOT') {
+    return new JangadaError('JGD_DISK_FULL', `${directory} has no space for the binary: ${cause}`, {
+      hint: `free space on the disk of ${directory}`,
+    })
+  }
+  if (['EROFS', 'EACCES', 'EPERM'].includes(code)) {
+    return new JangadaError('JGD_DISK_READ_ONLY', `cannot write to ${directory}: ${cause}`, {
+      hint: `jangada.service must have "ReadWritePaths=${directory}"`,
+    })
+  }
+  return error
+}
+
+async function syncDirectory(directory: string): Promise<void> {
+  const handle = await open(directory, 'r')
+  try {
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+}

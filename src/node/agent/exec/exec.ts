@@ -1,0 +1,207 @@
+/**
+ * Runs commands in the containers of this machine's units, for the API of any machine. The output of a
+ * command arrives through a streaming call. Its input arrives in calls that name the session. Both directions
+ * are bounded: the output by the call's window, the input by `execInputWindow`. The streaming call reports
+ * how much input the command has read.
+ */
+import * as Type from 'typebox'
+import { JangadaError } from '../../../base/errors.ts'
+import { execUserPattern } from '../../../base/protocols/exec-frames.ts'
+import type { ExecProcess } from '../../../ports/engine/containers.ts'
+import { ownerOf } from '../../../core/reconcile/labels.ts'
+import { checker } from '../../replica/wire-schemas.ts'
+import type { Attachments } from './attachments.ts'
+import {
+  engineDownError,
+  type EngineContext,
+  newestContainer,
+} from '../engine/listed-containers.ts'
+
+/** At most this many input bytes are sent before the command has read them. */
+export const execInputWindow = 262_144
+/** Commands that may run at the same time on one machine. */
+const sessionsMax = 64
+/**
+ * Output bytes in one item of the streaming call. Together with the call's window, this bounds the memory
+ * that a slow reader costs.
+ */
+const outputBytesMax = 16_384
+
+const sizeSchema = Type.Object({
+  rows: Type.Integer({ minimum: 1, maximum: 10_000 }),
+  columns: Type.Integer({ minimum: 1, maximum: 10_000 }),
+})
+/**
+ * Clients supply this object, and it is merged into the `agent.exec` request, so it must not allow fields such as
+ * `unit`.
+ */
+export const execCommandSchema = Type.Object(
+  {
+    /**
+     * If absent, the client attaches to the container's main process, whose start waits for a client
+     * (`attachments.ts`).
+     */
+    command: Type.Optional(
+      Type.Array(Type.String({ maxLength: 65_536 }), { minItems: 1, maxItems: 4096 }),
+    ),
+    terminal: Type.Optional(sizeSchema),
+    variables: Type.Optional(
+      Type.Array(Type.String({ maxLength: 65_536, pattern: '^[^=]+=' }), { maxItems: 1024 }),
+    ),
+    user: Type.Optional(Type.String({ maxLength: 128, pattern: execUserPattern.source })),
+    directory: Type.Optional(Type.String({ maxLength: 4096, pattern: '^/' })),
+  },
+  { additionalProperties: false },
+)
+export type ExecCommand = Type.Static<typeof execCommandSchema>
+
+const checkStart = checker(
+  Type.Object({
+    unit: Type.String({ maxLength: 256 }),
+    /** The hash of the unit file that the sender's permissions were checked against. */
+    hash: Type.Optional(Type.String({ maxLength: 256 })),
+    /** A secret that only the caller knows. */
+    session: Type.String({ minLength: 32, maxLength: 32 }),
+    ...execCommandSchema.properties,
+  }),
+)
+const checkInput = checker(
+  Type.Object({
+    session: Type.String(),
+    bytes: Type.Optional(Type.Unsafe<Uint8Array>({})),
+    end: Type.Optional(Type.Boolean()),
+    resize: Type.Optional(sizeSchema),
+  }),
+)
+export const checkExecCommand = checker(execCommandSchema)
+export const checkExecSize = checker(sizeSchema)
+
+/** An item of the streaming call. */
+export type ExecItem =
+  | { readonly kind: 'stdout' | 'stderr'; readonly bytes: Uint8Array }
+  /** The command has read `count` more bytes of its input. */
+  | { readonly kind: 'input-read'; readonly count: number }
+  | { readonly kind: 'exit'; readonly code: number }
+
+interface Session {
+  readonly process: ExecProcess
+  /** Input bytes that the command has not read yet. Invariant: at most `execInputWindow`. */
+  unreadBytes: number
+  /** Bytes that the command has read and the streaming call has not reported yet. */
+  readBytes: number
+  wake: () => void
+}
+
+export class ExecSessions {
+  readonly #context: EngineContext
+  readonly #attachments: Pick<Attachments, 'attach'>
+  readonly #sessions = new Map<string, Session>()
+  /** The number of sessions, including those that are being started. Invariant: at most `sessionsMax`. */
+  #count = 0
+
+  constructor(context: EngineContext, attachments: Pick<Attachments, 'attach'>) {
+    this.#context = context
+    this.#attachments = attachments
+  }
+
+  /** The streaming call `agent.exec`. */
+  async *run(body: unknown, signal: AbortSignal): AsyncGenerator<ExecItem> {
+    const { unit, hash, session: id, ...command } = checkStart(body)
+    if (this.#count >= sessionsMax) {
+      throw new JangadaError(
+        'JGD_OVERLOADED',
+        `this machine already runs ${sessionsMax} commands of "jangada exec"`,
+      )
+    }
+    this.#count += 1
+    const sessionEnded = new AbortController()
+    try {
+      const process = await this.#start(
+        { unit, hash },
+        command,
+        AbortSignal.any([signal, sessionEnded.signal]),
+      )
+      const session: Session = { process, unreadBytes: 0, readBytes: 0, wake: () => undefined }
+      this.#sessions.set(id, session)
+      // The first item tells the caller that it can send input now.
+      yield { kind: 'input-read', count: 0 }
+      yield* outputOf(session, signal)
+      if (!signal.aborted) yield { kind: 'exit', code: await process.exitCode() }
+    } finally {
+      this.#count -= 1
+      this.#sessions.delete(id)
+      sessionEnded.abort()
+    }
+  }
+
+  #start(
+    { unit, hash }: { readonly unit: string; readonly hash: string | undefined },
+    { command, terminal, variables, user, directory }: ExecCommand,
+    signal: AbortSignal,
+  ): Promise<ExecProcess> {
+    if (command === undefined) return this.#attachments.attach({ unit, hash }, terminal, signal)
+    const { listedContainers, clusterId, containers } = this.#context
+    const listed = listedContainers()
+    if (listed === undefined) throw engineDownError()
+    const container = newestContainer(listed, clusterId, unit)
+    if (container?.state !== 'running') {
+      throw new JangadaError('JGD_CONFLICT', `${unit} does not run on this machine`, {
+        hint: `jangada status ${unit}`,
+      })
+    }
+    // After a change of the file, the old container runs until its replacement can start.
+    if (hash !== undefined && ownerOf(container)?.hash !== hash) {
+      throw new JangadaError('JGD_CONFLICT', `${unit} still runs with an earlier file`, {
+        hint: `wait until the new file runs: jangada status ${unit}`,
+      })
+    }
+    return containers.exec(container.id, { command, terminal, variables, user, directory }, signal)
+  }
+
+  /** The call `agent.exec-input`. */
+  async input(body: unknown): Promise<unknown> {
+    const { session: id, bytes, end, resize } = checkInput(body)
+    const session = this.#sessions.get(id)
+    // The command ended while this call was in transit.
+    if (session === undefined) return {}
+    const { process } = session
+    if (bytes instanceof Uint8Array) {
+      if (session.unreadBytes + bytes.length > execInputWindow) {
+        throw new JangadaError('JGD_OVERLOADED', 'the command does not read its input fast enough')
+      }
+      session.unreadBytes += bytes.length
+      void process.write(bytes).then(() => {
+        session.unreadBytes -= bytes.length
+        session.readBytes += bytes.length
+        session.wake()
+      })
+    }
+    if (end === true) process.end()
+    if (resize !== undefined) await process.resize(resize)
+    return {}
+  }
+}
+
+/** Yields the command's output, interleaved with counts of the input bytes that it has read. */
+async function* outputOf(session: Session, signal: AbortSignal): AsyncGenerator<ExecItem> {
+  const iterator = session.process.output[Symbol.asyncIterator]()
+  let next = iterator.next()
+  signal.addEventListener('abort', () => session.wake(), { once: true })
+  while (!signal.aborted) {
+    const inputRead = new Promise<undefined>((resolve) => {
+      session.wake = () => resolve(undefined)
+      if (session.readBytes > 0) session.wake()
+    })
+    const result = await Promise.race([next, inputRead])
+    const count = session.readBytes
+    session.readBytes = 0
+    if (count > 0) yield { kind: 'input-read', count }
+    if (result === undefined) continue
+    if (result.done === true) return
+    const { stream: kind, bytes } = result.value
+    for (let at = 0; at < bytes.length; at += outputBytesMax) {
+      yield { kind, bytes: bytes.subarray(at, at + outputBytesMax) }
+    }
+    next = iterator.next()
+  }
+}

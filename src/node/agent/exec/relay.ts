@@ -1,0 +1,113 @@
+/**
+ * Connects the API of one machine with a command in a container on any machine. `exec.ts` runs the command
+ * there.
+ */
+import type { TerminalSize } from '../../../ports/terminal.ts'
+import type { CallStream } from '../../wire/calls.ts'
+import { type ExecCommand, execInputWindow, type ExecItem } from './exec.ts'
+
+const inputTimeoutMs = 10_000
+
+export type ExecInput =
+  | { readonly kind: 'bytes'; readonly bytes: Uint8Array }
+  | { readonly kind: 'end' }
+  | { readonly kind: 'resize'; readonly size: TerminalSize }
+
+/** The machine that runs the command: another machine, or this one through the same interface. */
+export type ExecPeer = Pick<CallStream, 'call' | 'streamingCall'>
+
+export interface ExecRequest extends ExecCommand {
+  readonly unit: string
+  /**
+   * The hash of a unit file: the command runs only in a container created from that file. If undefined, any container
+   * of the unit will do.
+   */
+  readonly hash?: string
+  /** A secret of 32 random characters. A caller that knows it can send input to the command. */
+  readonly session: string
+}
+
+type Output = Exclude<ExecItem, { readonly kind: 'input-read' }>
+
+/**
+ * Runs a command and yields its output. The first item comes as soon as the command runs, and is empty.
+ * Rejects with the error of the machine that runs the command.
+ */
+export async function* relayExec(
+  peer: ExecPeer,
+  request: ExecRequest,
+  input: AsyncIterable<ExecInput>,
+  signal: AbortSignal,
+): AsyncGenerator<Output> {
+  const inputSender = new ExecInputSender(peer, request.session)
+  try {
+    for await (const item of peer.streamingCall('agent.exec', request, signal)) {
+      const output = item as ExecItem
+      // The first `input-read`, with the count 0, says that the command runs and can take input.
+      if (output.kind !== 'input-read') yield output
+      else if (inputSender.begin(input)) yield { kind: 'stdout', bytes: new Uint8Array(0) }
+      else inputSender.extendWindow(output.count)
+    }
+  } finally {
+    inputSender.stop()
+  }
+}
+
+/** Sends input to the command. At most `execInputWindow` bytes are outstanding (sent but not yet read). */
+class ExecInputSender {
+  readonly #peer: ExecPeer
+  readonly #session: string
+  #window = execInputWindow
+  #hasBegun = false
+  #hasEnded = false
+  #wake = (): void => undefined
+
+  constructor(peer: ExecPeer, session: string) {
+    this.#peer = peer
+    this.#session = session
+  }
+
+  /** Starts to send `input`. Returns false if sending has already begun. */
+  begin(input: AsyncIterable<ExecInput>): boolean {
+    if (this.#hasBegun) return false
+    this.#hasBegun = true
+    // Ignore the error: if the connection breaks, the streaming call fails too and reports it.
+    this.#send(input).catch(() => undefined)
+    return true
+  }
+
+  extendWindow(count: number): void {
+    this.#window += count
+    this.#wake()
+  }
+
+  stop(): void {
+    this.#hasEnded = true
+    this.#wake()
+  }
+
+  async #send(input: AsyncIterable<ExecInput>): Promise<void> {
+    for await (const item of input) {
+      if (item.kind === 'bytes') await this.#waitForWindow(item.bytes.length)
+      if (this.#hasEnded) return
+      const payload =
+        item.kind === 'end'
+          ? { end: true }
+          : item.kind === 'resize'
+            ? { resize: item.size }
+            : { bytes: item.bytes }
+      await this.#peer.call(
+        'agent.exec-input',
+        { session: this.#session, ...payload },
+        inputTimeoutMs,
+      )
+    }
+  }
+
+  async #waitForWindow(count: number): Promise<void> {
+    while (this.#window < count && !this.#hasEnded) {
+      await new Promise<void>((resolve) => (this.#wake = resolve))
+    }
+    this.#window -= count
+  }
+}

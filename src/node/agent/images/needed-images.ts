@@ -1,0 +1,37 @@
+/** Finds the images that the units on this machine need. */
+import { isJangadaError } from '../../../base/errors.ts'
+import type { PlacedUnits } from '../placed-units.ts'
+import { type ContainerContext, resolveContainer } from '../unit-container.ts'
+
+export type PlacedUnitsView = Pick<PlacedUnits, 'desired' | 'specOf'>
+
+/**
+ * Image references as the units write them. Undefined while they are not known: the placements have not been
+ * listed, or the file of a unit is still being read.
+ */
+export async function neededImages(
+  context: Pick<ContainerContext, 'host' | 'machineId' | 'address'>,
+  placedUnits: PlacedUnitsView,
+): Promise<ReadonlySet<string> | undefined> {
+  const references = new Set<string>()
+  const { desired } = placedUnits
+  if (desired === undefined) return undefined
+  for (const { name, hash, fileState } of desired) {
+    if (fileState.kind === 'reading') return undefined
+    const spec = placedUnits.specOf(name, hash)
+    if (spec === undefined) continue
+    try {
+      const { container, pulls } = await resolveContainer(context, spec)
+      references.add(container.Image)
+      for (const { image } of pulls) references.add(image)
+    } catch (error) {
+      // The unit cannot start on this machine, so its image is not known.
+      if (!isJangadaError(error)) throw error
+    }
+  }
+  return references
+}
+
+/** Two equal keys mean that no unit was added, removed or changed in between. */
+export const placementsKey = ({ desired }: PlacedUnitsView): string =>
+  (desired ?? []).map(({ name, hash, fileState }) => `${name} ${hash} ${fileState.kind}`).join('\n')

@@ -1,0 +1,173 @@
+/** Remembers, in memory and on disk, which images the agent pulled for units. */
+import { describeError } from '../../../base/errors.ts'
+import { engineName } from '../../../core/image-gc/image-names.ts'
+import {
+  clampLastUsed,
+  noPulledImages,
+  type PulledImage,
+  type PulledImages,
+  recordPullStart,
+  recordPullEnd,
+  forgetRemovedImages,
+  recordAbandonedPull,
+  recordImageUse,
+} from '../../../core/image-gc/pulled-images.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import type { Containers } from '../../../ports/engine/containers.ts'
+import type { Disk } from '../../../ports/files/disk.ts'
+import type { ImageFacts } from '../../../ports/engine/images.ts'
+import type { Log } from '../../../ports/log.ts'
+import { readPulledImages, writePulledImages } from './pulled-images-file.ts'
+
+/** How often the times of last use are written to disk. An agent that is killed loses no more than this. */
+const writeUseEveryMs = 600_000
+
+export interface PulledImagesMemoryOptions {
+  readonly containers: Pick<Containers, 'imageId' | 'images'>
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly log: Log
+  /** A pull has begun, so `save` has something to write. */
+  readonly onPullStarted: () => void
+}
+
+export class PulledImagesMemory {
+  readonly #options: PulledImagesMemoryOptions
+  #loading: Promise<void> | undefined
+  #pulledImages: PulledImages = noPulledImages
+  #savedImages: PulledImages = noPulledImages
+  #savedAtMs = 0
+  /**
+   * True when the next `save` must write. While only the times of last use have changed, `save` may wait for
+   * `writeUseEveryMs`.
+   */
+  #hasUnsavedChanges = false
+  /** Images that the containers of units use. */
+  #inUse: ReadonlySet<string> = new Set()
+  /** The number of unfinished pulls of this process, by image name. Invariant: each is above 0. */
+  readonly #pulling = new Map<string, number>()
+
+  constructor(options: PulledImagesMemoryOptions) {
+    this.#options = options
+  }
+
+  get images(): readonly PulledImage[] {
+    return this.#pulledImages.images
+  }
+
+  setImagesInUse(inUse: ReadonlySet<string>): void {
+    const inUseBefore = this.#inUse
+    if (inUse.size === inUseBefore.size && [...inUse].every((id) => inUseBefore.has(id))) return
+    this.#inUse = inUse
+    // Include the images that containers no longer use: they were in use until now.
+    this.#set(
+      recordImageUse(
+        this.#pulledImages,
+        new Set([...inUseBefore, ...inUse]),
+        this.#options.clock.wallMs(),
+      ),
+    )
+  }
+
+  /** Runs `fetch`, which pulls or copies the image, and records which image it fetched. */
+  async fetchAndRemember<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
+    const { containers } = this.#options
+    await this.#load()
+    const name = engineName(reference)
+    const idBefore = await containers.imageId(reference)
+    const count = this.#pulling.get(name) ?? 0
+    this.#pulling.set(name, count + 1)
+    if (count === 0) this.#recordPullStart(name, idBefore)
+    this.#options.onPullStarted()
+    try {
+      return await fetch()
+    } finally {
+      await this.#recordPullEnd(name)
+    }
+  }
+
+  /** Lists the images that the engine has, and forgets those that it no longer has. */
+  async listPresent(): Promise<readonly ImageFacts[]> {
+    // Read the known images before the engine's list. Otherwise an image that is pulled in between would
+    // count as removed.
+    const knownImages = this.#pulledImages.images
+    const engineImages = await this.#options.containers.images()
+    const ids = new Set(engineImages.map(({ id }) => id))
+    const removed = knownImages.filter(({ id }) => !ids.has(id))
+    if (removed.length > 0)
+      this.#set(forgetRemovedImages(this.#pulledImages, new Set(removed.map(({ id }) => id))))
+    return engineImages
+  }
+
+  /** Records the results of pulls that ended while no agent was running, then writes the changes to disk. */
+  async save(): Promise<void> {
+    await this.#load()
+    const { clock, disk, log, containers } = this.#options
+    for (const pull of this.#pulledImages.pulls) {
+      if (this.#pulling.has(pull.name)) continue
+      const id = await containers.imageId(pull.name)
+      if (!this.#pulling.has(pull.name)) {
+        this.#set(recordAbandonedPull(this.#pulledImages, pull, id, clock.wallMs()))
+      }
+    }
+    const nowMs = clock.wallMs()
+    this.#pulledImages = clampLastUsed(
+      recordImageUse(this.#pulledImages, this.#inUse, nowMs),
+      nowMs,
+    )
+    const sinceMs = clock.monotonicMs() - this.#savedAtMs
+    const images = this.#pulledImages
+    if (images === this.#savedImages || (!this.#hasUnsavedChanges && sinceMs < writeUseEveryMs))
+      return
+    this.#hasUnsavedChanges = false
+    try {
+      await writePulledImages(disk, images)
+      this.#savedImages = images
+    } catch (error) {
+      // Most likely the disk is full. The agent can still free space with the images that it knows in memory.
+      this.#hasUnsavedChanges = true
+      log.warn('cannot write the list of pulled images', { cause: describeError(error) })
+    }
+    this.#savedAtMs = clock.monotonicMs()
+  }
+
+  #set(images: PulledImages): void {
+    if (images === this.#pulledImages) return
+    this.#pulledImages = images
+    this.#hasUnsavedChanges = true
+  }
+
+  #recordPullStart(name: string, idBefore: string | undefined): void {
+    const begunMs = this.#options.clock.wallMs()
+    const pull = { name, ...(idBefore !== undefined && { idBefore }), begunMs }
+    this.#set(recordPullStart(this.#pulledImages, pull))
+  }
+
+  /** Records which image the pull fetched. If the engine does not answer, `save` asks again later. */
+  async #recordPullEnd(name: string): Promise<void> {
+    const otherPulls = (this.#pulling.get(name) ?? 1) - 1
+    if (otherPulls === 0) this.#pulling.delete(name)
+    else this.#pulling.set(name, otherPulls)
+    try {
+      const id = await this.#options.containers.imageId(name)
+      this.#set(recordPullEnd(this.#pulledImages, name, id, this.#options.clock.wallMs()))
+      // Concurrent pulls of this name may fetch a different image.
+      if (this.#pulling.has(name)) this.#recordPullStart(name, id)
+    } catch (error) {
+      const cause = describeError(error)
+      this.#options.log.debug('cannot read the digest of a pulled image yet', {
+        image: name,
+        cause,
+      })
+    }
+  }
+
+  #load(): Promise<void> {
+    const { disk, log } = this.#options
+    this.#loading ??= readPulledImages(disk, log).then((images) => {
+      this.#pulledImages = images
+      this.#savedImages = images
+    })
+    return this.#loading
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * Keeps the last line that a container printed before it failed. The line explains the failure, even after
+ * the container is removed.
+ */
+import { describeError } from '../../../base/errors.ts'
+import type { UnitName } from '../../../base/ids.ts'
+import { LastLines } from '../../../base/logs/output-lines.ts'
+import { describeRunResult, isFailedRun } from '../../../core/reconcile/restart.ts'
+import type { UnitHistory } from '../../../core/reconcile/types.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import type { Containers } from '../../../ports/engine/containers.ts'
+import type { Log } from '../../../ports/log.ts'
+
+/** Several lines are read, because the last lines may be blank. */
+const linesToRead = 5
+const charactersMax = 200
+/** How long to wait for the engine to send the lines. They are not requested again, and nothing waits for them. */
+const logsTimeoutMs = 10_000
+
+export interface LastOutputLinesOptions {
+  readonly containers: Pick<Containers, 'logs'>
+  readonly clock: Clock
+  readonly log: Log
+  /** Redacts the unit's secrets in its output. */
+  readonly redact: (unit: UnitName, text: string) => string
+  /** Called when the message that `explain` returns for a unit has changed. */
+  readonly onChange: () => void
+}
+
+interface LastLine {
+  /** The hash of the unit's file. After a change of the file, the old line no longer explains anything. */
+  readonly hash: string
+  readonly containerId: string
+  text: string
+}
+
+export class LastOutputLines {
+  readonly #options: LastOutputLinesOptions
+  readonly #lines = new Map<UnitName, LastLine>()
+
+  constructor(options: LastOutputLinesOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Returns `message`, and adds the container's last line if `message` describes a failed run. If the line is
+   * not known yet, the engine is asked for it. Until it arrives, the line of the previous run is used.
+   */
+  explain(unit: UnitName, history: UnitHistory | undefined, message: string): string {
+    const lastResult = history?.lastRun?.result
+    if (history === undefined || lastResult?.kind !== 'exited' || !isFailedRun(lastResult, false))
+      return message
+    const resultText = describeRunResult(lastResult)
+    const line = message.startsWith(resultText)
+      ? this.#lastLineOf(unit, history.hash, lastResult.containerId)
+      : ''
+    return line === '' ? message : `${resultText}: "${line}"${message.slice(resultText.length)}`
+  }
+
+  /** Forgets all units except `units`. */
+  keepOnly(units: Pick<ReadonlyMap<UnitName, unknown>, 'has'>): void {
+    for (const unit of this.#lines.keys()) if (!units.has(unit)) this.#lines.delete(unit)
+  }
+
+  #lastLineOf(unit: UnitName, hash: string, containerId: string): string {
+    const knownLine = this.#lines.get(unit)
+    if (knownLine?.containerId === containerId) return knownLine.text
+    const line = { hash, containerId, text: knownLine?.hash === hash ? knownLine.text : '' }
+    this.#lines.set(unit, line)
+    void this.#readLine(unit, line)
+    return line.text
+  }
+
+  async #readLine(unit: UnitName, line: LastLine): Promise<void> {
+    const { containers, clock, log, redact, onChange } = this.#options
+    const timeout = new AbortController()
+    const timer = clock.after(logsTimeoutMs, () => timeout.abort())
+    const last = new LastLines(linesToRead, Infinity)
+    try {
+      const output = containers.logs(
+        line.containerId,
+        { tail: linesToRead, follow: false },
+        timeout.signal,
+      )
+      for await (const lines of output) last.add(lines)
+    } catch (error) {
+      log.debug('cannot read the last output line of a container', { cause: describeError(error) })
+    } finally {
+      timer.cancel()
+    }
+    // Redact secrets before truncating the line, because a truncated secret would not be recognised.
+    const text = lastLineOf(redact(unit, last.lines.map((each) => each.text).join('\n')))
+    if (text === line.text) return
+    line.text = text
+    onChange()
+  }
+}
+
+/**
+ * The last line that is not blank, without characters that would move a terminal's cursor or change its
+ * colour.
+ */
+function lastLineOf(text: string): string {
+  const plain = text.replaceAll(/\p{Cc}\[[0-9;]*[A-Za-z]/gu, '')
+  const lines = plain.split(/[\r\n]+/).map((line) => line.replaceAll(/\p{Cc}/gu, ' ').trim())
+  const last = lines.findLast((line) => line !== '') ?? ''
+  return last.length > charactersMax ? `${last.slice(0, charactersMax)}…` : last
+}

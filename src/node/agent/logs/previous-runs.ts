@@ -1,0 +1,136 @@
+/**
+ * Keeps the last output of each unit's previous run. The engine deletes the output together with the
+ * container, which is removed when the next container starts. At that moment, an operator may want to know why the
+ * previous run crashed.
+ */
+import * as Type from 'typebox'
+import { fromUtf8, toHex, utf8 } from '../../../base/encoding/bytes.ts'
+import { describeError } from '../../../base/errors.ts'
+import { LastLines } from '../../../base/logs/output-lines.ts'
+import { setNewest } from '../../../base/collections/set-newest.ts'
+import { sha1 } from '../../../base/encoding/sha1.ts'
+import { cutText } from '../../../base/text/text.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import type { Containers } from '../../../ports/engine/containers.ts'
+import type { Disk } from '../../../ports/files/disk.ts'
+import type { Log } from '../../../ports/log.ts'
+import { linesSchema } from '../../logs/messages.ts'
+import { checker } from '../../replica/wire-schemas.ts'
+
+/**
+ * The size of a run's lines, as `sizeOfLines` counts it. All runs together take about 16 MiB, because a machine without
+ * a disk has its state directory in memory.
+ */
+const sizeMax = 131_072
+/** A longer line is truncated, so that it does not displace all other lines. */
+const lineLengthMax = sizeMax / 2
+const runsMax = 128
+const linesMax = 1000
+/** How long a start waits for the output of the previous run. */
+const outputTimeoutMs = 2000
+const directory = 'previous-runs'
+
+const savedRunSchema = Type.Object({
+  v: Type.Literal(1),
+  containerId: Type.String(),
+  generation: Type.Integer(),
+  /** The container has printed more lines before these. */
+  isTruncated: Type.Boolean(),
+  lines: linesSchema,
+})
+export type SavedRun = Readonly<Type.Static<typeof savedRunSchema>>
+const checkSavedRun = checker(savedRunSchema)
+
+export interface PreviousRunsOptions {
+  readonly containers: Pick<Containers, 'logs'>
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export class PreviousRuns {
+  readonly #options: PreviousRunsOptions
+  /** File names, the oldest first; undefined until the directory has been read. */
+  #files: Set<string> | undefined
+  /** The ids of the last containers that were not saved, because they had printed nothing. */
+  readonly #silent = new Map<string, true>()
+
+  constructor(options: PreviousRunsOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Saves the last output of a container. Must be called before the container is removed. Never rejects: the
+   * removal matters more.
+   */
+  async save(unit: string, containerId: string, generation: number): Promise<void> {
+    const { disk, log } = this.#options
+    try {
+      const { lines, hasDropped: isTruncated } = await this.#lastLines(containerId)
+      // A container that was created and never ran must not replace the output of an earlier run.
+      if (lines.length === 0) return setNewest(this.#silent, containerId, true, runsMax)
+      const files = await this.#list()
+      const name = fileOf(unit)
+      files.delete(name)
+      files.add(name)
+      for (const oldest of files) {
+        if (files.size <= runsMax) break
+        files.delete(oldest)
+        await disk.remove(`${directory}/${oldest}`)
+      }
+      const run: SavedRun = { v: 1, containerId, generation, isTruncated, lines }
+      // A reader must never find a part of the file. A sync would delay the unit's next start.
+      const draft = `${directory}/${name}.new`
+      await disk.remove(draft)
+      const file = await disk.open(draft, { create: true })
+      await file.write(0, utf8(JSON.stringify(run)))
+      await file.close()
+      await disk.rename(draft, `${directory}/${name}`)
+    } catch (error) {
+      log.debug('cannot keep the output of a run', { unit, cause: describeError(error) })
+    }
+  }
+
+  /** Undefined when no earlier run of the unit is known here, or its file cannot be read. */
+  async read(unit: string): Promise<SavedRun | undefined> {
+    try {
+      const bytes = await this.#options.disk.readFile(`${directory}/${fileOf(unit)}`)
+      return checkSavedRun(JSON.parse(fromUtf8(bytes)))
+    } catch {
+      return undefined
+    }
+  }
+
+  /** Whether this container was removed lately, and had printed nothing. */
+  wasSilent(containerId: string): boolean {
+    return this.#silent.has(containerId)
+  }
+
+  async #list(): Promise<Set<string>> {
+    const { disk } = this.#options
+    if (this.#files === undefined) {
+      await disk.makeDirectory(directory)
+      this.#files = new Set(await disk.list(directory))
+    }
+    return this.#files
+  }
+
+  async #lastLines(containerId: string): Promise<LastLines> {
+    const { containers, clock } = this.#options
+    const timeout = new AbortController()
+    const timer = clock.after(outputTimeoutMs, () => timeout.abort())
+    const last = new LastLines(linesMax, sizeMax)
+    try {
+      // An extra line shows whether the output is longer.
+      const options = { tail: linesMax + 1, follow: false }
+      for await (const lines of containers.logs(containerId, options, timeout.signal)) {
+        last.add(lines.map((line) => ({ ...line, text: cutText(line.text, lineLengthMax) })))
+      }
+    } finally {
+      timer.cancel()
+    }
+    return last
+  }
+}
+
+const fileOf = (unit: string): string => toHex(sha1(utf8(unit)))

@@ -1,0 +1,172 @@
+/** Gives containers the blobs of their units: unpacks the blobs that they mount, and loads their images. */
+import { type BlobMount, blobOfImage } from '../../../base/units/blobs.ts'
+import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
+import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { KeyedQueues } from '../../../base/concurrency/keyed-queues.ts'
+import type { ContainerUnitSpec } from '../../../core/units/types.ts'
+import type { BlobDirectories, ImageArchives } from '../../../ports/files/blobs.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import type { ContainerFacts } from '../../../ports/engine/containers.ts'
+import type { Images } from '../../../ports/engine/images.ts'
+import type { Log } from '../../../ports/log.ts'
+import type { Blobs } from '../../blobs/blobs.ts'
+
+const firstRetryMs = 1000
+const retryMsMax = 15_000
+
+/** The blob operations that an agent needs. */
+export interface AgentBlobs {
+  readonly read: Blobs['read']
+  readonly directories: BlobDirectories
+  readonly loadImage: ImageArchives['load']
+}
+
+export interface UnitBlobsOptions {
+  readonly blobs: AgentBlobs
+  /** The files of the units on this machine. Undefined while they are not all known. */
+  readonly specs: () => readonly ContainerUnitSpec[] | undefined
+  /** Undefined while the engine does not answer. */
+  readonly listedContainers: () => readonly ContainerFacts[] | undefined
+  readonly clock: Clock
+  readonly log: Log
+  readonly signal: AbortSignal
+}
+
+export class UnitBlobs {
+  readonly #options: UnitBlobsOptions
+  /** Serializes the changes to each blob, because several units may mount the same blob. */
+  readonly #changes = new KeyedQueues()
+  /** Downloads run one after the other, because a member sends only two files to a machine at once. Never rejects. */
+  #lastDownload: Promise<unknown> = Promise.resolve()
+  /** Unused blobs that stay, because a container has written to them. */
+  readonly #changedBlobs = new Set<string>()
+
+  constructor(options: UnitBlobsOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Adds the blob mounts to the spec of a container that is about to start. Waits while a blob cannot be unpacked, and
+   * reports why. Rejects when `signal` aborts.
+   */
+  async addToContainer(
+    container: ContainerSpec,
+    blobMounts: readonly BlobMount[],
+    report: (message: string) => void,
+    signal: AbortSignal,
+  ): Promise<ContainerSpec> {
+    if (blobMounts.length === 0) return container
+    const { blobs, clock } = this.#options
+    for (let pauseMs = firstRetryMs; ; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
+      const problem = await this.unpack(blobMounts)
+      if (problem === undefined) break
+      report(`waits for its files: ${problem}`)
+      await sleep(clock, pauseMs, signal)
+      signal.throwIfAborted()
+    }
+    const mounts = blobMounts.map(({ digest, target, isReadOnly }): Mount => {
+      return {
+        Type: 'bind',
+        Source: blobs.directories.pathOf(digest),
+        Target: target,
+        ReadOnly: isReadOnly,
+      }
+    })
+    const { HostConfig } = container
+    return {
+      ...container,
+      HostConfig: { ...HostConfig, Mounts: [...(HostConfig?.Mounts ?? []), ...mounts] },
+    }
+  }
+
+  /** Resolves with the reason when one of the blobs cannot be unpacked now. */
+  async unpack(blobMounts: readonly BlobMount[]): Promise<string | undefined> {
+    const { blobs, signal } = this.#options
+    try {
+      for (const { digest } of blobMounts) {
+        this.#changedBlobs.delete(digest)
+        await this.#changes.run(digest, async () => {
+          if ((await blobs.directories.list()).includes(digest)) return
+          const download = this.#lastDownload.then(() =>
+            blobs.read(digest, (archive) => blobs.directories.unpack(digest, archive), signal),
+          )
+          this.#lastDownload = download.catch(() => undefined)
+          await download
+        })
+      }
+      return undefined
+    } catch (error) {
+      return describeError(error)
+    }
+  }
+
+  /** Resolves with false when something is left to remove later. Never rejects. */
+  removeUnused(): Promise<boolean> {
+    return this.#removeUnused().catch((error: unknown) => {
+      this.#options.log.debug('cannot remove unused blobs', { cause: describeError(error) })
+      return false
+    })
+  }
+
+  async #removeUnused(): Promise<boolean> {
+    let isComplete = true
+    for (const digest of await this.#options.blobs.directories.list()) {
+      if (!(await this.#changes.run(digest, () => this.#removeIfUnused(digest)))) isComplete = false
+    }
+    return isComplete
+  }
+
+  /** Resolves with false when the blob has to be checked again later. */
+  async #removeIfUnused(digest: string): Promise<boolean> {
+    const { blobs, specs, listedContainers, log } = this.#options
+    const [placed, containers] = [specs(), listedContainers()]
+    if (placed === undefined || containers === undefined) return false
+    if (this.#changedBlobs.has(digest) || placed.some((spec) => spec.blobs.includes(digest)))
+      return true
+    const path = blobs.directories.pathOf(digest)
+    if (containers.some(({ hostPaths = [] }) => hostPaths.includes(path))) return false
+    if (await blobs.directories.removeUnchanged(digest)) return true
+    this.#changedBlobs.add(digest)
+    log.info('keeping files that no unit mounts any more, because a container has written there', {
+      path,
+    })
+    return true
+  }
+}
+
+/** Wraps `images`: `pull` loads a blob image from the cluster, and lets the engine pull all other images. */
+export const withBlobImages = (images: Images, blobs: AgentBlobs): Images => ({
+  imageId: (reference) => images.imageId(reference),
+  images: () => images.images(),
+  removeImage: (id, names) => images.removeImage(id, names),
+  diskSpace: () => images.diskSpace(),
+  pull: pullingBlobs(images, blobs),
+})
+
+const pullingBlobs =
+  (containers: Images, blobs: AgentBlobs): Images['pull'] =>
+  async (reference, options) => {
+    const digest = blobOfImage(reference)
+    if (digest === undefined) return containers.pull(reference, options)
+    // The name contains the digest, so there is never a newer image.
+    if ((await containers.imageId(reference)) !== undefined) return undefined
+    const { signal, onProgress } = options
+    async function* withProgress(archive: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+      let bytes = 0
+      for await (const chunk of archive) {
+        bytes += chunk.length
+        onProgress(`${Math.round(bytes / 1e6)} MB copied`)
+        yield chunk
+      }
+    }
+    try {
+      return await blobs.read(
+        digest,
+        (archive) => blobs.loadImage(withProgress(archive), reference, signal),
+        signal,
+      )
+    } catch (error) {
+      if (isJangadaError(error, 'JGD_ENGINE_DOWN')) throw error
+      throw new JangadaError('JGD_IMAGE_PULL', `cannot copy ${reference}: ${describeError(error)}`)
+    }
+  }

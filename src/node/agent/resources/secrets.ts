@@ -1,0 +1,254 @@
+/**
+ * Gives containers the secrets of their units. Before each start, the agent asks a voter for the secrets and
+ * writes them to files in memory, which the container mounts. While no voter answers, it uses the values of
+ * the last start, so that a partitioned machine can restart its containers.
+ */
+import { fromUtf8 } from '../../../base/encoding/bytes.ts'
+import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
+import { describeError, JangadaError } from '../../../base/errors.ts'
+import type { UnitName } from '../../../base/ids.ts'
+import { parseEnvironmentFile } from '../../../core/units/syntax/environment.ts'
+import { redactSecrets } from '../../../core/units/redaction.ts'
+import type { SecretUse } from '../../../core/units/secret-uses.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import type { Log } from '../../../ports/log.ts'
+import type { SecretFile, SecretFiles } from '../../../ports/files/secret-files.ts'
+import { isSecretRefusal } from '../../secrets/calls.ts'
+import type { SecretRequest } from '../../secrets/secrets.ts'
+
+/** After this time without a response, a start uses the values of the last start. */
+const responseTimeoutMs = 3000
+const firstRetryMs = 1000
+/** Kept this long because, if a global unit's secret does not exist, every machine keeps asking for it. */
+const retryMsMax = 15_000
+
+/** The values of secrets, by the name of the secret. */
+type Values = ReadonlyMap<string, Uint8Array>
+
+export interface UnitSecretsOptions {
+  /**
+   * Asks the voters for a secret. Rejects with JGD_NOT_FOUND or JGD_FORBIDDEN when a voter refuses, and with
+   * another error when none answers.
+   */
+  readonly openSecret: (request: SecretRequest) => Promise<Uint8Array>
+  readonly secretFiles: SecretFiles
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export class UnitSecrets {
+  readonly #options: UnitSecretsOptions
+  /** The values of each unit's last start. Invariant: they are also in the unit's files. */
+  readonly #lastValues = new Map<string, Values>()
+  /** The units that need their files: those that are placed here or have a container. */
+  #needed: Pick<ReadonlySet<string>, 'has'> | undefined
+  /** Changes of the files run one after the other. Never rejects. */
+  #lastChange: Promise<unknown> = Promise.resolve()
+
+  constructor(options: UnitSecretsOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Reads the values that the previous agent has written. Never rejects, because the voters can supply the values
+   * again.
+   */
+  async load(): Promise<void> {
+    const { secretFiles, log } = this.#options
+    try {
+      for (const unit of await secretFiles.units()) {
+        const files = await secretFiles.read(unit)
+        this.#lastValues.set(unit, new Map([...files].filter(([name]) => !name.includes(useMark))))
+      }
+    } catch (error) {
+      log.warn('cannot read the secrets of units in memory', { cause: describeError(error) })
+    }
+  }
+
+  /**
+   * Adds the secrets to the container of a start. Waits while one of them cannot be read, and reports why.
+   * Rejects when `signal` aborts.
+   */
+  async addToContainer(
+    container: ContainerSpec,
+    { unit, uses }: { readonly unit: UnitName; readonly uses: readonly SecretUse[] },
+    report: (message: string) => void,
+    signal: AbortSignal,
+  ): Promise<ContainerSpec> {
+    if (uses.length === 0) {
+      if (this.#lastValues.has(unit)) await this.#change(() => this.#forget(unit))
+      return container
+    }
+    for (let pauseMs = firstRetryMs; ; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
+      try {
+        const values = await this.#open(unit, uses)
+        const directory = await this.#write(unit, uses, values)
+        return withSecrets(container, uses, values, directory)
+      } catch (error) {
+        signal.throwIfAborted()
+        // An operator has removed the secret, or the unit may no longer use it.
+        if (isSecretRefusal(error)) await this.#change(() => this.#forget(unit))
+        report(`waits for its secrets: ${reasonOf(error)}`)
+      }
+      await sleep(this.#options.clock, pauseMs, signal)
+      signal.throwIfAborted()
+    }
+  }
+
+  /** Resolves with the reason when a secret cannot be read now. */
+  async findProblem(unit: UnitName, uses: readonly SecretUse[]): Promise<string | undefined> {
+    try {
+      await this.#open(unit, uses)
+      return undefined
+    } catch (error) {
+      return reasonOf(error)
+    }
+  }
+
+  /** Removes the files of all units that are not in `needed`. */
+  keepOnly(needed: Pick<ReadonlySet<string>, 'has'>): void {
+    this.#needed = needed
+    for (const unit of this.#lastValues.keys()) {
+      if (!needed.has(unit)) void this.#change(() => this.#removeUnneeded(unit))
+    }
+  }
+
+  /** Redacts the unit's secrets in a text that other machines and users will read. */
+  redact(unit: string, text: string): string {
+    const values = this.#lastValues.get(unit)
+    if (values === undefined) return text
+    const secrets = [...values.values()].map(fromUtf8)
+    // A secret may be an environment file, and a program may print individual values from it.
+    const variables = secrets.flatMap(parseEnvironmentFile).map(([, value]) => value)
+    return redactSecrets(text, [...secrets, ...variables])
+  }
+
+  async #open(unit: UnitName, uses: readonly SecretUse[]): Promise<Values> {
+    const names = [...new Set(uses.map(({ name }) => name))]
+    const values = await Promise.all(names.map((name) => this.#openOne({ unit, name })))
+    return new Map(names.map((name, at) => [name, values[at] as Uint8Array]))
+  }
+
+  async #openOne(request: SecretRequest): Promise<Uint8Array> {
+    const { openSecret, log } = this.#options
+    const lastValue = this.#lastValues.get(request.unit)?.get(request.name)
+    if (lastValue === undefined) return openSecret(request)
+    try {
+      return await this.#withTimeout(openSecret(request))
+    } catch (error) {
+      if (isSecretRefusal(error)) throw error
+      log.warn('no voter answers: a unit starts with the last known value of a secret', {
+        ...request,
+        cause: describeError(error),
+      })
+      return lastValue
+    }
+  }
+
+  async #withTimeout<T>(response: Promise<T>): Promise<T> {
+    const { clock } = this.#options
+    return new Promise((resolve, reject) => {
+      const timer = clock.after(responseTimeoutMs, () => {
+        reject(new JangadaError('JGD_UNREACHABLE', 'no voter has answered in time'))
+      })
+      response.then(resolve, reject).finally(() => timer.cancel())
+    })
+  }
+
+  /**
+   * Writes one file for each secret, which `load` reads after a restart of the agent, and one for each mount.
+   */
+  #write(unit: UnitName, uses: readonly SecretUse[], values: Values): Promise<string> {
+    const valueFiles = [...values].map(([name, bytes]) => ({ ...rootOnly, name, bytes }))
+    const mountedFiles = uses.flatMap((use, at): SecretFile[] => {
+      if (use.kind !== 'file') return []
+      const { uid, gid, mode } = use
+      return [{ name: fileNameOf(use, at), bytes: valueOf(values, use), uid, gid, mode }]
+    })
+    return this.#change(async () => {
+      const directory = await this.#options.secretFiles.write(unit, [
+        ...valueFiles,
+        ...mountedFiles,
+      ])
+      this.#lastValues.set(unit, values)
+      return directory
+    })
+  }
+
+  async #removeUnneeded(unit: string): Promise<void> {
+    // The unit may have been placed again in the meantime.
+    if (this.#needed?.has(unit) === false) await this.#forget(unit)
+  }
+
+  async #forget(unit: string): Promise<void> {
+    try {
+      await this.#options.secretFiles.remove(unit)
+      this.#lastValues.delete(unit)
+    } catch (error) {
+      this.#options.log.warn('cannot remove the secrets of a unit', {
+        unit,
+        cause: describeError(error),
+      })
+    }
+  }
+
+  #change<T>(change: () => Promise<T>): Promise<T> {
+    const done = this.#lastChange.then(change)
+    this.#lastChange = done.catch(() => undefined)
+    return done
+  }
+}
+
+/** Files for mounts are named `SECRET@INDEX`, with the index of this use in the unit. */
+const useMark = '@'
+const rootOnly = { uid: 0, gid: 0, mode: 0o400 }
+
+const fileNameOf = ({ name }: SecretUse, at: number): string => `${name}${useMark}${at}`
+
+const valueOf = (values: Values, { name }: SecretUse): Uint8Array =>
+  values.get(name) ?? new Uint8Array()
+
+function withSecrets(
+  container: ContainerSpec,
+  uses: readonly SecretUse[],
+  values: Values,
+  directory: string,
+): ContainerSpec {
+  const mounts: Mount[] = []
+  const variables = new Map<string, string>()
+  for (const [at, use] of uses.entries()) {
+    if (use.kind === 'variable') variables.set(use.variable, textOf(values, use))
+    else if (use.kind === 'variables') {
+      for (const [name, value] of parseEnvironmentFile(textOf(values, use)))
+        variables.set(name, value)
+    } else {
+      const Source = `${directory}/${fileNameOf(use, at)}`
+      mounts.push({ Type: 'bind', Source, Target: use.path, ReadOnly: true })
+    }
+  }
+  const { HostConfig, Env = [] } = container
+  // If a name occurs twice, a shell and a C library read different values.
+  const otherVariables = Env.filter((line) => !variables.has(line.split('=', 1)[0] ?? ''))
+  const secretVariables = [...variables].map(([name, value]) => `${name}=${value}`)
+  return {
+    ...container,
+    ...(variables.size > 0 && { Env: [...otherVariables, ...secretVariables] }),
+    ...(mounts.length > 0 && {
+      HostConfig: { ...HostConfig, Mounts: [...(HostConfig?.Mounts ?? []), ...mounts] },
+    }),
+  }
+}
+
+function textOf(values: Values, use: SecretUse): string {
+  const text = fromUtf8(valueOf(values, use))
+  if (!text.includes('\0')) return text
+  throw new JangadaError('JGD_UNIT_UNSUPPORTED', `the secret ${use.name} is binary`, {
+    hint: 'a variable can only hold text; mount the secret as a file',
+  })
+}
+
+function reasonOf(error: unknown): string {
+  if (!(error instanceof JangadaError)) return describeError(error)
+  const { message, hint } = error
+  return hint === undefined ? message : `${message}. Next: ${hint}`
+}

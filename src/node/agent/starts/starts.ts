@@ -1,0 +1,561 @@
+/** Starts a unit within `TimeoutStartSec=`: pulls missing images, creates the container and starts it. */
+import type { ContainerSpec } from '../../../base/units/container-spec.ts'
+import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
+import type { UnitName } from '../../../base/ids.ts'
+import {
+  containerName,
+  engineInstanceLabel,
+  leftoverName,
+  nameWithHash,
+  unitContainerLabel,
+} from '../../../core/reconcile/labels.ts'
+import { recordFailedStart, clearStoppedOnPurpose } from '../../../core/reconcile/history.ts'
+import type {
+  Action,
+  DesiredUnit,
+  StartFailure,
+  UnitHistory,
+  Work,
+} from '../../../core/reconcile/types.ts'
+import { redactValues } from '../../../core/units/redaction.ts'
+import { defaultTimeoutMs } from '../../../core/units/sections/service.ts'
+import type { ContainerUnitSpec } from '../../../core/units/types.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import type { Containers } from '../../../ports/engine/containers.ts'
+import type { CopyImage, PullLimits } from '../../../ports/engine/images.ts'
+import type { Attachment, Attachments } from '../exec/attachments.ts'
+import { type Fence, StartNotAllowed } from '../fence.ts'
+import type { JobInstances } from '../job-instances.ts'
+import type { KeptVolumes } from '../volumes/kept-volumes.ts'
+import type { ClusterSocket } from '../overlay/cluster-socket.ts'
+import type { UnitAddresses } from '../overlay/unit-addresses.ts'
+import { PullQueue } from '../images/pull-queue.ts'
+import { StartTimeout } from './timeout.ts'
+import { AdaptiveStartLimit } from './adaptive-limit.ts'
+import type { UnitBlobs } from '../resources/blobs.ts'
+import type { UnitNetworks } from '../resources/networks.ts'
+import type { UnitSecrets } from '../resources/secrets.ts'
+import {
+  type ContainerContext,
+  type ReadyContainer,
+  resolveContainer,
+  containerForStart,
+} from '../unit-container.ts'
+
+const pullLimits: PullLimits = {
+  /** For a unit that sets no limit. */
+  totalMs: 3_600_000,
+  /** Equal to the default start timeout. */
+  registryResponseMs: defaultTimeoutMs,
+  /**
+   * The wait for one of the engine's few download slots. Long, because the pulls that occupy the slots may
+   * have large images to download.
+   */
+  downloadQueueMs: 600_000,
+  /** Matches kubelet's `--image-pull-progress-deadline`. */
+  stallMs: 60_000,
+}
+/** For an optional pull of an image that is already present: the start need not wait for a newer image. */
+const optionalPullLimits: PullLimits = {
+  ...pullLimits,
+  registryResponseMs: 5_000,
+  downloadQueueMs: 5_000,
+}
+
+export interface StartsOptions extends ContainerContext {
+  readonly containers: Omit<Containers, 'pull'>
+  /** Like `Containers.pull`. */
+  readonly pull: Containers['pull']
+  readonly copyImage: CopyImage
+  readonly attachments: Pick<Attachments, 'waitForClient'>
+  readonly clock: Clock
+  readonly fence: Pick<Fence, 'permit' | 'guard' | 'startEnded'>
+  /** Called before the removal of an exited container. Never rejects. */
+  readonly beforeRemoval: (unit: UnitName, containerId: string) => Promise<void>
+  /** Rejects with `StartNotAllowed` while something on this machine forbids the start. */
+  readonly requireStartAllowed: (unit: UnitName, container: ContainerSpec) => Promise<void>
+  /** Resolves when the machine has everything that the container needs. Rejects when `signal` aborts. */
+  readonly prepare: (
+    unit: UnitName,
+    container: ContainerSpec,
+    report: (message: string) => void,
+    signal: AbortSignal,
+  ) => Promise<void>
+  readonly secrets: Pick<UnitSecrets, 'addToContainer' | 'findProblem' | 'redact'>
+  readonly blobs: Pick<UnitBlobs, 'addToContainer' | 'unpack'>
+  readonly jobInstances: Pick<JobInstances, 'addToContainer'>
+  readonly networks: Pick<UnitNetworks, 'create'>
+  readonly keptVolumes: Pick<KeptVolumes, 'addToContainer'>
+  readonly clusterSocket: Pick<ClusterSocket, 'addToContainer' | 'link'>
+  readonly addresses: Pick<UnitAddresses, 'addToContainer' | 'waitUntilWithdrawn'>
+  /**
+   * True while a container on this machine is being stopped. It may still hold a port or memory that is
+   * already assigned to another unit.
+   */
+  readonly isStoppingContainers: () => boolean
+  /** The engine cannot remove this container, which has ended. */
+  readonly onStuck: (unit: UnitName, id: string, error: unknown) => void
+}
+
+export type StartAction = Extract<Action, { kind: 'start' }>
+export type PullImagesAction = Extract<Action, { kind: 'pull-images' }>
+export type StartPhase = Extract<Work, { kind: 'start' }>['phase']
+
+export type StartOutcome =
+  | {
+      readonly kind: 'started'
+      readonly unsafeEmptyVariables: ReadyContainer['unsafeEmptyVariables']
+    }
+  /** The unit or its image caused the failure. It counts as a failed run. */
+  | ({ readonly kind: 'failed' } & StartFailure)
+  /** The unit did not cause this. The start is tried again. */
+  | { readonly kind: 'engine-down' | 'cancelled' | 'waiting' }
+  /** Leftover containers are running, although the start expected to remove them. */
+  | { readonly kind: 'already-running'; readonly ids: readonly string[] }
+
+export type PullImagesOutcome =
+  | { readonly kind: 'pulled' }
+  | { readonly kind: 'failed'; readonly message: string }
+  | { readonly kind: 'engine-down' | 'cancelled' }
+
+/**
+ * Thrown when leftover containers turn out to be running, so the start cannot remove them. A previous agent had asked the
+ * engine to start them, so one of them may be the container that the unit needs.
+ */
+class AlreadyRunning extends Error {
+  override readonly name = 'AlreadyRunning'
+  readonly ids: readonly string[]
+
+  constructor(ids: readonly string[]) {
+    super('a container of an earlier start is running')
+    this.ids = ids
+  }
+}
+
+interface Attempt {
+  readonly action: StartAction
+  readonly spec: ContainerUnitSpec
+  readonly signal: AbortSignal
+  readonly timeout: StartTimeout
+  readonly report: (phase: StartPhase, message: string) => void
+  /** The images that the start would pull have already been pulled. */
+  readonly areImagesPulled: boolean
+  readonly onReady: (ready: ReadyContainer) => void
+}
+type PullContext = Pick<Attempt, 'spec' | 'signal' | 'timeout' | 'report'>
+
+export class Starts {
+  readonly #options: StartsOptions
+  readonly #startLimit: AdaptiveStartLimit
+  readonly #pullQueue: PullQueue
+
+  constructor(options: StartsOptions) {
+    this.#options = options
+    this.#startLimit = new AdaptiveStartLimit(options.clock)
+    this.#pullQueue = new PullQueue(options.clock)
+  }
+
+  /** Pulls the images that a start would pull. Never rejects. `signal` cancels the pulls. */
+  async pullImages(
+    spec: ContainerUnitSpec,
+    signal: AbortSignal,
+    report: Attempt['report'],
+  ): Promise<PullImagesOutcome> {
+    const { containers, clock } = this.#options
+    const timeout = new StartTimeout(clock, Infinity, () => undefined)
+    const context = { spec, signal, timeout, report }
+    try {
+      const { container, ...ready } = await rejectOnAbort(
+        resolveContainer(this.#options, spec),
+        signal,
+      )
+      // Do not stop the old container if its replacement would have to wait for a secret or for its files.
+      const { secrets, blobs } = this.#options
+      const problem =
+        (await rejectOnAbort(secrets.findProblem(spec.name, ready.secrets), signal)) ??
+        (await rejectOnAbort(blobs.unpack(ready.blobMounts), signal))
+      if (problem !== undefined) return { kind: 'failed', message: problem }
+      await this.#pullBeforeStart({ container, ...ready }, context)
+      const image = container.Image
+      if ((await containers.imageId(image)) !== undefined) return { kind: 'pulled' }
+      if (ready.pullPolicy === 'never') {
+        throw new JangadaError(
+          'JGD_IMAGE_MISSING',
+          `image ${image} is not on this machine, and --pull=never is set`,
+        )
+      }
+      await this.#fetchMissing(image, context)
+      return { kind: 'pulled' }
+    } catch (error) {
+      if (signal.aborted) return { kind: 'cancelled' }
+      if (isJangadaError(error, 'JGD_ENGINE_DOWN')) return { kind: 'engine-down' }
+      return { kind: 'failed', message: describeError(error) }
+    } finally {
+      timeout.end()
+    }
+  }
+
+  /** Never rejects. `signal` cancels the start, and a container that was created by then is removed. */
+  async start(
+    action: StartAction,
+    spec: ContainerUnitSpec,
+    signal: AbortSignal,
+    { report, areImagesPulled }: Pick<Attempt, 'report' | 'areImagesPulled'>,
+  ): Promise<StartOutcome> {
+    const { clock, isStoppingContainers } = this.#options
+    if (signal.aborted) return { kind: 'cancelled' }
+    const wasStopping = isStoppingContainers()
+    const abort = new AbortController()
+    const giveUp = (): void => abort.abort()
+    signal.addEventListener('abort', giveUp, { once: true })
+    const timeout = new StartTimeout(clock, spec.timeoutStartMs ?? Infinity, giveUp)
+    let ready = undefined as ReadyContainer | undefined
+    const onReady = (resolved: ReadyContainer): void => void (ready = resolved)
+    let isPulling = false
+    const reportPhase: Attempt['report'] = (phase, message) => {
+      isPulling = phase === 'pulling'
+      report(phase, message)
+    }
+    try {
+      const attempt = {
+        action,
+        spec,
+        timeout,
+        report: reportPhase,
+        areImagesPulled,
+        onReady,
+      }
+      await this.#attempt({ ...attempt, signal: abort.signal })
+      return { kind: 'started', unsafeEmptyVariables: ready?.unsafeEmptyVariables ?? [] }
+    } catch (error) {
+      if (signal.aborted) return { kind: 'cancelled' }
+      if (error instanceof AlreadyRunning) return { kind: 'already-running', ids: error.ids }
+      if (error instanceof StartNotAllowed) {
+        report('preparing', error.message)
+        return { kind: 'waiting' }
+      }
+      if (abort.signal.aborted) {
+        const limitMs = spec.timeoutStartMs ?? 0
+        const message = `not started within TimeoutStartSec (${limitMs / 1000} s)`
+        return { kind: 'failed', timedOut: true, isImageFailure: isPulling, message }
+      }
+      if (isJangadaError(error, 'JGD_ENGINE_DOWN')) return { kind: 'engine-down' }
+      const reason = redactValues(describeError(error), ready?.sensitiveValues ?? [])
+      const message = this.#options.secrets.redact(action.unit, reason)
+      // The engine refused the start, perhaps because a container that is being stopped still holds a port.
+      if (isJangadaError(error, 'JGD_BAD_REQUEST') && (wasStopping || isStoppingContainers())) {
+        report('preparing', `waits until units that are being stopped here have ended: ${message}`)
+        return { kind: 'waiting' }
+      }
+      return { kind: 'failed', timedOut: false, isImageFailure: isCausedByImage(error), message }
+    } finally {
+      timeout.end()
+      signal.removeEventListener('abort', giveUp)
+    }
+  }
+
+  async #attempt(attempt: Attempt): Promise<void> {
+    const { action, spec, signal } = attempt
+    const leftovers = await Promise.all(
+      action.leftovers.map(async (id) => ({
+        id,
+        isGone: await rejectOnAbort(this.#removeLeftover(action.unit, id), signal),
+      })),
+    )
+    const runningIds = leftovers.filter(({ isGone }) => !isGone).map(({ id }) => id)
+    if (runningIds.length > 0) throw new AlreadyRunning(runningIds)
+    const ready = await rejectOnAbort(containerForStart(this.#options, spec, action), signal)
+    attempt.onReady(ready)
+    await this.#prepare(ready.container, attempt)
+    await rejectOnAbort(this.#options.requireStartAllowed(action.unit, ready.container), signal)
+    if (!attempt.areImagesPulled) await this.#pullBeforeStart(ready, attempt)
+    const withFiles = this.#options.clusterSocket.addToContainer(
+      await this.#addFiles(ready, attempt),
+      spec,
+    )
+    await rejectOnAbort(this.#options.networks.create(spec), signal)
+    const container = await rejectOnAbort(
+      this.#options.addresses.addToContainer(withFiles, action.unit, spec),
+      signal,
+    )
+    if (spec.waitsForAttach) return this.#startAttached({ ...ready, container }, attempt)
+    if (await this.#createAndStart({ ...ready, container }, attempt)) return
+    await this.#fetchMissing(container.Image, attempt)
+    if (await this.#createAndStart({ ...ready, container }, attempt)) return
+    throw missingAfterPullError(container.Image)
+  }
+
+  /** Fetches the image first, because an attached client sees no progress. */
+  async #startAttached(ready: ReadyContainer, attempt: Attempt): Promise<void> {
+    const { containers, attachments } = this.#options
+    const { action, signal, report } = attempt
+    const image = ready.container.Image
+    const isMissing = (await rejectOnAbort(containers.imageId(image), signal)) === undefined
+    if (isMissing && ready.pullPolicy !== 'never') await this.#fetchMissing(image, attempt)
+    report('waiting-for-client', '')
+    const client = await attachments.waitForClient(action, signal)
+    // With `StdinOnce`, the engine forwards the client's EOF to the container.
+    const container = { ...ready.container, OpenStdin: true, StdinOnce: true }
+    try {
+      if (await this.#createAndStart({ ...ready, container }, attempt, client)) return
+      throw missingAfterPullError(image)
+    } finally {
+      client.end()
+    }
+  }
+
+  /** Pauses the unit's time limit meanwhile, because the unit does not cause this delay. */
+  async #prepare(
+    container: ContainerSpec,
+    { action, timeout, signal, report }: Attempt,
+  ): Promise<void> {
+    timeout.pause()
+    const reportPreparing = (message: string): void => report('preparing', message)
+    await rejectOnAbort(
+      this.#options.prepare(action.unit, container, reportPreparing, signal),
+      signal,
+    )
+    timeout.resume()
+  }
+
+  /** Adds the secrets, the blobs and the results directory. Pauses the unit's time limit meanwhile, as `#prepare` does. */
+  async #addFiles(
+    { container, secrets, blobMounts }: ReadyContainer,
+    { action: { unit, hash }, spec, timeout, signal, report }: Attempt,
+  ): Promise<ContainerSpec> {
+    timeout.pause()
+    const reportPreparing = (message: string): void => report('preparing', message)
+    const unitSecrets = { unit, uses: secrets }
+    const adding = this.#options.secrets
+      .addToContainer(container, unitSecrets, reportPreparing, signal)
+      .then((each) => this.#options.blobs.addToContainer(each, blobMounts, reportPreparing, signal))
+      .then((each) => this.#options.jobInstances.addToContainer(each, spec, hash))
+    const complete = await rejectOnAbort(adding, signal)
+    timeout.resume()
+    return complete
+  }
+
+  /**
+   * Resolves with false if the container is running. An exited container that cannot be removed does not
+   * delay the start.
+   */
+  async #removeLeftover(unit: UnitName, id: string): Promise<boolean> {
+    await this.#options.beforeRemoval(unit, id)
+    try {
+      return await this.#options.containers.removeStopped(id)
+    } catch (error) {
+      if (!isStuck(error)) throw error
+      this.#options.onStuck(unit, id, error)
+      return true
+    }
+  }
+
+  /**
+   * Adds a label with the engine's instance. If a restart of the engine ends its containers, the label shows
+   * that a container was created before the restart.
+   */
+  async #withEngineLabel(spec: ContainerSpec): Promise<ContainerSpec> {
+    const instance = await this.#options.containers.instance()
+    if (instance === undefined) return spec
+    return { ...spec, Labels: { ...spec.Labels, [engineInstanceLabel]: instance } }
+  }
+
+  async #create(name: string, spec: ContainerSpec): Promise<string> {
+    const { containers } = this.#options
+    try {
+      return await containers.create(name, spec)
+    } catch (error) {
+      if (!isJangadaError(error, 'JGD_CONFLICT') || !(await this.#freeName(name))) throw error
+      return containers.create(name, spec)
+    }
+  }
+
+  /**
+   * Frees `name` by renaming the container that holds it, if the engine has failed to remove that container.
+   * Such a container never runs again.
+   */
+  async #freeName(name: string): Promise<boolean> {
+    const { containers } = this.#options
+    const listed = await containers.list(unitContainerLabel.name, unitContainerLabel.value)
+    const holder = listed.find((each) => each.name === name)
+    if (holder?.state !== 'dead' && holder?.state !== 'removing') return false
+    await containers.rename(holder.id, leftoverName(name, holder.id))
+    return true
+  }
+
+  /**
+   * Runs the pulls that precede a start: the unit's `docker pull` commands, and its own image with `--pull=always`.
+   */
+  async #pullBeforeStart(ready: ReadyContainer, attempt: PullContext): Promise<void> {
+    for (const { image, ignoreFailure } of ready.pulls) {
+      attempt.timeout.restart()
+      try {
+        await this.#pull(image, attempt, ignoreFailure)
+      } catch (error) {
+        if (attempt.signal.aborted || !ignoreFailure) throw error
+      }
+    }
+    attempt.timeout.restart()
+    if (ready.pullPolicy === 'always') await this.#pull(ready.container.Image, attempt)
+  }
+
+  /** Copies an image from another machine, or else pulls it. */
+  async #fetchMissing(image: string, attempt: PullContext): Promise<void> {
+    const { signal, timeout, report } = attempt
+    const onProgress = (text: string): void => report('pulling', `${image}: ${text}`)
+    report('pulling', image)
+    // A copy that is slower than the registry must not use up the unit's time. It has limits of its own.
+    timeout.pause()
+    const isCopied = await rejectOnAbort(
+      this.#options.copyImage(image, { signal, onProgress }),
+      signal,
+    )
+    timeout.resume()
+    if (!isCopied) await this.#pull(image, attempt)
+  }
+
+  /**
+   * Pulls an image. The unit's time limit resumes after the pull, whatever its result. An image that is
+   * already present is pulled without waiting for other pulls: if the registry has no newer one, nothing is
+   * downloaded.
+   */
+  async #pull(image: string, attempt: PullContext, isOptional = false): Promise<void> {
+    const { pull, containers } = this.#options
+    const { spec, signal, timeout } = attempt
+    const isPresent = (await rejectOnAbort(containers.imageId(image), signal)) !== undefined
+    const limits = isPresent && isOptional ? optionalPullLimits : pullLimits
+    const pullNow = async (progress = (): void => undefined): Promise<void> => {
+      signal.throwIfAborted()
+      if (spec.timeoutCoversPulls) timeout.resume()
+      attempt.report('pulling', image)
+      const remainingMs = spec.timeoutCoversPulls ? Math.max(1, timeout.remainingMs) : Infinity
+      await pull(image, {
+        limits: { ...limits, totalMs: Math.min(limits.totalMs, remainingMs) },
+        signal,
+        onProgress: (text) => {
+          progress()
+          attempt.report('pulling', `${image}: ${text}`)
+        },
+      })
+    }
+    timeout.pause()
+    try {
+      if (!isPresent) {
+        const registry = this.#pullQueue.stalledRegistry(image)
+        const reason = registry === undefined ? '' : `: ${registry} stopped sending data`
+        attempt.report('pulling', `waits to pull ${image}${reason}`)
+      }
+      await rejectOnAbort(
+        isPresent ? pullNow() : this.#pullQueue.run(image, signal, pullNow),
+        signal,
+      )
+    } finally {
+      timeout.resume()
+    }
+  }
+
+  /**
+   * Resolves with a permit for a unit that must never run twice, and with undefined for any other unit.
+   * Rejects with `StartNotAllowed`.
+   */
+  async #permit({ action, spec }: Attempt): Promise<number | undefined> {
+    if (spec.placement.fencing !== 'stop') return undefined
+    return this.#options.fence.permit(action.unit, action.generation)
+  }
+
+  #guard({ action, spec }: Attempt, permit: number, id: string): Promise<void> {
+    const graceMs = spec.placement.fencingGraceMs
+    return this.#options.fence.guard(permit, { id, unit: action.unit, graceMs })
+  }
+
+  /** Resolves with false when the image is missing and may be pulled. */
+  #createAndStart(ready: ReadyContainer, attempt: Attempt, client?: Attachment): Promise<boolean> {
+    const { containers } = this.#options
+    const { action, signal } = attempt
+    attempt.timeout.pause()
+    const starting = this.#startLimit.run(async () => {
+      signal.throwIfAborted()
+      attempt.timeout.resume()
+      attempt.report('starting', '')
+      const container = attempt.spec.keepsAnonymousVolumes
+        ? await this.#options.keptVolumes.addToContainer(ready.container, action.unit)
+        : ready.container
+      const spec = await this.#withEngineLabel(container)
+      const permit = await this.#permit(attempt)
+      let id: string
+      try {
+        const name = containerName(action.unit, action.generation)
+        const startsFirst = attempt.spec.update?.startsFirst === true
+        id = await this.#create(startsFirst ? nameWithHash(name, action.hash) : name, spec)
+      } catch (error) {
+        const mayPull = ready.pullPolicy !== 'never' && isJangadaError(error, 'JGD_IMAGE_MISSING')
+        if (mayPull) return false
+        throw error
+      }
+      try {
+        signal.throwIfAborted()
+        const { clusterSocket: socketPath } = attempt.spec
+        if (socketPath !== undefined) await this.#options.clusterSocket.link(id, spec, socketPath)
+        if (permit !== undefined) await this.#guard(attempt, permit, id)
+        signal.throwIfAborted()
+        const start = (): Promise<void> => containers.start(id)
+        await (client === undefined ? start() : client.attachAndStart(id, start))
+        return true
+      } catch (error) {
+        await containers.remove(id).catch(() => undefined)
+        throw error
+      } finally {
+        this.#options.fence.startEnded(id)
+      }
+    })
+    return rejectOnAbort(starting, signal)
+  }
+}
+
+/** Whether an error from removing a stopped container means that the container is stuck. */
+export const isStuck = (error: unknown): boolean => isJangadaError(error, 'JGD_BAD_REQUEST')
+
+const missingAfterPullError = (image: string): JangadaError =>
+  new JangadaError('JGD_IMAGE_MISSING', `image ${image} is missing after it was pulled`)
+
+const isCausedByImage = (error: unknown): boolean =>
+  isJangadaError(error, 'JGD_IMAGE_PULL') || isJangadaError(error, 'JGD_IMAGE_MISSING')
+
+/** Rejects as soon as `signal` aborts. The engine still finishes the request that it is working on. */
+async function rejectOnAbort<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
+  // `work` may reject after the race has ended, when no caller handles the error.
+  work.catch(() => undefined)
+  signal.throwIfAborted()
+  let stop = (): void => undefined
+  const aborted = new Promise<never>((_resolve, reject) => {
+    stop = () => reject(new Error('the start was cancelled'))
+    signal.addEventListener('abort', stop, { once: true })
+  })
+  try {
+    return await Promise.race([work, aborted])
+  } finally {
+    signal.removeEventListener('abort', stop)
+  }
+}
+
+/** Returns the history of the unit after a start. */
+export function historyAfterStart(
+  history: UnitHistory,
+  {
+    action,
+    outcome,
+    desired,
+    nowMs,
+  }: {
+    readonly action: StartAction
+    readonly outcome: StartOutcome
+    readonly desired: DesiredUnit | undefined
+    readonly nowMs: number
+  },
+): UnitHistory {
+  if (outcome.kind === 'already-running') return clearStoppedOnPurpose(history, outcome.ids)
+  const isCurrent = desired !== undefined && history.hash === action.hash
+  return outcome.kind === 'failed' && isCurrent
+    ? recordFailedStart(history, outcome, desired, nowMs)
+    : history
+}

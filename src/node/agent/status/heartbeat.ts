@@ -1,0 +1,258 @@
+/**
+ * Sends the agent's heartbeat every `agentHeartbeatMs` (`core/liveness/deadlines.ts`) to two voters, at least
+ * one of them on another machine. The first heartbeat is sent as soon as the agent starts. It does not wait
+ * for the engine or the store.
+ */
+import { describeError, isJangadaError } from '../../../base/errors.ts'
+import type { MachineId } from '../../../base/ids.ts'
+import { deadlines } from '../../../core/liveness/deadlines.ts'
+import type { ReportedCondition } from '../../../core/records/schemas.ts'
+import { sleep, type Clock } from '../../../ports/clock.ts'
+import type { Log } from '../../../ports/log.ts'
+import type { Metrics } from '../../../ports/metrics.ts'
+import type { Heartbeat, AgentHeartbeatResponse } from '../../replica/heartbeat-messages.ts'
+import type { Reports } from './reports.ts'
+
+/** A voter, identified by its machine. */
+export interface HeartbeatTarget {
+  readonly machine: MachineId
+}
+
+/** Sends heartbeats to the voters. The caller that creates the agent supplies it. */
+export interface HeartbeatTransport {
+  /** The known voters, in any order. */
+  targets(): readonly HeartbeatTarget[]
+  /** Rejects within about a second when the voter or its leader does not answer. */
+  send(target: HeartbeatTarget, heartbeat: Heartbeat): Promise<AgentHeartbeatResponse>
+}
+
+export interface HeartbeatLoopOptions {
+  readonly machineId: MachineId
+  /** A unique id of this process of the agent. */
+  readonly runId: string
+  readonly clock: Clock
+  readonly log: Log
+  readonly metrics: Metrics
+  readonly transport: HeartbeatTransport
+  readonly reports: Reports
+  /** The conditions of this machine; undefined until they have been measured. */
+  readonly conditions: () => readonly ReportedCondition[] | undefined
+  readonly bootId: () => Promise<string>
+  /** The Raft member on this machine; 0 when there is none. */
+  readonly memberId: () => number
+  /** The number of machines that send heartbeats. The time between two heartbeats grows with it. */
+  readonly machineCount: () => number
+  /** The leader does not know this machine as ready, so the agent must register it. */
+  readonly onRegister: () => void
+  /** Another machine with the same identity was already running. */
+  readonly onDuplicateIdentity: () => void
+  /** A heartbeat that was sent at `sentMs` has been acknowledged. */
+  readonly onAcknowledged: (sentMs: number) => void
+}
+
+const targetsPerHeartbeat = 2
+/** A voter that did not answer is avoided for this long, while there are other voters. */
+const avoidMs = 3_000
+/**
+ * The limit on unanswered heartbeats per voter. At the limit, the voter gets no further heartbeat until one of them is
+ * answered or fails.
+ */
+const unansweredMax = 4
+/**
+ * A change triggers an early heartbeat, but not sooner than this after the previous heartbeat. So the first change is
+ * sent at once, and the changes that follow it are batched.
+ */
+const combineChangesMs = 20
+/** The minimum timeout for the voters to acknowledge that the agent is stopping. */
+export const stopNoticeTimeoutMsMin = 300
+/** The first attempt may use a connection that has just broken. The next attempt opens a new connection. */
+const announceStopAttempts = 3
+
+/**
+ * The voters that get the next heartbeat: the one on this machine first, then the others in an order that
+ * differs between machines, so that the load is spread. Voters for which `isAvoided` returns true come last.
+ */
+export function chooseTargets(
+  targets: readonly HeartbeatTarget[],
+  ownMachine: MachineId,
+  isAvoided: (machine: MachineId) => boolean,
+): readonly HeartbeatTarget[] {
+  const others = targets
+    .filter(({ machine }) => machine !== ownMachine)
+    .toSorted((a, b) => (a.machine < b.machine ? -1 : 1))
+  const start = others.length === 0 ? 0 : Number.parseInt(ownMachine.slice(-8), 16) % others.length
+  const rotated = [...others.slice(start), ...others.slice(0, start)]
+  const preferred = rotated.filter(({ machine }) => !isAvoided(machine))
+  const avoided = rotated.filter(({ machine }) => isAvoided(machine))
+  // The records may contain two members on this machine: the previous one and its successor.
+  const self = targets.filter(({ machine }) => machine === ownMachine).slice(0, 1)
+  return [...self, ...preferred, ...avoided].slice(0, targetsPerHeartbeat)
+}
+
+export class HeartbeatLoop {
+  readonly #options: HeartbeatLoopOptions
+  readonly #avoidUntilMs = new Map<MachineId, number>()
+  readonly #unanswered = new Map<MachineId, number>()
+  /** The highest term in any response. Responses with a lower term come from deposed leaders. */
+  #term = 0
+  #bootId: string | undefined
+  #lastAckedSentAtMs: number | undefined
+  /** Ends the pause between two heartbeats. */
+  #wake = new AbortController()
+  #isStopping = false
+  #sequence = 0
+
+  constructor(options: HeartbeatLoopOptions) {
+    this.#options = options
+  }
+
+  /**
+   * When the last acknowledged heartbeat was *sent*, on the monotonic clock. The fencer's deadline counts
+   * from this time.
+   */
+  get lastAckedSentAtMs(): number | undefined {
+    return this.#lastAckedSentAtMs
+  }
+
+  /** Runs until `signal` aborts. Never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    const { clock, machineCount } = this.#options
+    this.#bootId = await this.#options.bootId()
+    signal.addEventListener('abort', () => this.#wake.abort(), { once: true })
+    while (!signal.aborted && !this.#isStopping) {
+      const sentMs = clock.monotonicMs()
+      void this.#sendAll(this.#targets(), {})
+      const { agentHeartbeatMs } = deadlines(machineCount())
+      this.#wake = new AbortController()
+      await sleep(clock, agentHeartbeatMs, this.#wake.signal)
+      if (!this.#wake.signal.aborted) continue
+      await sleep(clock, Math.max(0, sentMs + combineChangesMs - clock.monotonicMs()), signal)
+    }
+  }
+
+  /** Sends the next heartbeat soon, because there is a change to report. */
+  sendSoon(): void {
+    this.#wake.abort()
+  }
+
+  /**
+   * Tells the voters on all other machines that this agent is stopping, and how long it will be silent. 0 means that
+   * the machine is shutting down, so the voters do not wait for it. Any of these voters may become the leader before
+   * the agent is back. Resolves once all have acknowledged the message, or after `timeoutMs`.
+   */
+  async announceStop(silentForMs: number, timeoutMs: number): Promise<void> {
+    const { transport, machineId, clock } = this.#options
+    // Send no further heartbeat: it would revoke the announcement.
+    this.#isStopping = true
+    const others = transport.targets().filter(({ machine }) => machine !== machineId)
+    // Send the announcement even to a voter with many unanswered heartbeats: no later heartbeat will carry it.
+    this.#unanswered.clear()
+    const stopWaiting = new AbortController()
+    // Each voter has its own attempts, so a voter that answers late does not delay the messages to the
+    // others.
+    const announce = async (target: HeartbeatTarget): Promise<void> => {
+      for (
+        let attempt = 0;
+        attempt < announceStopAttempts && !stopWaiting.signal.aborted;
+        attempt += 1
+      ) {
+        if (await this.#sendAll([target], { silentForMs, agentStops: true })) return
+      }
+    }
+    await Promise.race([
+      Promise.all(others.map(announce)),
+      sleep(clock, timeoutMs, stopWaiting.signal),
+    ])
+    stopWaiting.abort()
+  }
+
+  #targets(): readonly HeartbeatTarget[] {
+    const { transport, machineId, clock } = this.#options
+    const nowMs = clock.monotonicMs()
+    const isAvoided = (machine: MachineId): boolean =>
+      (this.#avoidUntilMs.get(machine) ?? -Infinity) > nowMs
+    return chooseTargets(transport.targets(), machineId, isAvoided)
+  }
+
+  /** Sends one heartbeat to each target. Resolves with true when all of them received it. */
+  async #sendAll(targets: readonly HeartbeatTarget[], extra: Partial<Heartbeat>): Promise<boolean> {
+    const { clock, reports, memberId } = this.#options
+    const conditions = this.#options.conditions()
+    const { reports: dueReports, versions } = reports.reportsToSend(clock.monotonicMs())
+    this.#sequence += 1
+    const heartbeat: Heartbeat = {
+      position: { run: this.#options.runId, sequence: this.#sequence },
+      bootId: this.#bootId ?? '',
+      memberId: memberId(),
+      silentForMs: 0,
+      reports: [...dueReports],
+      ...(conditions === undefined ? {} : { conditions: [...conditions] }),
+      wallMs: clock.wallMs(),
+      ...extra,
+    }
+    const received = await Promise.all(
+      targets.map((target) => this.#send(target, heartbeat, versions)),
+    )
+    return received.every(Boolean)
+  }
+
+  async #send(
+    target: HeartbeatTarget,
+    heartbeat: Heartbeat,
+    versions: ReadonlyMap<string, number>,
+  ): Promise<boolean> {
+    const { transport, clock, log, metrics } = this.#options
+    const { machine } = target
+    const unanswered = this.#unanswered.get(machine) ?? 0
+    if (unanswered >= unansweredMax) return false
+    this.#unanswered.set(machine, unanswered + 1)
+    const sentMs = clock.monotonicMs()
+    try {
+      this.#handleResponse(await transport.send(target, heartbeat), versions, sentMs)
+      this.#avoidUntilMs.delete(machine)
+      metrics.observe('jangada_heartbeat_duration_seconds', clock.monotonicMs() - sentMs)
+      return true
+    } catch (error) {
+      metrics.count('jangada_heartbeat_failures_total')
+      log.debug('a voter did not acknowledge a heartbeat', {
+        voter: machine,
+        cause: describeError(error),
+      })
+      // A voter that does not know of a leader has still received the heartbeat. Only a voter that does not answer is
+      // avoided.
+      const isReceived =
+        isJangadaError(error, 'JGD_NOT_LEADER') || isJangadaError(error, 'JGD_NO_QUORUM')
+      if (!isReceived) this.#avoidUntilMs.set(machine, clock.monotonicMs() + avoidMs)
+      return isReceived
+    } finally {
+      const stillUnanswered = (this.#unanswered.get(machine) ?? 1) - 1
+      if (stillUnanswered > 0) this.#unanswered.set(machine, stillUnanswered)
+      else this.#unanswered.delete(machine)
+    }
+  }
+
+  #handleResponse(
+    response: AgentHeartbeatResponse,
+    versions: ReadonlyMap<string, number>,
+    sentMs: number,
+  ): void {
+    const { reports, clock, onRegister, onAcknowledged } = this.#options
+    if (response.term < this.#term) return
+    if (response.term > this.#term) {
+      this.#term = response.term
+      // The new leader has received only the reports in this heartbeat, so send all others again.
+      reports.resendAll(clock.monotonicMs())
+    }
+    if (response.isDuplicateIdentity === true) {
+      this.#options.onDuplicateIdentity()
+      return
+    }
+    reports.markAcknowledged(versions)
+    if (response.verdict === 'register') {
+      onRegister()
+      return
+    }
+    this.#lastAckedSentAtMs = Math.max(this.#lastAckedSentAtMs ?? -Infinity, sentMs)
+    onAcknowledged(sentMs)
+  }
+}

@@ -1,0 +1,328 @@
+/**
+ * Measures this machine and keeps the conditions that `core/conditions` derives from the measurements.
+ * Heartbeats carry the conditions to the leader, which records changes.
+ */
+import { describeError } from '../../../base/errors.ts'
+import { cutText } from '../../../base/text/text.ts'
+import { initialFillingState, updateDiskFilling } from '../../../core/conditions/disk-filling-up.ts'
+import {
+  type DiskUse,
+  updateDiskPressure,
+  initialDiskState,
+} from '../../../core/conditions/disk-pressure.ts'
+import {
+  updateEngineState,
+  engineRetryProbeMs,
+  engineProbeEveryMs,
+  initialEngineState,
+} from '../../../core/conditions/engine-ready.ts'
+import type { Finding } from '../../../core/conditions/finding.ts'
+import {
+  type ForeignServer,
+  foreignServerFinding,
+} from '../../../core/conditions/foreign-dhcp-server.ts'
+import { updateKernelTables, initialTablesState } from '../../../core/conditions/kernel-tables.ts'
+import {
+  updateMemoryPressure,
+  initialMemoryState,
+} from '../../../core/conditions/memory-pressure.ts'
+import { missingMountFinding } from '../../../core/conditions/mount-missing.ts'
+import {
+  nameServersFinding,
+  nameServersCheckEveryMs,
+} from '../../../core/conditions/name-servers-outdated.ts'
+import {
+  updateFirewallRules,
+  firewallCheckEveryMs,
+  initialFirewallState,
+} from '../../../core/conditions/network-unavailable.ts'
+import {
+  diskTimeoutMs,
+  readonlyFinding,
+  testWriteEveryMs,
+} from '../../../core/conditions/readonly-filesystem.ts'
+import { bytesPercent, inodesPercent } from '../../../core/image-gc/choose-images.ts'
+import { healthyStatus, textMax, type ReportedCondition } from '../../../core/records/schemas.ts'
+import { type Clock, sleep, type Timer } from '../../../ports/clock.ts'
+import type { Containers } from '../../../ports/engine/containers.ts'
+import type { Host } from '../../../ports/host/host.ts'
+import type { DiskSpace } from '../../../ports/engine/images.ts'
+import type { Log } from '../../../ports/log.ts'
+import type { Metrics } from '../../../ports/metrics.ts'
+
+export interface MachineConditionsOptions {
+  /** The machine's name, for messages. */
+  readonly name: string
+  readonly containers: Pick<Containers, 'findUnansweredCommand'>
+  readonly host: Pick<Host, 'memory' | 'whyNotWritable' | 'kernelTables' | 'hasEngineFirewallRules'>
+  readonly clock: Clock
+  readonly log: Log
+  readonly metrics: Metrics
+  /** Where the engine keeps its data; undefined before it has answered. */
+  readonly enginePath: () => string | undefined
+  /** File systems that are not mounted although units have data on them. */
+  readonly missingMounts: () => Promise<readonly string[]>
+  /** Units whose containers use name servers that the machine no longer has. */
+  readonly unitsWithOldNameServers: () => Promise<readonly string[]>
+  /** The space of the file system with the state directory. */
+  readonly stateDiskSpace?: () => Promise<DiskSpace | undefined>
+  readonly foreignDhcpServer?: () => ForeignServer | undefined
+  /** The engine did not answer the latest probe. */
+  readonly onEngineUnresponsive: () => void
+  /** The conditions have changed, and the leader should learn of it soon. */
+  readonly onChange: () => void
+}
+
+/** `engine` is the disk with the container engine's data; `state` is the disk with the state directory. */
+type DiskName = 'engine' | 'state'
+
+export class MachineConditions {
+  readonly #options: MachineConditionsOptions
+  #engine = initialEngineState
+  #disk = initialDiskState
+  readonly #filling = { engine: initialFillingState, state: initialFillingState }
+  #memory = initialMemoryState
+  #kernelTables = initialTablesState
+  #firewallRules = initialFirewallState
+  #readonlyFinding: Finding | undefined
+  #mountsFinding: Finding | undefined
+  #nameServersFinding: Finding | undefined
+  /** The times of the next checks, on the monotonic clock. */
+  #nextFirewallCheckMs = -Infinity
+  #nextNameServersCheckMs = -Infinity
+  #nextTestWriteMs = -Infinity
+  /** Unfinished checks. A check of a hung disk may never return. */
+  readonly #diskChecks = new Map<DiskName, { isLate: boolean; readonly timer: Timer }>()
+  /** True once the engine has answered, or has been silent for too long. */
+  #isEngineStateKnown = false
+  #reported: readonly ReportedCondition[] | undefined
+
+  constructor(options: MachineConditionsOptions) {
+    this.#options = options
+  }
+
+  /** The machine's conditions; undefined until the states of the engine and the disks are known. */
+  get reported(): readonly ReportedCondition[] | undefined {
+    return this.#reported
+  }
+
+  /** Runs until `signal` aborts. Never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const isSteady = await this.#check()
+      await sleep(this.#options.clock, isSteady ? engineProbeEveryMs : engineRetryProbeMs, signal)
+    }
+    for (const { timer } of this.#diskChecks.values()) timer.cancel()
+  }
+
+  /** Updates the condition of the engine's disk. `images/gc.ts` measures its space. */
+  updateDisk(disk: DiskSpace): void {
+    const { clock, name } = this.#options
+    this.#disk = updateDiskPressure(this.#disk, useOf(disk), clock.monotonicMs(), name)
+    this.#updateFilling('engine', disk)
+    this.#updateIfKnown()
+  }
+
+  #updateFilling(which: DiskName, disk: DiskSpace): void {
+    const { clock, name } = this.#options
+    this.#filling[which] = updateDiskFilling(
+      this.#filling[which],
+      useOf(disk),
+      clock.monotonicMs(),
+      name,
+    )
+  }
+
+  /**
+   * Called when a container could not start. The next check then also makes a test write and checks the
+   * firewall rules, to find out whether the machine is the cause.
+   */
+  startFailed(): void {
+    this.#nextTestWriteMs = -Infinity
+    this.#nextFirewallCheckMs = -Infinity
+  }
+
+  /** Checks the machine once. Resolves with false while the engine's state may be about to change. */
+  async #check(): Promise<boolean> {
+    const { containers, clock, name, onEngineUnresponsive } = this.#options
+    const sentMs = clock.monotonicMs()
+    const unansweredRequest = await containers.findUnansweredCommand()
+    if (unansweredRequest !== undefined) onEngineUnresponsive()
+    const nowMs = clock.monotonicMs()
+    this.#engine = updateEngineState(this.#engine, { sentMs, nowMs, unansweredRequest }, name)
+    await this.#checkHost(nowMs)
+    this.#isEngineStateKnown ||= unansweredRequest === undefined || !this.#engine.isReady
+    this.#updateIfKnown()
+    return unansweredRequest === undefined && this.#engine.isReady
+  }
+
+  /** A condition that cannot be measured keeps its previous state. */
+  async #checkHost(nowMs: number): Promise<void> {
+    const { host, name, missingMounts } = this.#options
+    const measures = [
+      async () => {
+        const memory = await host.memory()
+        if (memory !== undefined)
+          this.#memory = updateMemoryPressure(this.#memory, memory, nowMs, name)
+      },
+      async () => {
+        this.#kernelTables = updateKernelTables(
+          this.#kernelTables,
+          await host.kernelTables(),
+          nowMs,
+          name,
+        )
+      },
+      () => this.#checkFirewallRules(nowMs),
+    ]
+    void this.#checkDisk('engine', async () => {
+      await this.#checkWritable(nowMs)
+      // The name servers of containers are in files on this disk.
+      await this.#checkNameServers(nowMs)
+    })
+    void this.#checkDisk('state', async () => {
+      this.#mountsFinding = missingMountFinding(await missingMounts(), name)
+      const space = await this.#options.stateDiskSpace?.()
+      if (space !== undefined) this.#updateFilling('state', space)
+    })
+    for (const measure of measures) await this.#safely(measure)
+  }
+
+  /**
+   * Runs `measure` for a disk. No other check waits for it, because a disk that hangs never answers. Each
+   * disk has at most one check at a time, because a hung check ties up one of Node's few file I/O threads. Never rejects.
+   */
+  async #checkDisk(disk: DiskName, measure: () => Promise<void>): Promise<void> {
+    if (this.#diskChecks.has(disk)) return
+    const timer = this.#options.clock.after(diskTimeoutMs, () => {
+      check.isLate = true
+      if (disk === 'engine') this.#setWhyNotWritable(`no response in ${diskTimeoutMs / 1000} s`)
+      this.#updateIfKnown()
+    })
+    const check = { isLate: false, timer }
+    this.#diskChecks.set(disk, check)
+    await this.#safely(measure)
+    timer.cancel()
+    this.#diskChecks.delete(disk)
+    this.#updateIfKnown()
+  }
+
+  async #safely(measure: () => Promise<void>): Promise<void> {
+    try {
+      await measure()
+    } catch (error) {
+      const cause = describeError(error)
+      this.#options.log.debug('cannot measure a condition of this machine', { cause })
+    }
+  }
+
+  async #checkWritable(nowMs: number): Promise<void> {
+    const { host, enginePath } = this.#options
+    const path = enginePath()
+    if (path === undefined) return
+    // After a failed test write, only another test write can show that the disk works again.
+    const shouldTestWrite = this.#readonlyFinding !== undefined || nowMs >= this.#nextTestWriteMs
+    if (shouldTestWrite) this.#nextTestWriteMs = nowMs + testWriteEveryMs
+    this.#setWhyNotWritable(await host.whyNotWritable(path, shouldTestWrite))
+  }
+
+  #setWhyNotWritable(reason: string | undefined): void {
+    const { name, enginePath } = this.#options
+    const fault = reason === undefined ? undefined : { path: enginePath() ?? '', reason }
+    this.#readonlyFinding = readonlyFinding(this.#readonlyFinding, fault, name)
+  }
+
+  async #checkFirewallRules(nowMs: number): Promise<void> {
+    if (nowMs < this.#nextFirewallCheckMs) return
+    const arePresent = await this.#options.host.hasEngineFirewallRules()
+    // If the rules are missing, check again soon to confirm it.
+    if (arePresent !== false) this.#nextFirewallCheckMs = nowMs + firewallCheckEveryMs
+    this.#firewallRules = updateFirewallRules(
+      this.#firewallRules,
+      arePresent,
+      nowMs,
+      this.#options.name,
+    )
+  }
+
+  async #checkNameServers(nowMs: number): Promise<void> {
+    if (nowMs < this.#nextNameServersCheckMs) return
+    this.#nextNameServersCheckMs = nowMs + nameServersCheckEveryMs
+    const { name, unitsWithOldNameServers } = this.#options
+    this.#nameServersFinding = nameServersFinding(await unitsWithOldNameServers(), name)
+  }
+
+  /**
+   * The first report waits for the checks of the disks. Until then the leader keeps the conditions that it
+   * knows.
+   */
+  #updateIfKnown(): void {
+    const areStatesKnown =
+      this.#isEngineStateKnown && [...this.#diskChecks.values()].every(({ isLate }) => isLate)
+    if (this.#reported !== undefined || areStatesKnown) this.#update()
+  }
+
+  #update(): void {
+    const { log, metrics, onChange, name } = this.#options
+    const foreignServer = this.#options.foreignDhcpServer?.()
+    const filling = this.#filling.engine.finding ?? this.#filling.state.finding
+    const findings = [
+      this.#engine.finding,
+      this.#readonlyFinding,
+      this.#mountsFinding,
+      // The early warning adds nothing once the disk is under pressure.
+      ...(this.#disk.findings.length > 0 ? this.#disk.findings : [filling]),
+      this.#memory.finding,
+      ...this.#kernelTables.findings,
+      this.#firewallRules.finding,
+      this.#nameServersFinding,
+      foreignServer && foreignServerFinding(foreignServer, name),
+    ]
+    const reported = findings.flatMap((finding) =>
+      finding === undefined ? [] : [toReported(finding)],
+    )
+    const previouslyReported = this.#reported ?? []
+    this.#reported = reported
+    for (const type of measuredTypes) {
+      const isFound = reported.some((each) => each.type === type)
+      metrics.gauge('jangada_machine_condition', isFound ? 1 : 0, { type })
+    }
+    const added = reported.filter(
+      ({ type }) => !previouslyReported.some((each) => each.type === type),
+    )
+    for (const { type, message } of added) log.warn(message, { condition: type })
+    if (added.length > 0 || reported.length !== previouslyReported.length) onChange()
+  }
+}
+
+const measuredTypes = [
+  'EngineReady',
+  'ReadonlyFilesystem',
+  'MountMissing',
+  'DiskFillingUp',
+  'DiskPressure',
+  'InodePressure',
+  'MemoryPressure',
+  'PIDPressure',
+  'OpenFilesPressure',
+  'ConntrackPressure',
+  'SocketPressure',
+  'FileDescriptorPressure',
+  'ForeignDhcpServer',
+  'NetworkUnavailable',
+  'NameServersOutdated',
+] as const
+
+const useOf = (disk: DiskSpace): DiskUse => ({
+  path: disk.path,
+  bytesPercent: bytesPercent(disk),
+  inodesPercent: inodesPercent(disk),
+})
+
+const toReported = ({ type, reason, message }: Finding): ReportedCondition => ({
+  type,
+  status: !healthyStatus[type],
+  reason,
+  // Members reject a heartbeat with a longer text, and the machine would then count as lost.
+  message: cutText(message, textMax),
+})

@@ -1,0 +1,118 @@
+/**
+ * Selects the reports about this machine's units that the leader still needs: those that changed since the
+ * last acknowledged heartbeat. All reports are sent again to each new leader, and every ten seconds,
+ * because a leader may acknowledge a report and die before it writes the report to the store.
+ */
+import { sameJson } from '../../../base/encoding/same-json.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas.ts'
+import { maxStatesPerHeartbeat, type UnitReport } from '../../replica/heartbeat-messages.ts'
+
+const resendAllEveryMs = 10_000
+/** How long the agent keeps reporting a unit as gone before it forgets the unit. */
+const rememberGoneMs = 25_000
+/** The largest number of gone units to remember. Beyond it, the oldest are forgotten early. */
+const goneMax = 1024
+
+interface Entry {
+  readonly report: UnitReport
+  /** Grows with each change of the report. */
+  readonly version: number
+  readonly sinceMs: number
+  readonly hold: Hold
+}
+
+interface Hold {
+  /** When the unit got its first state. */
+  readonly fromMs: number
+  /** The report is not sent before this time. */
+  readonly untilMs: number
+}
+
+export class Reports {
+  readonly #entries = new Map<string, Entry>()
+  /** The last acknowledged version of each unit's report. Invariant: at most the version in `#entries`. */
+  readonly #acknowledged = new Map<string, number>()
+  #version = 0
+  #resentAllAtMs = -Infinity
+
+  /**
+   * Returns true when there is a new state to send. No state of a unit is sent until `holdMs` after its first state was
+   * set. Until then, a later state can extend that time.
+   */
+  set(state: UnitStateRecord, nowMs: number, holdMs = 0): boolean {
+    const previous = this.#entries.get(state.unit)
+    if (previous?.report.kind === 'state' && sameState(previous.report.state, state)) return false
+    let hold = previous?.hold ?? { fromMs: nowMs, untilMs: nowMs + holdMs }
+    if (hold.untilMs > nowMs)
+      hold = { ...hold, untilMs: Math.max(hold.untilMs, hold.fromMs + holdMs) }
+    this.#put(state.unit, { kind: 'state', state }, nowMs, hold)
+    return hold.untilMs <= nowMs
+  }
+
+  /** Reports that nothing of the unit is left on this machine. Returns true if the report changed. */
+  setGone(unit: string, nowMs: number): boolean {
+    if (this.#entries.get(unit)?.report.kind === 'gone') return false
+    this.#put(unit, { kind: 'gone', unit }, nowMs, { fromMs: nowMs, untilMs: nowMs })
+    return true
+  }
+
+  get states(): UnitStateRecord[] {
+    return [...this.#entries.values()].flatMap(({ report }) =>
+      report.kind === 'state' ? [report.state] : [],
+    )
+  }
+
+  /**
+   * The reports for one heartbeat, beginning with the oldest. Pass `versions` to `markAcknowledged` once the
+   * heartbeat is acknowledged.
+   */
+  reportsToSend(nowMs: number): {
+    reports: readonly UnitReport[]
+    versions: ReadonlyMap<string, number>
+  } {
+    if (nowMs - this.#resentAllAtMs >= resendAllEveryMs) this.resendAll(nowMs)
+    const reports: UnitReport[] = []
+    const versions = new Map<string, number>()
+    for (const [unit, { report, version, hold }] of this.#entries) {
+      if (reports.length >= maxStatesPerHeartbeat) break
+      if (this.#acknowledged.get(unit) === version || nowMs < hold.untilMs) continue
+      reports.push(report)
+      versions.set(unit, version)
+    }
+    return { reports, versions }
+  }
+
+  markAcknowledged(versions: ReadonlyMap<string, number>): void {
+    for (const [unit, version] of versions) {
+      if (this.#entries.has(unit)) this.#acknowledged.set(unit, version)
+    }
+  }
+
+  resendAll(nowMs: number): void {
+    this.#resentAllAtMs = nowMs
+    for (const [unit, { report, sinceMs }] of this.#entries) {
+      if (report.kind !== 'gone') continue
+      if (nowMs - sinceMs >= rememberGoneMs && this.#acknowledged.has(unit))
+        this.#entries.delete(unit)
+    }
+    this.#acknowledged.clear()
+  }
+
+  #put(unit: string, report: UnitReport, nowMs: number, hold: Hold): void {
+    this.#version += 1
+    this.#entries.delete(unit)
+    this.#entries.set(unit, { report, version: this.#version, sinceMs: nowMs, hold })
+    this.#acknowledged.delete(unit)
+    if (this.#entries.size <= goneMax) return
+    const goneEntries = [...this.#entries].filter(([, entry]) => entry.report.kind === 'gone')
+    for (const [oldest] of goneEntries.slice(0, Math.max(0, goneEntries.length - goneMax))) {
+      this.#entries.delete(oldest)
+    }
+  }
+}
+
+function sameState(a: UnitStateRecord, b: UnitStateRecord): boolean {
+  const keys = Object.keys({ ...a, ...b }) as (keyof UnitStateRecord)[]
+  // Only `addresses` is not a plain value.
+  return keys.every((key) => a[key] === b[key] || (key === 'addresses' && sameJson(a[key], b[key])))
+}

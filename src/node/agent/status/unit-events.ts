@@ -1,0 +1,209 @@
+/**
+ * Creates events about the units on this machine, for example when a health check fails, when a container
+ * runs out of memory, or when an image cannot be pulled.
+ */
+import type { UnitName } from '../../../base/ids.ts'
+import { listNames } from '../../../base/text/text.ts'
+import { outOfMemoryText, isFailedPull } from '../../../core/reconcile/restart.ts'
+import type { UnitHistory } from '../../../core/reconcile/types.ts'
+import type { EventRecord, UnitStateRecord } from '../../../core/records/schemas.ts'
+import type { ContainerFacts } from '../../../ports/engine/containers.ts'
+
+/**
+ * Minimum time between two events of one kind about one unit. Without it, a health check that flaps or a unit
+ * that fails in a loop would cause an event each time.
+ */
+const eventEveryMs = 600_000
+
+/**
+ * A container that has run for longer than this is not new: the agent was restarted, and warned about the
+ * container's volumes before that.
+ */
+const newContainerMs = 60_000
+
+export type UnitEvent = Pick<EventRecord, 'kind' | 'severity' | 'message' | 'unit' | 'machine'>
+
+export class UnitEvents {
+  readonly #machineName: string
+  /** The time of the last event by kind and unit. Forgotten after `eventEveryMs`. */
+  readonly #reportedAtMs = new Map<string, number>()
+  /** Keyed by unit: the id of the container whose OOM kill was already reported. */
+  readonly #outOfMemory = new Map<string, string>()
+  /** Units whose image could not be pulled, until they have started. */
+  readonly #withoutImage = new Set<string>()
+
+  constructor(machineName: string) {
+    this.#machineName = machineName
+  }
+
+  /** The events that a change of a unit's state causes. `nowMs` is monotonic. */
+  stateChanged(
+    before: UnitStateRecord | undefined,
+    state: UnitStateRecord,
+    history: UnitHistory | undefined,
+    nowMs: number,
+  ): readonly UnitEvent[] {
+    const lastResult = history?.lastRun?.result
+    const ranOutOfMemory = lastResult?.kind === 'exited' && lastResult.outOfMemory !== undefined
+    return [
+      ...this.#healthChanged(before, state, nowMs),
+      ...this.#imageFailed(state, history, nowMs),
+      ...this.#failed(before, state, nowMs),
+      ...(ranOutOfMemory
+        ? this.outOfMemory(state, lastResult.containerId, lastResult.outOfMemory?.limitBytes, nowMs)
+        : []),
+    ]
+  }
+
+  /** The event after the kernel killed a process of the unit's container. It is emitted once per container. */
+  outOfMemory(
+    { unit, machine }: Pick<UnitStateRecord, 'unit' | 'machine'>,
+    containerId: string,
+    limitBytes: number | undefined,
+    nowMs: number,
+  ): readonly UnitEvent[] {
+    if (this.#outOfMemory.get(unit) === containerId) return []
+    this.#outOfMemory.set(unit, containerId)
+    const message = `${unit} ran out of memory on ${this.#machineName}: one of its processes was ${outOfMemoryText(limitBytes)}`
+    const event = {
+      kind: 'unit.out-of-memory',
+      severity: 'warning',
+      message,
+      unit,
+      machine,
+    } as const
+    return this.#unlessRecent(event, nowMs)
+  }
+
+  /**
+   * Warns about an anonymous volume, for the first container of a placement only. Images declare such
+   * volumes for data that is worth keeping. `docker restart` keeps the data, but a unit that is started again
+   * gets a new container with an empty volume.
+   */
+  anonymousVolumeEvents(
+    { unit, machine, restarts }: Pick<UnitStateRecord, 'unit' | 'machine' | 'restarts'>,
+    { anonymousVolumePaths: [path] = [], startedAtMs = 0 }: ContainerFacts,
+    now: { readonly wallMs: number; readonly monotonicMs: number },
+    keepsVolumes = false,
+  ): readonly UnitEvent[] {
+    if (path === undefined || restarts > 0 || now.wallMs - startedAtMs > newContainerMs) return []
+    const when = keepsVolumes ? 'when it moves to another machine' : 'each time it starts again'
+    const message =
+      `${unit} loses its data in ${path} ${when}, because the volume there has no name. ` +
+      `Next: name the volume with -v NAME:${path}${keepsVolumes ? ', or under "volumes" in the Compose file' : ''}`
+    const event = {
+      kind: 'unit.anonymous-volume',
+      severity: 'warning',
+      message,
+      unit,
+      machine,
+    } as const
+    return this.#unlessRecent(event, now.monotonicMs)
+  }
+
+  /**
+   * Warns about a unit whose file this release would refuse. It started because an earlier release had
+   * accepted the file.
+   */
+  outdatedFileEvents(
+    { unit, machine }: Pick<UnitStateRecord, 'unit' | 'machine'>,
+    reasons: readonly string[],
+    nowMs: number,
+  ): readonly UnitEvent[] {
+    if (reasons.length === 0) return []
+    const message =
+      `the file of ${unit} is no longer valid, and the unit started on ${this.#machineName} only because an earlier release accepted it: ` +
+      `${listNames(reasons, '; ')}. Next: correct the file and submit it with --replace`
+    const event = {
+      kind: 'unit.outdated-file',
+      severity: 'warning',
+      message,
+      unit,
+      machine,
+    } as const
+    return this.#unlessRecent(event, nowMs)
+  }
+
+  /** Forgets all units except `units`. */
+  keepOnly(units: Pick<ReadonlyMap<UnitName, unknown>, 'has'>): void {
+    for (const unit of this.#outOfMemory.keys()) {
+      if (!units.has(unit as UnitName)) this.#outOfMemory.delete(unit)
+    }
+    for (const unit of this.#withoutImage) {
+      if (!units.has(unit as UnitName)) this.#withoutImage.delete(unit)
+    }
+  }
+
+  #imageFailed(
+    { unit, machine, active }: UnitStateRecord,
+    history: UnitHistory | undefined,
+    nowMs: number,
+  ): readonly UnitEvent[] {
+    if (active !== 'activating') this.#withoutImage.delete(unit)
+    const lastResult = history?.lastRun?.result
+    if (lastResult === undefined || !isFailedPull(lastResult) || this.#withoutImage.has(unit))
+      return []
+    this.#withoutImage.add(unit)
+    const message = `${this.#machineName} could not pull the image of ${unit}, and tries again. For the reason, run "jangada status ${unit}"`
+    const event = {
+      kind: 'unit.image-pull-failed',
+      severity: 'warning',
+      message,
+      unit,
+      machine,
+    } as const
+    return this.#unlessRecent(event, nowMs)
+  }
+
+  /**
+   * The event for a unit that failed and is not started again. It omits the unit's output, because more users
+   * may read events than the unit's status, which quotes the output.
+   */
+  #failed(
+    before: UnitStateRecord | undefined,
+    { unit, machine, active }: UnitStateRecord,
+    nowMs: number,
+  ): readonly UnitEvent[] {
+    if (before === undefined || before.active === 'failed' || active !== 'failed') return []
+    const message = `${unit} failed on ${this.#machineName} and does not start again. For the reason, run "jangada status ${unit}"`
+    const event = { kind: 'unit.failed', severity: 'warning', message, unit, machine } as const
+    return this.#unlessRecent(event, nowMs)
+  }
+
+  #healthChanged(
+    before: UnitStateRecord | undefined,
+    { unit, machine, health, active }: UnitStateRecord,
+    nowMs: number,
+  ): readonly UnitEvent[] {
+    const subject = { unit, machine }
+    if (health === 'unhealthy' && before?.health !== 'unhealthy') {
+      const effect =
+        active === 'deactivating'
+          ? `is replaced. For its output, run "jangada logs --previous ${unit}"`
+          : `keeps running. For the output, run "jangada status ${unit}"`
+      const message = `${unit} is unhealthy on ${this.#machineName}: its health check fails, and its container ${effect}`
+      return this.#unlessRecent(
+        { kind: 'unit.unhealthy', severity: 'warning', message, ...subject },
+        nowMs,
+      )
+    }
+    if (health === 'healthy' && before?.health === 'unhealthy') {
+      const message = `${unit} is healthy again on ${this.#machineName}`
+      return this.#unlessRecent(
+        { kind: 'unit.healthy', severity: 'info', message, ...subject },
+        nowMs,
+      )
+    }
+    return []
+  }
+
+  #unlessRecent(event: UnitEvent, nowMs: number): readonly UnitEvent[] {
+    for (const [key, atMs] of this.#reportedAtMs) {
+      if (nowMs - atMs >= eventEveryMs) this.#reportedAtMs.delete(key)
+    }
+    const key = `${event.kind} ${event.unit}`
+    if (this.#reportedAtMs.has(key)) return []
+    this.#reportedAtMs.set(key, nowMs)
+    return [event]
+  }
+}

@@ -1,0 +1,47 @@
+/** Builds the state that a machine reports for one unit. */
+import type { MachineId, UnitName } from '../../../base/ids.ts'
+import type { DesiredUnit, UnitState, UnitHistory } from '../../../core/reconcile/types.ts'
+import { textMax, type UnitStateRecord } from '../../../core/records/schemas.ts'
+import { containerAddressesMax } from '../../../core/records/service-schemas.ts'
+
+export interface StateContext {
+  readonly machine: MachineId
+  readonly history: UnitHistory | undefined
+  readonly placed: DesiredUnit | undefined
+  /** The state that was reported last. */
+  readonly lastReported: UnitStateRecord | undefined
+  readonly bootId: string
+  readonly wallMs: number
+}
+
+export function stateOf(
+  unit: UnitName,
+  unitState: UnitState,
+  { machine, history, placed, lastReported, bootId, wallMs }: StateContext,
+): UnitStateRecord {
+  const isSameState =
+    lastReported?.active === unitState.active &&
+    lastReported.sub === unitState.sub &&
+    lastReported.containerId === unitState.containerId
+  // A container keeps running, and keeps its address, while its engine does not answer.
+  const isUnknown = unitState.active === 'unknown' && unitState.containerId !== ''
+  const addresses = (isUnknown ? lastReported : unitState)?.addresses?.slice(
+    0,
+    containerAddressesMax,
+  )
+  return {
+    v: 1,
+    unit,
+    machine,
+    generation: history?.generation ?? placed?.generation ?? lastReported?.generation ?? 0,
+    hash: history?.hash ?? placed?.hash ?? lastReported?.hash ?? '',
+    ...unitState,
+    image: unitState.image.slice(0, textMax),
+    message: unitState.message.slice(0, textMax),
+    // With `RemainAfterExit=`, a unit stays `active (exited)` until the machine's next boot. So the report
+    // includes the id of the boot during which the unit exited.
+    ...(unitState.sub === 'exited' && { bootId }),
+    ...(addresses && { addresses, bootId }),
+    sinceMs: isSameState ? lastReported.sinceMs : wallMs,
+  }
+}

@@ -1,0 +1,239 @@
+/**
+ * Remembers on which file systems units have data. A unit does not start while such a file system is missing
+ * under one of its paths. `guard.ts` does the same for volumes.
+ *
+ * `data-mounts.json` in the state directory contains the mount points. Without that file no mount point is
+ * known, and no unit waits.
+ */
+import * as Type from 'typebox'
+import { fromUtf8, utf8 } from '../../../base/encoding/bytes.ts'
+import type { ContainerSpec } from '../../../base/units/container-spec.ts'
+import { describeError } from '../../../base/errors.ts'
+import type { UnitName } from '../../../base/ids.ts'
+import { templateOfJob } from '../../../base/units/jobs.ts'
+import {
+  abandonMountHint,
+  missingMountOf,
+  mountPointOf,
+  mountPointsBelow,
+} from '../../../core/conditions/mount-missing.ts'
+import { jobOf } from '../../../core/reconcile/labels.ts'
+import { dataPathsOf } from '../../../core/units/data-paths.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import { type Disk, replaceFile } from '../../../ports/files/disk.ts'
+import type { Host } from '../../../ports/host/host.ts'
+import type { Log } from '../../../ports/log.ts'
+import { checker } from '../../replica/wire-schemas.ts'
+
+const file = 'data-mounts.json'
+/** Exceeds the number of units on any machine. Beyond this number, the units that started longest ago are forgotten. */
+const unitsMax = 1024
+/** Jobs are counted separately, because each scheduled run has a new name and would push out a unit that is stopped. */
+const jobsMax = 256
+/** Exceeds the number of file systems that any unit uses. */
+const mountPointsMax = 64
+const checkEveryMs = 2_000
+
+const checkFile = checker(
+  Type.Object({
+    v: Type.Literal(1),
+    units: Type.Array(
+      Type.Object({
+        unit: Type.String({ maxLength: 256 }),
+        mountPoints: Type.Array(Type.String({ maxLength: 4096 }), { maxItems: mountPointsMax }),
+      }),
+      { maxItems: unitsMax + jobsMax },
+    ),
+  }),
+)
+
+export interface LocalUnit {
+  readonly unit: UnitName
+  /** Undefined unless the unit is an instance of a job. */
+  readonly job: string | undefined
+}
+
+/** The instances of a job share one entry of the file. Otherwise its rows would push out the entries of all other units. */
+const entryOf = ({ unit, job }: LocalUnit): string =>
+  job === undefined ? unit : templateOfJob(job)
+const isShared = (entry: string): boolean => entry.endsWith(templateOfJob(''))
+
+export interface RunningUnit extends LocalUnit {
+  /** Host paths that are mounted into the unit's container. */
+  readonly hostPaths: readonly string[]
+}
+
+/** Mount points by unit. Units and jobs are each in the order of their latest starts. The list of a unit may be empty. */
+type MountPointsByUnit = ReadonlyMap<string, readonly string[]>
+
+export interface DataMountsOptions {
+  readonly disk: Disk
+  readonly host: Pick<Host, 'mountPoints'>
+  readonly clock: Clock
+  readonly log: Log
+  readonly placedUnits: () => readonly LocalUnit[]
+  readonly runningUnits: () => readonly RunningUnit[]
+  /** Where the engine keeps its data; undefined before it has answered. */
+  readonly enginePath: () => string | undefined
+}
+
+export class DataMounts {
+  readonly #options: DataMountsOptions
+  /** The mount point that each unit waits for. */
+  readonly #awaitedMounts = new Map<UnitName, string>()
+  /**
+   * The latest write of the file. Units start concurrently, so each write waits for the one before it and
+   * builds on its result.
+   */
+  #lastWrite: Promise<void> = Promise.resolve()
+
+  constructor(options: DataMountsOptions) {
+    this.#options = options
+  }
+
+  /** File systems that are not mounted, although units on this machine have data on them or wait for them. */
+  async missingMounts(): Promise<readonly string[]> {
+    const { host, placedUnits } = this.#options
+    const mounted = await host.mountPoints()
+    if (mounted === undefined) return []
+    await this.#rememberRunning(mounted)
+    const recorded = await this.#read()
+    const points = [
+      ...placedUnits().flatMap((each) => recorded.get(entryOf(each)) ?? []),
+      ...this.#awaitedMounts.values(),
+    ]
+    return [...new Set(points)].filter((point) => !mounted.includes(point)).toSorted()
+  }
+
+  /**
+   * Adds running units that are not in the file: the file was removed, or they started under an older
+   * release. For all other units, only the file systems that were mounted when the unit started are recorded, because
+   * a later mount below the unit's paths may be temporary.
+   */
+  async #rememberRunning(mounted: readonly string[]): Promise<void> {
+    const recorded = await this.#read()
+    const newUnits = this.#options
+      .runningUnits()
+      .filter((each) => !recorded.has(entryOf(each)))
+      .map((each) => [entryOf(each), this.#mountPointsOf(each.hostPaths, mounted)] as const)
+    if (newUnits.length > 0) await this.#remember(new Map(newUnits), mounted)
+  }
+
+  /**
+   * The mount points on which a container with these paths has data. The container's own files and its
+   * volumes are in the engine's directory.
+   */
+  #mountPointsOf(paths: readonly string[], mounted: readonly string[]): string[] {
+    const engineData = this.#options.enginePath() ?? '/'
+    const mountsAbove = [...paths, engineData].flatMap((path) => mountPointOf(path, mounted) ?? [])
+    const mountsBelow = paths.flatMap((path) => mountPointsBelow(path, mounted))
+    // Leave out mounts below the engine's data: some storage drivers mount a file system for each container.
+    return [...mountsAbove, ...mountsBelow.filter((point) => !point.startsWith(`${engineData}/`))]
+  }
+
+  /**
+   * Waits until all file systems with data of the unit's container are mounted, then remembers them. A mount
+   * point at one of this unit's paths counts even if it was recorded for another unit, because this unit may
+   * have had another name before. Rejects when `signal` aborts.
+   */
+  async waitUntilMounted(
+    unit: UnitName,
+    { HostConfig = {}, Labels: labels = {} }: ContainerSpec,
+    report: (message: string) => void,
+    signal: AbortSignal,
+  ): Promise<void> {
+    try {
+      await this.#waitForMounts(
+        { unit, job: jobOf({ labels }) },
+        dataPathsOf(HostConfig),
+        report,
+        signal,
+      )
+    } finally {
+      this.#awaitedMounts.delete(unit)
+    }
+  }
+
+  async #waitForMounts(
+    local: LocalUnit,
+    paths: readonly string[],
+    report: (message: string) => void,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { clock, host } = this.#options
+    while (!signal.aborted) {
+      const mounted = await host.mountPoints()
+      if (mounted === undefined) return
+      const recorded = [...(await this.#read()).values()].flat()
+      const missingMount = paths
+        .map((path) => missingMountOf(path, recorded, mounted))
+        .find((point) => point !== undefined)
+      if (missingMount === undefined) {
+        return this.#remember(
+          new Map([[entryOf(local), this.#mountPointsOf(paths, mounted)]]),
+          mounted,
+        )
+      }
+      report(
+        `waits until ${missingMount} is mounted, because its data is there. Next: mount it; ${abandonMountHint(missingMount)}`,
+      )
+      this.#awaitedMounts.set(local.unit, missingMount)
+      await sleep(clock, checkEveryMs, signal)
+    }
+    signal.throwIfAborted()
+  }
+
+  #remember(found: MountPointsByUnit, mounted: readonly string[]): Promise<void> {
+    this.#lastWrite = this.#lastWrite.then(() => this.#write(found, mounted))
+    return this.#lastWrite
+  }
+
+  /**
+   * Adds these mount points to the file. Recorded mount points that are not mounted at the moment stay in it.
+   * Never rejects: a unit starts even if the file cannot be written.
+   */
+  async #write(found: MountPointsByUnit, mounted: readonly string[]): Promise<void> {
+    const recorded = await this.#read()
+    const changed = [...found].flatMap(([unit, points]) => {
+      const oldPoints = recorded.get(unit)
+      const kept = (oldPoints ?? []).filter((point) => isShared(unit) || !mounted.includes(point))
+      const newPoints = [...new Set([...points, ...kept])].slice(0, mountPointsMax).toSorted()
+      return oldPoints?.join('\n') === newPoints.join('\n') ? [] : [[unit, newPoints] as const]
+    })
+    if (changed.length === 0) return
+    const others = [...recorded].filter(([unit]) => !changed.some(([each]) => each === unit))
+    const all = [...others, ...changed].map(([unit, mountPoints]) => ({ unit, mountPoints }))
+    const units = [
+      ...all.filter(({ unit }) => !isShared(unit)).slice(-unitsMax),
+      ...all.filter(({ unit }) => isShared(unit)).slice(-jobsMax),
+    ]
+    try {
+      await replaceFile(this.#options.disk, file, utf8(JSON.stringify({ v: 1, units })))
+    } catch (error) {
+      this.#options.log.warn(
+        'cannot write data-mounts.json, which lists the mounts with data of units',
+        {
+          units: changed.map(([unit]) => unit).join(' '),
+          cause: describeError(error),
+        },
+      )
+    }
+  }
+
+  async #read(): Promise<MountPointsByUnit> {
+    const { disk, log } = this.#options
+    try {
+      if (!(await disk.exists(file))) return new Map()
+      const { units } = checkFile(JSON.parse(fromUtf8(await disk.readFile(file))))
+      // To abandon a disk, an operator replaces its mount point with `/`.
+      return new Map(
+        units.map(({ unit, mountPoints }) => [unit, mountPoints.filter((point) => point !== '/')]),
+      )
+    } catch (error) {
+      log.warn('cannot read data-mounts.json, which lists the mounts with data of units', {
+        cause: describeError(error),
+      })
+      return new Map()
+    }
+  }
+}

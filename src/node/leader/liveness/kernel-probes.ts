@@ -1,0 +1,169 @@
+/**
+ * Distinguishes a slow machine from a dead one. While a machine's heartbeats are missing, this leader and
+ * two more voters open TCP connections to it. A running kernel responds no matter how busy the machine is. A
+ * machine without power or network does not.
+ */
+import { describeError } from '../../../base/errors.ts'
+import { type MachineId, machineId } from '../../../base/ids.ts'
+import type { HeartbeatTable } from '../../../core/liveness/heartbeat-table.ts'
+import type { BootIdentities } from '../../../core/liveness/boot-identities.ts'
+import { PastSilences } from '../../../core/liveness/past-silences.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { checkProbe, maxProbedMachines } from '../../replica/heartbeat-messages.ts'
+import { type PeerConnections, kernelProbeTimeoutMs } from '../../wire/peer-connections.ts'
+import type { ControllerContext, LeaderTerm } from '../context.ts'
+
+/**
+ * The number of voters that probe in addition to the leader. They keep a partition between the leader and a
+ * machine from being mistaken for a power failure.
+ */
+const probingVotersMax = 2
+/** How long to wait for a voter: the duration of its probe, plus the round trip. */
+const voterResponseMs = kernelProbeTimeoutMs + 50
+
+/** A machine that is silent for longer than this counts as switched off or disconnected, not as paused. */
+const pauseMsMax = 600_000
+
+export interface KernelProbesOptions {
+  readonly context: ControllerContext
+  readonly leaderTerm: LeaderTerm
+  readonly connections: () => PeerConnections
+  readonly table: HeartbeatTable
+  readonly bootIdentities: BootIdentities
+}
+
+interface Probe {
+  readonly beganMs: number
+  /**
+   * Whether the kernel responded to this leader or to any of the probing voters. Undefined when the silence
+   * proves nothing, because this leader has never reached the machine.
+   */
+  readonly responded: boolean | undefined
+  /**
+   * The time of the machine's last heartbeat before the probe, and the boot id of its kernel at that time.
+   */
+  readonly lastHeartbeatMs: number | undefined
+  readonly bootId: string | undefined
+}
+
+/** Invariant: only one round of probes runs at a time, with at most `maxProbedMachines` machines. */
+export class KernelProbes {
+  readonly #options: KernelProbesOptions
+  /** The last finished probe of each machine that has sent no heartbeat since. */
+  readonly #probes = new Map<MachineId, Probe>()
+  readonly #pauses = new PastSilences()
+  readonly #agentSilences = new PastSilences()
+  #isProbing = false
+
+  constructor(options: KernelProbesOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Starts the next round of probes, unless one is running. `silent`: all machines whose heartbeats are
+   * missing.
+   */
+  probe(silent: ReadonlySet<MachineId>): void {
+    for (const [machine, probe] of this.#probes) this.#recordSilence(machine, probe)
+    if (this.#isProbing || silent.size === 0) return
+    // Machines that were probed longest ago come first.
+    const beganMs = (machine: MachineId): number => this.#probes.get(machine)?.beganMs ?? -Infinity
+    const next = [...silent].toSorted((a, b) => beganMs(a) - beganMs(b)).slice(0, maxProbedMachines)
+    this.#isProbing = true
+    void this.#runRound(next, silent)
+      .catch((error: unknown) => {
+        this.#options.context.log.debug('cannot send a probe', { cause: describeError(error) })
+      })
+      .finally(() => {
+        this.#isProbing = false
+      })
+  }
+
+  /** Whether the last probe that began after `sinceMs` got a response; undefined if that is not known. */
+  didRespond(machine: MachineId, sinceMs = -Infinity): boolean | undefined {
+    const probe = this.#probes.get(machine)
+    return probe !== undefined && probe.beganMs > sinceMs ? probe.responded : undefined
+  }
+
+  /** The longest recent pause of the whole machine, kernel included, in milliseconds; 0 for none. */
+  pauseMs(machine: MachineId): number {
+    return this.#pauses.longestMs(machine, this.#options.context.clock.monotonicMs())
+  }
+
+  /** The longest recent silence of the agent while its kernel was responding, in milliseconds; 0 for none. */
+  agentSilenceMs(machine: MachineId): number {
+    return this.#agentSilences.longestMs(machine, this.#options.context.clock.monotonicMs())
+  }
+
+  /**
+   * Records how long a machine was silent, once its heartbeats have resumed without a reboot. If the probe
+   * got no response, the whole machine was paused or partitioned. Otherwise only its agent was slow.
+   */
+  #recordSilence(machine: MachineId, { beganMs, responded, lastHeartbeatMs, bootId }: Probe): void {
+    const { context, table, bootIdentities } = this.#options
+    const backAtMs = table.lastHeartbeatMs(machine) ?? -Infinity
+    const isTooOld = context.clock.monotonicMs() - beganMs > pauseMsMax
+    if (backAtMs > beganMs || isTooOld) this.#probes.delete(machine)
+    if (backAtMs <= beganMs) return
+    const isRestarted = bootIdentities.get(machine)?.bootId !== bootId
+    if (responded === undefined || isRestarted || lastHeartbeatMs === undefined) return
+    const silences = responded ? this.#agentSilences : this.#pauses
+    silences.add(machine, backAtMs - lastHeartbeatMs, backAtMs)
+  }
+
+  async #runRound(machines: readonly MachineId[], silent: ReadonlySet<MachineId>): Promise<void> {
+    const { context, connections, table, bootIdentities } = this.#options
+    const beganMs = context.clock.monotonicMs()
+    const beforeProbe = machines.map((machine) => ({
+      lastHeartbeatMs: table.lastHeartbeatMs(machine),
+      bootId: bootIdentities.get(machine)?.bootId,
+    }))
+    const voterRequests = this.#otherVoters()
+      .filter((machine) => !silent.has(machine))
+      .slice(0, probingVotersMax)
+      .map((voter) => this.#askVoter(voter, machines))
+    const [ownResults, ...results] = await Promise.all([
+      Promise.all(machines.map((machine) => connections().probeKernel(machine))),
+      ...voterRequests,
+    ])
+    const reachedByVoters = new Set(results.flat())
+    for (const [at, machine] of machines.entries()) {
+      const { lastHeartbeatMs, bootId } = beforeProbe[at] ?? {}
+      const responded = reachedByVoters.has(machine) ? true : ownResults[at]
+      this.#probes.set(machine, { beganMs, responded, lastHeartbeatMs, bootId })
+    }
+  }
+
+  #otherVoters(): readonly MachineId[] {
+    const { store } = this.#options.context
+    const { voters } = store.member.status().config
+    return store
+      .knownMembers()
+      .filter(({ id }) => id !== store.member.id && voters.includes(id))
+      .map((known) => machineId(known.machineId))
+  }
+
+  /**
+   * Asks `voter` to probe `machines`, and returns those that responded. Empty if the voter does not report in
+   * time.
+   */
+  #askVoter(voter: MachineId, machines: readonly MachineId[]): Promise<readonly string[]> {
+    const { context, leaderTerm, connections } = this.#options
+    const request = async (): Promise<readonly string[]> => {
+      try {
+        const calls = await connections().callStreamTo(voter)
+        return checkProbe(await calls.call('heartbeat.probe', { machines }, voterResponseMs))
+          .machines
+      } catch (error) {
+        context.log.debug('a voter did not answer the request to probe machines', {
+          cause: describeError(error),
+        })
+        return []
+      }
+    }
+    return Promise.race([
+      request(),
+      sleep(context.clock, voterResponseMs, leaderTerm.signal).then(() => []),
+    ])
+  }
+}

@@ -1,0 +1,419 @@
+/**
+ * The leader's liveness controller: acknowledges heartbeats, and declares machines lost. `core/liveness`
+ * decides; this file receives the heartbeats, waits for the quorum and writes.
+ */
+import { describeError } from '../../../base/errors.ts'
+import { isMachineId, type MachineId, machineId } from '../../../base/ids.ts'
+import { machineArgument } from '../../../base/machines/argument.ts'
+import { deadlines, fencingWaitMs } from '../../../core/liveness/deadlines.ts'
+import { decideLost, type MachineLiveness } from '../../../core/liveness/decide.ts'
+import type { BootIdentities } from '../../../core/liveness/boot-identities.ts'
+import {
+  isEarlier,
+  type HeartbeatAge,
+  type HeartbeatPosition,
+  type HeartbeatTable,
+} from '../../../core/liveness/heartbeat-table.ts'
+import { machines } from '../../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../../core/records/schemas.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
+import { unchanged } from '../../cluster-state/record-access.ts'
+import type { RecordView } from '../../cluster-state/record-view.ts'
+import {
+  checkTable,
+  toBootIdentity,
+  heartbeatStatus,
+  type RelayResponse,
+  type RelayedHeartbeat,
+  type UnitReport,
+  type Verdict,
+} from '../../replica/heartbeat-messages.ts'
+import type { PeerConnections } from '../../wire/peer-connections.ts'
+import { assertStillLeading, type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+import { SilentAgentRecorder } from './silent-agent-recorder.ts'
+import { StallWatch } from './stall-watch.ts'
+import { KernelProbes } from './kernel-probes.ts'
+
+/**
+ * How long a member may take to send its heartbeat table. A table is still merged if it arrives after
+ * `tablesWaitMs`.
+ */
+const tableTimeoutMs = 250
+/**
+ * How long a new leader waits for the heartbeat tables of the other members before it declares any machine
+ * lost. The previous leader is often dead and never sends one. If a slow voter's table is missing, a machine may
+ * wrongly look silent, but it is probed before it is declared lost.
+ */
+const tablesWaitMs = 100
+/** Exceeds the time that a relayed heartbeat takes to reach the leader; see `reportedMember`. */
+const memberReportMs = 2500
+/**
+ * Exceeds the time that a quorum takes to reconfirm the leader, even on a slow cluster. A leader that had
+ * to wait longer was cut off, and the heartbeats that it missed meanwhile prove nothing about the other
+ * machines.
+ */
+const quorumConfirmMsMax = 500
+/** The longest pause between two checks, because clocks and records may have changed meanwhile. */
+const checkEveryMsMax = 200
+/** The longest pause while machines are probed, because the result of a probe may show that a machine is lost. */
+const checkWhileProbingMs = 25
+
+const agentHangsText =
+  '. Its operating system still answers, so the agent has stopped or hangs. Next: run "systemctl status jangada" on that machine'
+
+export interface LivenessOptions {
+  readonly context: ControllerContext
+  readonly leaderTerm: LeaderTerm
+  readonly table: HeartbeatTable
+  readonly bootIdentities: BootIdentities
+  /**
+   * Called when a second machine sends heartbeats with the identity of `machine`, from the address `from`.
+   */
+  readonly onDuplicateIdentity: (machine: MachineId, from: string | undefined) => void
+  readonly connections: () => PeerConnections
+  readonly onReports: (machine: MachineId, reports: readonly UnitReport[]) => void
+  /** Called with the heartbeats of each machine, in the order in which they were sent. */
+  readonly onHeartbeat: (heartbeat: RelayedHeartbeat) => void
+}
+
+export class LivenessController {
+  readonly #options: LivenessOptions
+  readonly #machines: RecordView<MachineRecord, [string]>
+  /** Machines for which "lost" is being written: their heartbeats are no longer acknowledged. */
+  readonly #declaringLost = new Set<MachineId>()
+  /** The Raft member id that each machine reports (0 for none), and since when. */
+  readonly #reportedMembers = new Map<
+    MachineId,
+    { readonly memberId: number; readonly sinceMs: number }
+  >()
+  /**
+   * The position of the last handled heartbeat of each machine. Reports in earlier heartbeats are outdated.
+   */
+  readonly #lastPositions = new Map<MachineId, HeartbeatPosition>()
+  /**
+   * For each machine, an upper bound on the send time of the last heartbeat that this leader acknowledged.
+   */
+  readonly #acknowledgedMs = new Map<MachineId, number>()
+  readonly #stallWatch: StallWatch
+  readonly #silentAgentRecorder: SilentAgentRecorder
+  readonly #probes: KernelProbes
+  #hasTables = false
+  /**
+   * No machine is declared lost before this time, because the leader had lost its quorum and has just
+   * regained it.
+   */
+  #declareLostFromMs = -Infinity
+
+  constructor(options: LivenessOptions) {
+    this.#options = options
+    const { context, leaderTerm } = options
+    this.#stallWatch = new StallWatch(context.clock, leaderTerm.signal)
+    this.#silentAgentRecorder = new SilentAgentRecorder(options)
+    this.#probes = new KernelProbes(options)
+    this.#machines = viewOf(context, machines, leaderTerm, () => this.#machinesChanged())
+    void this.#run()
+  }
+
+  /**
+   * Returns the verdicts in the order of `heartbeats`, after a quorum has confirmed this leader once more.
+   */
+  async handleHeartbeats(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayResponse> {
+    const {
+      context,
+      leaderTerm,
+      table,
+      bootIdentities,
+      onReports,
+      onHeartbeat,
+      onDuplicateIdentity,
+    } = this.#options
+    const nowMs = context.clock.monotonicMs()
+    const unacknowledged = new Set<number>()
+    const duplicates: number[] = []
+    for (const [at, relayed] of heartbeats.entries()) {
+      const { machine, ageMs, from, heartbeat } = relayed
+      if (!isMachineId(machine)) continue
+      const atMs = nowMs - ageMs
+      const identityCheck = bootIdentities.check(machine, toBootIdentity(heartbeat, atMs, from))
+      if (identityCheck !== 'accepted') unacknowledged.add(at)
+      if (identityCheck === 'duplicate') {
+        duplicates.push(at)
+        onDuplicateIdentity(machine, from)
+        continue
+      }
+      table.record(machine, atMs, heartbeatStatus(heartbeat, atMs))
+      // A later heartbeat has arrived first. It had the same reports or newer ones: see `Reports`.
+      if (isEarlier(heartbeat.position, this.#lastPositions.get(machine))) continue
+      if (heartbeat.position !== undefined) this.#lastPositions.set(machine, heartbeat.position)
+      if (this.#reportedMembers.get(machine)?.memberId !== heartbeat.memberId) {
+        this.#reportedMembers.set(machine, { memberId: heartbeat.memberId, sinceMs: nowMs })
+      }
+      if (heartbeat.reports.length > 0) onReports(machine, heartbeat.reports)
+      onHeartbeat(relayed)
+    }
+    await context.store.member.barrier()
+    assertStillLeading(leaderTerm)
+    const verdicts = heartbeats.map(({ machine, heartbeat }, at) =>
+      unacknowledged.has(at) ? 'register' : this.#verdict(machine, heartbeat.bootId),
+    )
+    for (const [at, { machine, ageMs }] of heartbeats.entries()) {
+      if (verdicts[at] !== 'ok' || !isMachineId(machine)) continue
+      const previousMs = this.#acknowledgedMs.get(machine) ?? -Infinity
+      this.#acknowledgedMs.set(machine, Math.max(previousMs, nowMs - ageMs))
+    }
+    return {
+      term: leaderTerm.term,
+      verdicts,
+      ...(duplicates.length > 0 && { duplicates }),
+    }
+  }
+
+  /**
+   * How long until the fencer of a machine has certainly stopped a unit, if the machine's heartbeats are no
+   * longer acknowledged. An earlier leader can have acknowledged heartbeats only before this leader was
+   * elected. The deadline grows with the number of machines. This function counts every machine on record.
+   * The agent counts at most as many, so its fencer is never later.
+   */
+  msUntilFenced(machine: MachineId, graceMs: number): number {
+    const { context, leaderTerm } = this.#options
+    const acknowledgedMs = Math.max(
+      leaderTerm.electedMs,
+      this.#acknowledgedMs.get(machine) ?? -Infinity,
+    )
+    const stopMs = fencingWaitMs(deadlines(this.#machines.items.size), graceMs)
+    return acknowledgedMs + stopMs - context.clock.monotonicMs()
+  }
+
+  /**
+   * The id of the Raft member that runs on the machine according to its heartbeats; 0 for none. Undefined
+   * until the machine has reported the same id for so long that no older heartbeat can still arrive.
+   */
+  reportedMember(machine: MachineId): number | undefined {
+    const report = this.#reportedMembers.get(machine)
+    const nowMs = this.#options.context.clock.monotonicMs()
+    return report === undefined || nowMs - report.sinceMs < memberReportMs
+      ? undefined
+      : report.memberId
+  }
+
+  /** Call this when the machine has just been given a member: its earlier reports are no longer true. */
+  forgetReportedMember(machine: MachineId): void {
+    this.#reportedMembers.delete(machine)
+  }
+
+  /**
+   * `ok` if the machine's record says ready and has the boot id of the heartbeat. Otherwise `register`: the
+   * machine must register again. A record with another boot id was written before the machine restarted, or by a
+   * clone of the machine that has since stopped.
+   */
+  #verdict(machine: string, bootId: string): Verdict {
+    if (!isMachineId(machine) || this.#declaringLost.has(machine)) return 'register'
+    const record = this.#machines.get(machine)?.value
+    return record?.status === 'ready' && record.bootId === bootId ? 'ok' : 'register'
+  }
+
+  /** A registration counts as a heartbeat, whichever node has handled it. */
+  #machinesChanged(): void {
+    const nowMs = this.#options.context.clock.monotonicMs()
+    // The first list contains machines that registered before this leader was elected, so it proves nothing.
+    const isFirstList = this.#knownRevisions.size === 0
+    for (const { key, value, modRevision } of this.#machines.items.values()) {
+      if (this.#knownRevisions.get(key) === modRevision) continue
+      this.#knownRevisions.set(key, modRevision)
+      if (value.status === 'ready' && !isFirstList) {
+        this.#options.table.record(machineId(value.id), nowMs)
+      }
+    }
+  }
+  readonly #knownRevisions = new Map<string, number>()
+
+  async #run(): Promise<void> {
+    const { context, leaderTerm } = this.#options
+    await this.#collectTables()
+    while (!leaderTerm.signal.aborted) {
+      let waitMs = checkEveryMsMax
+      try {
+        waitMs = await this.#check()
+      } catch (error) {
+        if (!leaderTerm.signal.aborted) {
+          context.log.warn('cannot write that a machine is lost', { cause: describeError(error) })
+        }
+      }
+      await sleep(context.clock, waitMs, leaderTerm.signal)
+    }
+  }
+
+  /**
+   * Collects the heartbeat tables of the other members, standbys included. Without them, many machines would
+   * look lost after an election.
+   */
+  async #collectTables(): Promise<void> {
+    const { context, leaderTerm, table, connections } = this.#options
+    const { voters, outgoing, learners } = context.store.member.status().config
+    const others = context.store
+      .knownMembers()
+      .filter(({ id }) => id !== context.store.member.id)
+      .filter(({ id }) => [...voters, ...outgoing, ...learners].includes(id))
+    const requests = others.map(async ({ machineId: machine }) => {
+      try {
+        const calls = await connections().callStreamTo(machine)
+        const response = await calls.call('heartbeat.table', {}, tableTimeoutMs)
+        table.merge(readAges(response), context.clock.monotonicMs())
+      } catch (error) {
+        context.log.debug('cannot read the heartbeat table of a member', {
+          cause: describeError(error),
+        })
+      }
+    })
+    await Promise.race([
+      Promise.all(requests),
+      sleep(context.clock, tablesWaitMs, leaderTerm.signal),
+    ])
+    this.#hasTables = true
+  }
+
+  /** Looks for lost machines. Returns the time until the next check, in milliseconds. */
+  async #check(): Promise<number> {
+    const { context, leaderTerm, table } = this.#options
+    if (!this.#hasTables || this.#machines.revision === undefined) return 10
+    const ready = this.#machines.values.filter(({ status }) => status === 'ready')
+    const limits = deadlines(ready.length)
+    const { probeMs, lostMs } = limits
+    const unreliableForMs = this.#stallWatch.unreliableForMs(lostMs)
+    if (unreliableForMs > 0) return unreliableForMs
+    const nowMs = context.clock.monotonicMs()
+    if (nowMs < this.#declareLostFromMs) return this.#declareLostFromMs - nowMs
+    this.#silentAgentRecorder.check(this.#machines)
+    const candidates = ready.map(({ id }) => this.#livenessOf(machineId(id)))
+    // A machine that has announced a silence is not probed until the silence is over.
+    const probed = candidates
+      .filter(({ lastHeartbeatMs = -Infinity }) => lastHeartbeatMs + probeMs <= nowMs)
+      .filter(({ silentUntilMs }) => silentUntilMs <= nowMs)
+    this.#probes.probe(new Set(probed.map(({ id }) => id)))
+    const decision = decideLost({
+      nowMs,
+      electedMs: leaderTerm.electedMs,
+      deadlines: limits,
+      machines: candidates,
+    })
+    if (decision.postponed.length > 0) {
+      context.log.warn('many machines look lost after an election; waiting for their heartbeats', {
+        machines: decision.postponed.length,
+      })
+    }
+    if (decision.lost.length > 0) {
+      if (!(await this.#hasQuorum(lostMs))) return checkEveryMsMax
+      // A machine that sent a heartbeat during that wait is alive.
+      const silent = decision.lost.filter((id) => (table.lastHeartbeatMs(id) ?? -Infinity) <= nowMs)
+      await Promise.all(silent.map((id) => this.#declareLost(id, nowMs)))
+    }
+    const { nextCheckMs } = decision
+    const untilMs = nextCheckMs === undefined ? checkEveryMsMax : nextCheckMs - nowMs
+    const longestMs = probed.length === 0 ? checkEveryMsMax : checkWhileProbingMs
+    return Math.max(1, Math.min(longestMs, untilMs))
+  }
+
+  #livenessOf(id: MachineId): MachineLiveness {
+    const { table } = this.#options
+    const lastHeartbeatMs = table.lastHeartbeatMs(id)
+    const isProbeUnanswered = this.#probes.didRespond(id, lastHeartbeatMs) === false
+    return {
+      id,
+      lastHeartbeatMs,
+      silentUntilMs: table.silentUntilMs(id),
+      isProbeUnanswered,
+      pauseMs: this.#probes.pauseMs(id),
+      agentSilenceMs: this.#probes.agentSilenceMs(id),
+    }
+  }
+
+  /**
+   * Whether a quorum still follows this leader. A leader that is cut off finds the other machines silent
+   * before it notices that it has lost its quorum. If it declared them lost then, the write would wait in its
+   * log and take effect once it leads again.
+   */
+  async #hasQuorum(lostMs: number): Promise<boolean> {
+    const { clock, store } = this.#options.context
+    const startedMs = clock.monotonicMs()
+    await store.member.barrier()
+    assertStillLeading(this.#options.leaderTerm)
+    const nowMs = clock.monotonicMs()
+    if (nowMs - startedMs <= quorumConfirmMsMax) return true
+    this.#declareLostFromMs = nowMs + lostMs
+    return false
+  }
+
+  async #declareLost(id: MachineId, nowMs: number): Promise<void> {
+    const { context, leaderTerm, table } = this.#options
+    const stored = this.#machines.get(id)
+    if (stored === undefined || this.#declaringLost.has(id)) return
+    const lastHeartbeatMs = table.lastHeartbeatMs(id)
+    const silentMs = Math.round(nowMs - (lastHeartbeatMs ?? leaderTerm.electedMs))
+    this.#declaringLost.add(id)
+    try {
+      const { power, ...machine } = stored.value
+      // Missing heartbeats are expected only after the shutdown was recorded. Before that, the machine is lost.
+      const isOff = power?.state === 'off'
+      const record = {
+        ...(isOff ? stored.value : machine),
+        status: 'lost' as const,
+        statusSinceMs: context.clock.wallMs(),
+      }
+      const isReachable = this.#probes.didRespond(id, lastHeartbeatMs)
+      const event = isOff ? offEvent(machine) : lostEvent(machine, silentMs, isReachable)
+      const isCancelled = power?.state === 'draining' && power.cause === 'operator'
+      const events = isCancelled ? [event, powerOffCancelledEvent(machine)] : [event]
+      const written = await context.store.transact({
+        compare: [unchanged(stored.key, stored)],
+        then: [
+          machines.put(record, id),
+          ...events.map((each) => putEvent(context, { ...each, machine: id })),
+        ],
+        otherwise: [],
+        term: leaderTerm.term,
+      })
+      // The record was changed first: the machine has just registered, or was removed.
+      if (!written.succeeded) return
+      if (!isOff) context.log.warn('machine lost', { machine: id, silentMs })
+      // Wait until the view shows the change. Until then, heartbeats would still be acknowledged.
+      while ((this.#machines.revision ?? 0) < written.revision && !leaderTerm.signal.aborted) {
+        await sleep(context.clock, 1, leaderTerm.signal)
+      }
+    } finally {
+      this.#declaringLost.delete(id)
+    }
+  }
+}
+
+const offEvent = ({ name }: MachineRecord): NewEvent => ({
+  kind: 'machine.off',
+  severity: 'info',
+  message: `${name} is off, and is woken when units wait for it`,
+})
+
+const powerOffCancelledEvent = (machine: MachineRecord): NewEvent => ({
+  kind: 'machine.power-off-failed',
+  severity: 'warning',
+  message:
+    `the power-off of ${machine.name} is cancelled, because the machine was lost before it was empty. ` +
+    `Next: when it is back, run "jangada power off ${machineArgument(machine)}" again`,
+})
+
+/** `isReachable`: whether the machine's kernel has answered a probe; undefined without a result. */
+function lostEvent(
+  { id, name }: MachineRecord,
+  silentMs: number,
+  isReachable: boolean | undefined,
+): NewEvent {
+  const probeText = isReachable ? agentHangsText : ', and its operating system does not answer'
+  const message = `${name} (${id.slice(0, 8)}) is lost: no heartbeat for ${silentMs} ms`
+  return {
+    kind: 'machine.lost',
+    severity: 'alarm',
+    message: isReachable === undefined ? message : message + probeText,
+  }
+}
+
+const readAges = (response: unknown): HeartbeatAge[] =>
+  checkTable(response).ages.map((each) => ({ ...each, machine: machineId(each.machine) }))

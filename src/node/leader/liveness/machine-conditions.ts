@@ -1,0 +1,202 @@
+/**
+ * Records the conditions of machines when they change: those that agents report with their heartbeats, and
+ * how far each clock is from the clocks of most machines. Each change is an event.
+ */
+import { describeError } from '../../../base/errors.ts'
+import { type MachineId, machineId } from '../../../base/ids.ts'
+import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
+import {
+  clockFinding,
+  updateClockErrors,
+  type ClockStates,
+} from '../../../core/conditions/clock-in-sync.ts'
+import { machines } from '../../../core/records/keyspace.ts'
+import {
+  type ConditionRecord,
+  type MachineRecord,
+  type ReportedCondition,
+  healthyStatus,
+} from '../../../core/records/schemas.ts'
+import type { Operation } from '../../../core/store/types.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { unchanged } from '../../cluster-state/record-access.ts'
+import type { RecordView } from '../../cluster-state/record-view.ts'
+import type { RelayedHeartbeat } from '../../replica/heartbeat-messages.ts'
+import { type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+
+/** The time between two comparisons of all clocks. */
+const clocksEveryMs = 5_000
+/** The rate limit for writing one machine's conditions. A skipped write is retried at its next heartbeat. */
+const conditionWrites = { perSecond: 0.1, burst: 50 }
+
+interface MachineReport {
+  readonly conditions: readonly ReportedCondition[] | undefined
+  /**
+   * How far the machine's clock was ahead of this leader's. Undefined when the agent does not report its
+   * time.
+   */
+  readonly offsetMs: number | undefined
+  readonly atMs: number
+}
+
+export class MachineConditions {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #machines: RecordView<MachineRecord, [string]>
+  /** The last report of each machine. */
+  readonly #reports = new Map<MachineId, MachineReport>()
+  /**
+   * By machine: how wrong its clock is, or undefined if it is right. A machine has no entry until its clock could be
+   * compared.
+   */
+  #clockErrors: ReadonlyMap<MachineId, number | undefined> = new Map()
+  #clocks: ClockStates = new Map()
+  readonly #writing = new Set<MachineId>()
+  readonly #writeBudgets = new Map<MachineId, TokenBucket>()
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#machines = viewOf(context, machines, leaderTerm, () => undefined)
+    void this.#compareClocks()
+  }
+
+  /** Handles the latest heartbeat of a machine. */
+  receive({ machine, ageMs, heartbeat }: RelayedHeartbeat): void {
+    const { clock } = this.#context
+    const id = machineId(machine)
+    const { conditions, wallMs } = heartbeat
+    const offsetMs = wallMs === undefined ? undefined : wallMs + ageMs - clock.wallMs()
+    this.#reports.set(id, { conditions, offsetMs, atMs: clock.monotonicMs() })
+    void this.#writeConditions(id)
+  }
+
+  async #compareClocks(): Promise<void> {
+    const { clock } = this.#context
+    const { signal } = this.#leaderTerm
+    while (!signal.aborted) {
+      await sleep(clock, clocksEveryMs, signal)
+      const nowMs = clock.monotonicMs()
+      const offsets = new Map<MachineId, number>()
+      for (const [id, { offsetMs, atMs }] of this.#reports) {
+        if (nowMs - atMs > clocksEveryMs) this.#reports.delete(id)
+        else if (offsetMs !== undefined) offsets.set(id, offsetMs)
+      }
+      const { states, decided } = updateClockErrors(this.#clocks, offsets, nowMs)
+      this.#clocks = states
+      this.#clockErrors = decided
+      for (const id of decided.keys()) void this.#writeConditions(id)
+    }
+  }
+
+  /**
+   * Writes the changed conditions of one machine. A failed write is retried at the machine's next heartbeat.
+   */
+  async #writeConditions(id: MachineId): Promise<void> {
+    const stored = this.#machines.get(id)
+    if (stored === undefined || stored.value.status !== 'ready' || this.#writing.has(id)) return
+    const isHealthy = (this.#reports.get(id)?.conditions ?? []).length === 0
+    // This is the usual case: the machine is healthy, and there is nothing to write.
+    if (isHealthy && stored.value.conditions === undefined && !this.#clockErrors.get(id)) return
+    const before = stored.value.conditions ?? []
+    const after = this.#conditionsOf(id, stored.value)
+    if (isSame(before, after) || !this.#mayWrite(id)) return
+    this.#writing.add(id)
+    try {
+      const { conditions: _, ...rest } = stored.value
+      const record = after.length === 0 ? rest : { ...rest, conditions: [...after] }
+      const { succeeded, revision } = await this.#context.store.transact({
+        compare: [unchanged(stored.key, stored)],
+        then: [machines.put(record, id), ...this.#events(stored.value, after)],
+        otherwise: [],
+        term: this.#leaderTerm.term,
+      })
+      // Wait until the view shows the write. Until then, the same change would be written again. Do not wait
+      // after a write that lost a race, because the view may never reach its revision.
+      if (!succeeded) return
+      while ((this.#machines.revision ?? 0) < revision && !this.#leaderTerm.signal.aborted) {
+        await sleep(this.#context.clock, 1, this.#leaderTerm.signal)
+      }
+    } catch (error) {
+      this.#context.log.debug('cannot write a condition', { cause: describeError(error) })
+    } finally {
+      this.#writing.delete(id)
+    }
+  }
+
+  /** A stolen worker must not fill the store with new conditions. */
+  #mayWrite(id: MachineId): boolean {
+    const nowMs = this.#context.clock.monotonicMs()
+    let budget = this.#writeBudgets.get(id)
+    if (budget === undefined) {
+      budget = new TokenBucket(conditionWrites.perSecond, conditionWrites.burst, nowMs)
+      this.#writeBudgets.set(id, budget)
+    }
+    return budget.take(nowMs)
+  }
+
+  #conditionsOf(id: MachineId, { name, conditions = [] }: MachineRecord): ConditionRecord[] {
+    const sinceMs = this.#context.clock.wallMs()
+    /** Keeps the message of an existing condition, because the measured clock error changes constantly. */
+    const toRecord = (current: ReportedCondition): ConditionRecord =>
+      conditions.find(({ type, reason }) => type === current.type && reason === current.reason) ?? {
+        ...current,
+        sinceMs,
+      }
+    const withNewMessage = (current: ReportedCondition): ConditionRecord => {
+      const record = toRecord(current)
+      const { message } = current
+      return record.message === message ? record : { ...record, message }
+    }
+    const reported = this.#reports.get(id)?.conditions
+    const agentConditions =
+      reported?.filter(({ type }) => type !== 'ClockInSync').map(withNewMessage) ??
+      conditions.filter(({ type }) => type !== 'ClockInSync')
+    const errorMs = this.#clockErrors.get(id)
+    const clockConditions = this.#clockErrors.has(id)
+      ? errorMs === undefined
+        ? []
+        : [toRecord({ ...clockFinding(errorMs, name), status: !healthyStatus.ClockInSync })]
+      : conditions.filter(({ type }) => type === 'ClockInSync')
+    return [...agentConditions, ...clockConditions]
+  }
+
+  #events(
+    { id, name, conditions: before = [] }: MachineRecord,
+    after: readonly ConditionRecord[],
+  ): Operation[] {
+    const isIn = (list: readonly ConditionRecord[], { type, reason }: ConditionRecord): boolean =>
+      list.some((each) => each.type === type && each.reason === reason)
+    const newConditions = after.filter((each) => !isIn(before, each))
+    const solvedConditions = before.filter(({ type }) => !after.some((each) => each.type === type))
+    return [
+      ...newConditions.map(({ type, message }) =>
+        putEvent(this.#context, {
+          kind: 'machine.condition',
+          severity: 'warning',
+          code: codeByCondition[type] ?? '',
+          message: message,
+          machine: id,
+        }),
+      ),
+      ...solvedConditions.map(({ type, status }) =>
+        putEvent(this.#context, {
+          kind: 'machine.condition',
+          severity: 'info',
+          message: `${name} no longer has the condition ${type}=${status}`,
+          machine: id,
+        }),
+      ),
+    ]
+  }
+}
+
+const codeByCondition: Readonly<Record<string, string>> = {
+  EngineReady: 'JGD_ENGINE_DOWN',
+  DiskPressure: 'JGD_ENGINE_DISK',
+  InodePressure: 'JGD_ENGINE_DISK',
+}
+
+const isSame = (a: readonly ConditionRecord[], b: readonly ConditionRecord[]): boolean =>
+  a.length === b.length && a.every((each) => b.includes(each))

@@ -1,0 +1,114 @@
+/**
+ * The leader checks once whether it can reach each machine at the address that the machine announces. Much
+ * works even if it cannot, because a machine is also contacted at the address that its heartbeats come from.
+ * The remaining failures are hard to see, so an event names the machine, the address and the next step.
+ */
+import { describeError } from '../../../base/errors.ts'
+import { machines } from '../../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../../core/records/schemas.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import type { RecordView } from '../../cluster-state/record-view.ts'
+import type { PeerConnections } from '../../wire/peer-connections.ts'
+import { type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+
+/** The pause between two checks, so that they do not keep a new leader of thousands of machines busy. */
+const checkEveryMs = 200
+/** A machine that has just started might not accept peer connections yet. */
+const retryMs = 5000
+const attemptsMax = 3
+
+interface AddressCheck {
+  readonly address: string
+  readonly failures: number
+  /** The address is not tried before this time. Infinity when its check is complete. */
+  readonly nextMs: number
+}
+
+export interface ReachabilityOptions {
+  readonly context: ControllerContext
+  readonly leaderTerm: LeaderTerm
+  readonly connections: () => PeerConnections
+  readonly peerPort: number
+}
+
+export class Reachability {
+  readonly #options: ReachabilityOptions
+  readonly #machines: RecordView<MachineRecord, [string]>
+  readonly #checks = new Map<string, AddressCheck>()
+  /** No machine is due before this time, unless a record changes. */
+  #idleUntilMs = -Infinity
+
+  constructor(options: ReachabilityOptions) {
+    this.#options = options
+    this.#machines = viewOf(options.context, machines, options.leaderTerm, () => {
+      this.#idleUntilMs = -Infinity
+    })
+  }
+
+  async start(): Promise<void> {
+    const { context, leaderTerm } = this.#options
+    while (!leaderTerm.signal.aborted) {
+      await sleep(context.clock, checkEveryMs, leaderTerm.signal)
+      const machine = this.#next()
+      if (machine === undefined || leaderTerm.signal.aborted) continue
+      try {
+        await this.#checkAddress(machine)
+      } catch (error) {
+        context.log.debug('cannot check an address', { cause: describeError(error) })
+      }
+    }
+  }
+
+  #next(): MachineRecord | undefined {
+    const nowMs = this.#options.context.clock.monotonicMs()
+    if (nowMs < this.#idleUntilMs) return undefined
+    const due = this.#machines.values.find(({ id, status, address }) => {
+      const check = this.#checks.get(id)
+      return status === 'ready' && (check?.address !== address || check.nextMs <= nowMs)
+    })
+    if (due !== undefined) return due
+    for (const id of this.#checks.keys()) {
+      if (this.#machines.get(id) === undefined) this.#checks.delete(id)
+    }
+    this.#idleUntilMs = Infinity
+    for (const { nextMs } of this.#checks.values()) {
+      this.#idleUntilMs = Math.min(this.#idleUntilMs, nextMs)
+    }
+    return undefined
+  }
+
+  async #checkAddress({ id, name, address }: MachineRecord): Promise<void> {
+    const { context, connections } = this.#options
+    const previous = this.#checks.get(id)
+    const failure = await connections().checkAddress(id, address)
+    const failures =
+      failure === undefined ? 0 : (previous?.address === address ? previous.failures : 0) + 1
+    const isDone = failures === 0 || failures >= attemptsMax
+    const nextMs = isDone ? Infinity : context.clock.monotonicMs() + retryMs
+    this.#checks.set(id, { address, failures, nextMs })
+    if (failures < attemptsMax) return
+    connections().setUnreachable(id)
+    await this.#reportUnreachable(id, name, address, failure ?? '')
+  }
+
+  async #reportUnreachable(
+    id: string,
+    name: string,
+    address: string,
+    failure: string,
+  ): Promise<void> {
+    const { context, leaderTerm, peerPort } = this.#options
+    const message =
+      `the cluster cannot reach ${name} at the address that it announces, ${address}: ${failure}. ` +
+      `Next: open TCP port ${peerPort} of ${name} to the other machines, or start it with an address that ` +
+      'they can reach: jangada up --address ADDRESS'
+    const event = { kind: 'machine.unreachable', severity: 'warning', message } as const
+    await context.store.transact({
+      compare: [],
+      then: [putEvent(context, { ...event, code: 'JGD_MACHINE_UNREACHABLE', machine: id })],
+      otherwise: [],
+      term: leaderTerm.term,
+    })
+  }
+}

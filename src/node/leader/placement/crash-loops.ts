@@ -1,0 +1,134 @@
+/**
+ * Removes a unit from its machine when the unit fails again and again, so that another machine tries it.
+ * When an agent reports a crash loop, one transaction removes the placement and records the failures.
+ * `core/placement/constraints/crash-loop.ts` decides when the unit is tried again.
+ */
+import type { MachineId } from '../../../base/ids.ts'
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
+import {
+  clusterSettings,
+  crashes,
+  generationOf,
+  machines,
+  placements,
+  units,
+} from '../../../core/records/keyspace.ts'
+import { firstFeatureLevel } from '../../../core/records/features.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type {
+  CrashRecord,
+  PlacementRecord,
+  UnitStateRecord,
+} from '../../../core/records/schemas.ts'
+import { afterCrash } from '../../../core/placement/constraints/crash-loop.ts'
+import type { Operation } from '../../../core/store/types.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { UnitReport } from '../../replica/heartbeat-messages.ts'
+import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { deletePlacement, stopPermanently } from './fence.ts'
+import { reserveUntilGone } from './resource-records.ts'
+import { UnitStateQueue } from '../units/state-queue.ts'
+
+const eventTextMax = 1024
+
+export class CrashLoops {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #queue: UnitStateQueue
+  readonly #task = new CoalescedTask(() =>
+    this.#queue.handleAll(this.#leaderTerm.signal, (state) => this.#handleCrashLoop(state)),
+  )
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#queue = new UnitStateQueue(context.log)
+  }
+
+  receive(machine: MachineId, reports: readonly UnitReport[]): void {
+    this.#queue.add(machine, reports, ({ crashLoop }) => crashLoop !== undefined)
+    if (!this.#queue.isEmpty) this.#task.request()
+  }
+
+  /**
+   * Records the failure and removes the placement. Does neither if another unit on the same machine names the
+   * failing unit in `MachineOf=`: the other unit keeps running there, and the agent keeps trying to start the
+   * failing one.
+   */
+  async #handleCrashLoop(state: UnitStateRecord): Promise<void> {
+    const { machine, unit, hash } = state
+    const { store, clock } = this.#context
+    const placement = await readLocalRecord(store, placements, machine, unit)
+    const isCurrent = placement !== undefined && generationOf(placement) === state.generation
+    if (!isCurrent || placement.value.hash !== hash) return
+    // The agent has already been told to stop the unit, for this failure or for another reason. Do not count
+    // the failure twice.
+    if (placement.value.fence?.leaving === true) return
+    if (await this.#isNeededByAnother(machine, unit)) return
+    const nowMs = clock.wallMs()
+    const previousCrash = await readLocalRecord(store, crashes, unit)
+    const kind = state.crashLoop ?? 'run'
+    const failure = { machine: machine as MachineId, hash, kind, message: state.message }
+    const newCrash = afterCrash(unit, previousCrash?.value, failure, nowMs)
+    await store.transact({
+      compare: [unchanged(placement.key, placement), unchanged(crashes.key(unit), previousCrash)],
+      then: [
+        crashes.put(newCrash, unit),
+        ...(await this.#removePlacement(placement, nowMs)),
+        await this.#crashEvent(placement.value, newCrash, nowMs),
+      ],
+      otherwise: [],
+      term: this.#leaderTerm.term,
+    })
+  }
+
+  /**
+   * The writes that remove the placement. A unit that must never run twice keeps its placement until it has
+   * stopped.
+   */
+  async #removePlacement(placement: Stored<PlacementRecord>, nowMs: number): Promise<Operation[]> {
+    const { machine, unit, fence } = placement.value
+    if (fence !== undefined) return [stopPermanently(placement)]
+    const settings = await readLocalRecord(this.#context.store, clusterSettings, 'cluster')
+    const level = settings?.value.featureLevel ?? firstFeatureLevel
+    return [...deletePlacement(machine, unit), ...reserveUntilGone(placement.value, level, nowMs)]
+  }
+
+  async #crashEvent(
+    { machine, unit }: PlacementRecord,
+    crash: CrashRecord,
+    nowMs: number,
+  ): Promise<Operation> {
+    const record = await readLocalRecord(this.#context.store, machines, machine)
+    const name = record?.value.name ?? machine.slice(0, 8)
+    const why = `${unit} fails repeatedly on ${name} (${crash.message})`
+    const message = crash.startLimitHit
+      ? `${why} and on other machines: start limit hit. Next: correct the cause, then run "jangada start ${unit}"`
+      : `${why}: the next start is in ${(crash.untilMs - nowMs) / 1000} s, on another machine if possible`
+    const { kind, severity } = crash.startLimitHit
+      ? ({ kind: 'unit.start-limit-hit', severity: 'alarm' } as const)
+      : ({ kind: 'unit.crash-loop', severity: 'warning' } as const)
+    return putEvent(this.#context, {
+      kind,
+      severity,
+      message: message.slice(0, eventTextMax),
+      unit,
+      machine,
+    })
+  }
+
+  async #isNeededByAnother(machine: string, unit: string): Promise<boolean> {
+    const { store } = this.#context
+    for (const { value } of await listRecords(store, placements, 'local', { under: [machine] })) {
+      const other = value.unit
+      if (other === unit) continue
+      const record = await readLocalRecord(store, units, other)
+      const file = record && unitFileOf(record.value)
+      if (file?.rules?.machineOf.includes(unit) === true) return true
+    }
+    return false
+  }
+}

@@ -1,0 +1,98 @@
+/** The fences of placements, for units that must never run twice (`Fencing=stop`). */
+import { type MachineId, type UnitName, machineId } from '../../../base/ids.ts'
+import { machines, placements, states } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type { MachineRecord, PlacementRecord } from '../../../core/records/schemas.ts'
+import type { PlacementRules } from '../../../base/units/placement-rules.ts'
+import type { Compare, Operation } from '../../../core/store/types.ts'
+import { needsAgentReport } from '../../cluster-state/left-machines.ts'
+import { unchanged } from '../../cluster-state/record-access.ts'
+import type { RecordView } from '../../cluster-state/record-view.ts'
+
+/**
+ * The `fence` field of a placement: present if the unit must never run twice. If `currentPlacement` exists and has no
+ * fence or a longer grace period, the new fence is marked as `changed`, because the agent might not have seen it yet.
+ */
+export function fenceOf(
+  rules: PlacementRules | undefined,
+  currentPlacement?: PlacementRecord,
+): Pick<PlacementRecord, 'fence'> {
+  if (rules?.fencing !== 'stop') return {}
+  const graceMs = rules.fencingGraceMs
+  const isStricter =
+    currentPlacement !== undefined && (currentPlacement.fence?.graceMs ?? Infinity) > graceMs
+  const changed = isStricter || currentPlacement?.fence?.changed === true
+  return { fence: { graceMs, ...(changed && { changed: true as const }) } }
+}
+
+/**
+ * Tells the agent to stop the unit permanently. The placement stays until the agent reports that the unit has
+ * stopped.
+ */
+export function stopPermanently({ value }: Stored<PlacementRecord>): Operation {
+  const { graceMs, changed } = value.fence ?? { graceMs: 0, changed: true }
+  const fence = { graceMs, leaving: true, ...(changed && { changed }) } as const
+  return placements.put({ ...value, desired: 'loaded', fence }, value.machine, value.unit)
+}
+
+/** Deletes the placement, and the unit state that the machine last reported. */
+export const deletePlacement = (machine: string, unit: string): Operation[] => [
+  { kind: 'delete', key: placements.key(machine, unit) },
+  { kind: 'delete', key: states.key(machine, unit) },
+]
+
+/**
+ * For a machine that is not ready: the time until its fencer is guaranteed to have stopped a unit with this grace period.
+ */
+export type MsUntilFenced = (machine: MachineId, graceMs: number) => number
+
+/** Decides when the units on lost or removed machines have certainly stopped. */
+export class Fences {
+  readonly #machines: Pick<RecordView<MachineRecord, [string]>, 'get'>
+  readonly #placements: Pick<RecordView<PlacementRecord, [string, string]>, 'get'>
+  readonly #msUntilFenced: MsUntilFenced
+
+  constructor(
+    machineRecords: Pick<RecordView<MachineRecord, [string]>, 'get'>,
+    placementRecords: Pick<RecordView<PlacementRecord, [string, string]>, 'get'>,
+    msUntilFenced: MsUntilFenced,
+  ) {
+    this.#machines = machineRecords
+    this.#placements = placementRecords
+    this.#msUntilFenced = msUntilFenced
+  }
+
+  /**
+   * How long until the unit has certainly stopped on the machine of this placement. Undefined if the machine
+   * is ready, if the unit has stopped already, or if the placement has no fence.
+   */
+  msUntilStopped({ fence, machine }: PlacementRecord): number | undefined {
+    if (fence === undefined || this.#isReady(machine)) return undefined
+    const leftMs = this.#msUntilFenced(machineId(machine), fence.graceMs)
+    return leftMs > 0 ? leftMs : undefined
+  }
+
+  /**
+   * Whether the unit has certainly stopped on the machine of this placement. `isFileHashReported` is true if the
+   * agent has reported the same unit file hash as the placement.
+   */
+  hasStopped(placement: PlacementRecord, isFileHashReported: boolean): boolean {
+    const { fence, machine } = placement
+    if (fence === undefined || this.#isReady(machine)) return false
+    if (needsAgentReport(placement, isFileHashReported)) return false
+    return this.msUntilStopped(placement) === undefined
+  }
+
+  /**
+   * Guards that fail if the machine comes back before the commit: it then keeps its units, so their
+   * placements must not be removed.
+   */
+  machineUnchangedGuards(machine: MachineId, unit: UnitName): Compare[] {
+    const usesFencing = this.#placements.get(machine, unit)?.value.fence !== undefined
+    return usesFencing ? [unchanged(machines.key(machine), this.#machines.get(machine))] : []
+  }
+
+  #isReady(machine: string): boolean {
+    return this.#machines.get(machine)?.value.status === 'ready'
+  }
+}

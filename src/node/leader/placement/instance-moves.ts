@@ -1,0 +1,99 @@
+/**
+ * Postpones the moves of job instances that may have ended, because their machines would delete the results. The rest
+ * of the plan is committed at once.
+ */
+import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import type { Decision } from '../../../core/placement/decisions.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
+
+/** A move is postponed at most this long, so that a job that cannot be loaded does not keep its instances in place. */
+const postponedMsMax = 5000
+
+/**
+ * Returns false while a job instance may have ended but its unit lacks the field `ended`. The job soon sets that field
+ * if the instance has ended. With `awaitsReport`, also returns false while a new leader awaits the machine's report.
+ */
+export type MayMoveInstance = (unit: string, options: { readonly awaitsReport: boolean }) => boolean
+
+interface InstanceMovesOptions {
+  readonly clock: Clock
+  readonly records: SchedulerRecords
+  readonly updater: () => Pick<SchedulerUpdater, 'placementsElsewhere'>
+  readonly mayMove: MayMoveInstance
+}
+
+export class InstanceMoves {
+  readonly #options: InstanceMovesOptions
+  /** The machines to which the current plan moves units of lost machines, apart from job instances. */
+  readonly #failoverTargets = new Set<string>()
+  /** Keyed by instance: since when its job has refused the move. Has only the instances of the current plan. */
+  #refusedSinceMs = new Map<string, number>()
+  #refusedInLastPlan: ReadonlyMap<string, number> = new Map()
+
+  constructor(options: InstanceMovesOptions) {
+    this.#options = options
+  }
+
+  /** Returns a new plan without the postponed decisions and the decisions that depend on them. */
+  *withoutPostponed(decisions: readonly Decision[]): Generator<undefined, readonly Decision[]> {
+    this.#refusedInLastPlan = this.#refusedSinceMs
+    this.#refusedSinceMs = new Map()
+    this.#failoverTargets.clear()
+    yield* forEachYielding(decisions, ({ kind, unit, machine }) => {
+      if (kind === 'move' && !this.#isLaunchedInstance(unit)) this.#failoverTargets.add(machine)
+    })
+    const kept: Decision[] = []
+    const [units, groups] = [new Set<string>(), new Set<string>()]
+    /** The machines with a postponed removal. The plan counts on capacity there that is not free yet. */
+    const occupied = new Set<string>()
+    yield* forEachYielding(decisions, (decision) => {
+      const { unit, machine } = decision
+      const record = this.#options.records.units.get(unit)?.value
+      const { group, machineOf = [] } = (record && unitFileOf(record).rules) ?? {}
+      const isPostponed =
+        this.mustWait(decision) ||
+        units.has(unit) ||
+        machineOf.some((peer) => units.has(peer)) ||
+        (group !== undefined && groups.has(group)) ||
+        (!isRemoval(decision) && occupied.has(machine))
+      if (isPostponed) {
+        units.add(unit)
+        if (group !== undefined) groups.add(group)
+        if (isRemoval(decision)) occupied.add(machine)
+      } else kept.push(decision)
+    })
+    return kept
+  }
+
+  /** Whether the decision is about an instance whose job refuses the move now. */
+  mustWait(decision: Decision): boolean {
+    const { clock, mayMove } = this.#options
+    const { unit } = decision
+    if (!this.#isLaunchedInstance(unit)) return false
+    if (mayMove(unit, { awaitsReport: this.#awaitsReport(decision) })) return false
+    const nowMs = clock.monotonicMs()
+    const sinceMs = this.#refusedInLastPlan.get(unit) ?? nowMs
+    this.#refusedSinceMs.set(unit, sinceMs)
+    return nowMs < sinceMs + postponedMsMax
+  }
+
+  /** Only a ready machine can report. A failover does not wait for a report that might not exist. */
+  #awaitsReport(decision: Decision): boolean {
+    const { records, updater } = this.#options
+    const { unit, machine } = decision
+    const isReady = (id: string): boolean => records.machines.get(id)?.value.status === 'ready'
+    if (isRemoval(decision) && this.#failoverTargets.has(machine)) return false
+    if (isRemoval(decision) && isReady(machine)) return true
+    const others = updater().placementsElsewhere(unit, machine)
+    return others.some(({ value }) => isReady(value.machine))
+  }
+
+  #isLaunchedInstance(unit: string): boolean {
+    const record = this.#options.records.units.get(unit)?.value
+    return record?.desired === 'launched' && unitFileOf(record).job !== undefined
+  }
+}
+
+const isRemoval = ({ kind }: Decision): boolean => kind === 'unplace' || kind === 'stopFirst'

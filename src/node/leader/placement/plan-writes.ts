@@ -1,0 +1,308 @@
+/** The writes of a plan, and the guards under which they are committed. */
+import { assert, assertNever, assertPresent } from '../../../base/assert.ts'
+import { type MachineId, machineId, type UnitName, unitName } from '../../../base/ids.ts'
+import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import {
+  type Needs,
+  reservesNothing,
+  needsOfEndedUnit,
+  noNeeds,
+} from '../../../base/units/resources.ts'
+import { machines, placements, units } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type {
+  PlacementRecord,
+  FinalStateRecord,
+  UnitRecord,
+} from '../../../core/records/schemas.ts'
+import type { Decision } from '../../../core/placement/decisions.ts'
+import type { Compare, Operation } from '../../../core/store/types.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { unchanged } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { ControllerContext } from '../context.ts'
+import { fenceOf, type Fences, deletePlacement, stopPermanently } from './fence.ts'
+import type { GuardedWrites } from './resource-records.ts'
+import { placementKeyOf, placementKeysOf } from '../../cluster-state/placement-keys.ts'
+import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
+
+export class PlanWrites {
+  readonly #context: ControllerContext
+  readonly #records: SchedulerRecords
+  readonly #fences: Fences
+  readonly #updater: () => Pick<SchedulerUpdater, 'placementsElsewhere' | 'stuckElsewhere'>
+
+  constructor(
+    context: ControllerContext,
+    records: SchedulerRecords,
+    fences: Fences,
+    updater: () => Pick<SchedulerUpdater, 'placementsElsewhere' | 'stuckElsewhere'>,
+  ) {
+    this.#updater = updater
+    this.#context = context
+    this.#records = records
+    this.#fences = fences
+  }
+
+  /** The guards of a decision: the records that it depends on must not have changed. */
+  guardsOf(decision: Decision): readonly Compare[] {
+    const { unit, machine } = decision
+    const unitGuard = unchanged(units.key(unit), this.#records.units.get(unit))
+    switch (decision.kind) {
+      case 'stopFirst':
+        return [unitGuard]
+      case 'unplace':
+        return [
+          unitGuard,
+          ...this.#fences.machineUnchangedGuards(machine, unit),
+          ...this.#otherPlacementGuards(decision),
+        ]
+      case 'place':
+      case 'move':
+        return [
+          ...(decision.kind === 'move'
+            ? this.#fences.machineUnchangedGuards(decision.from, unit)
+            : []),
+          unitGuard,
+          unchanged(machines.key(machine), this.#records.machines.get(machine)),
+        ]
+      default:
+        return assertNever(decision)
+    }
+  }
+
+  /**
+   * The guards for removing a placement whose unit is also placed on another machine: the other placement and
+   * the other machine must not have changed.
+   */
+  #otherPlacementGuards({
+    unit,
+    machine,
+    reason,
+  }: Extract<Decision, { kind: 'unplace' }>): readonly Compare[] {
+    if (!['drained', 'moved', 'duplicate'].includes(reason.kind)) return []
+    const others = this.#updater()
+      .placementsElsewhere(unit, machine)
+      .filter(({ value }) => {
+        return this.#records.machines.get(value.machine)?.value.status === 'ready'
+      })
+    return others.flatMap((other) => [
+      unchanged(other.key, other),
+      unchanged(machines.key(other.value.machine), this.#records.machines.get(other.value.machine)),
+    ])
+  }
+
+  /** Whether any record named in `guards` has changed. A commit with these guards would fail. */
+  isOutdated(guards: readonly Compare[]): boolean {
+    const views = [this.#records.units, this.#records.machines, this.#records.placements]
+    return guards.some(({ target, key, to }) => {
+      const view = views.find(({ items }) => items.has(key))
+      return target === 'modRevision' && to !== (view?.items.get(key)?.modRevision ?? 0)
+    })
+  }
+
+  writesOf(decision: Decision, guards: readonly Compare[]): GuardedWrites {
+    const { unit, machine } = decision
+    switch (decision.kind) {
+      case 'stopFirst':
+      case 'unplace': {
+        const placement = this.#records.placements.get(machine, unit)
+        const stopsFirst = decision.kind === 'stopFirst' && placement !== undefined
+        return {
+          compare: [unchanged(placements.key(machine, unit), placement), ...guards],
+          then: stopsFirst
+            ? [stopPermanently(placement)]
+            : [
+                ...deletePlacement(machine, unit),
+                ...(placement ? this.#records.resources.reserveUntilGone(placement.value) : []),
+              ],
+        }
+      }
+      case 'place':
+      case 'move': {
+        const resourceWrites = this.#records.resources.writesForPlacement(
+          unit,
+          machine,
+          this.needsOf(unit),
+        )
+        const compare = [
+          ...guards,
+          unchanged(placements.key(machine, unit), undefined),
+          ...resourceWrites.compare,
+        ]
+        const then = [
+          placements.put(this.#record(unit, machine), machine, unit),
+          ...resourceWrites.then,
+        ]
+        if (decision.kind === 'move') {
+          const oldPlacement = this.#records.placements.get(decision.from, unit)
+          compare.push(unchanged(placements.key(decision.from, unit), oldPlacement))
+          then.push(...this.#oldPlacementWrites(decision, oldPlacement))
+        }
+        return { compare, then }
+      }
+      default:
+        return assertNever(decision)
+    }
+  }
+
+  /**
+   * Units may be stuck on a machine that cannot start containers. If `decisions` place them elsewhere,
+   * these writes mark their old placements as moving. They are committed before the decisions. An old
+   * placement stays until the unit runs elsewhere, because the old machine may recover first.
+   */
+  *writesToMoveStuckUnits(
+    decisions: readonly Decision[],
+  ): Generator<undefined, readonly GuardedWrites[]> {
+    const updater = this.#updater()
+    const waitingUnits: { placement: Stored<PlacementRecord>; unit: UnitName; to: MachineId }[] = []
+    yield* forEachYielding(decisions, ({ kind, unit, machine: to }) => {
+      // A waiting unit may also have a placement on a lost machine. The decision is then a move from there.
+      if (kind !== 'place' && kind !== 'move') return
+      for (const placement of updater.stuckElsewhere(unit, to))
+        waitingUnits.push({ placement, unit, to })
+    })
+    if (waitingUnits.length === 0) return []
+    const leaving = new Set(
+      decisions.flatMap((each) => (each.kind === 'place' ? [] : placementKeysOf(each))),
+    )
+    return (
+      waitingUnits
+        .filter(({ placement: { value } }) => !leaving.has(placementKeyOf(value)))
+        // Mark each placement only once. Rewriting it in every plan would make the guards of every plan fail.
+        .filter(({ placement: { value } }) => value.moving?.untilMs !== untilReplaced.untilMs)
+        .map(({ placement, unit, to }) => this.#markStuckUnit(placement, unit, to))
+    )
+  }
+
+  #markStuckUnit(
+    oldPlacement: Stored<PlacementRecord>,
+    unit: UnitName,
+    to: MachineId,
+  ): GuardedWrites {
+    const from = machineId(oldPlacement.value.machine)
+    const message =
+      `${unit} could not start on ${this.#nameOf(from)}, because no container starts there at the moment. ` +
+      `It moves to ${this.#nameOf(to)}`
+    return {
+      compare: [unchanged(oldPlacement.key, oldPlacement)],
+      then: [
+        placements.put({ ...oldPlacement.value, moving: untilReplaced }, from, unit),
+        putEvent(this.#context, {
+          kind: 'unit.moving',
+          severity: 'warning',
+          message,
+          unit,
+          machine: from,
+        }),
+      ],
+    }
+  }
+
+  /** Removes the old placement, or keeps it until the unit runs elsewhere: see `Decision`. */
+  #oldPlacementWrites(
+    { unit, from, keepsOldPlacement }: Extract<Decision, { kind: 'move' }>,
+    oldPlacement: Stored<PlacementRecord> | undefined,
+  ): Operation[] {
+    if (oldPlacement === undefined) return []
+    if (!keepsOldPlacement)
+      return [
+        ...deletePlacement(from, unit),
+        ...this.#records.resources.reserveUntilGone(oldPlacement.value),
+      ]
+    return [placements.put({ ...oldPlacement.value, moving: untilReplaced }, from, unit)]
+  }
+
+  #nameOf(machine: MachineId): string {
+    return this.#records.machines.get(machine)?.value.name ?? machine.slice(0, 8)
+  }
+
+  /**
+   * The write that adapts a placement to its changed unit. Undefined when there is nothing to write.
+   * `changedKeys`: the placements that the plan's decisions change.
+   */
+  computeUpdate(
+    placement: Stored<PlacementRecord>,
+    changedKeys: ReadonlySet<string>,
+  ): GuardedWrites | undefined {
+    const { machine, unit, desired, hash, fence } = placement.value
+    const item = this.#records.units.get(unit)
+    if (item === undefined || item.value.desired === 'inactive') return undefined
+    if (fence?.leaving === true || changedKeys.has(placementKeyOf(placement.value)))
+      return undefined
+    const [name, id] = [unitName(unit), machineId(machine)]
+    // A machine that is not ready would not see the change, and its fencer would keep using the old placement. Do not
+    // change the record.
+    if (this.#records.machines.get(machine)?.value.status !== 'ready') return undefined
+    const volumeWrites = this.#records.resources.missingVolumeRecords(name, id, this.needsOf(name))
+    const isSame =
+      item.value.desired === desired &&
+      item.value.hash === hash &&
+      isSameFinalState(this.#finalStateOf(item.value, placement.value), placement.value.ended)
+    if (isSame && volumeWrites === undefined) return undefined
+    const guards = [unchanged(placement.key, placement), unchanged(units.key(unit), item)]
+    return {
+      compare: [...guards, ...(volumeWrites?.compare ?? [])],
+      then: [
+        placements.put(this.#record(name, id, placement.value), machine, unit),
+        ...(volumeWrites?.then ?? []),
+      ],
+    }
+  }
+
+  #record(unit: UnitName, machine: MachineId, oldPlacement?: PlacementRecord): PlacementRecord {
+    const item = assertPresent(this.#records.units.get(unit), 'the record of a unit')
+    const { desired, hash } = item.value
+    assert(desired !== 'inactive', 'a placed unit is not inactive')
+    const placedMs = this.#context.clock.wallMs()
+    const needs = this.needsOf(unit) ?? noNeeds
+    const { memoryBytes, nanoCpus } = needs
+    const ended = this.#finalStateOf(item.value, oldPlacement)
+    return {
+      v: 1,
+      unit,
+      machine,
+      desired,
+      hash,
+      placedMs,
+      ...fenceOf(unitFileOf(item.value).rules, oldPlacement),
+      ...(oldPlacement?.moving && { moving: oldPlacement.moving }),
+      ...(!reservesNothing(needs) && { needs: { memoryBytes, nanoCpus, ports: [...needs.ports] } }),
+      ...(ended && { ended }),
+    }
+  }
+
+  /**
+   * How the unit has ended, for the placement record, where the agent reads it. A global unit ends on each
+   * machine separately.
+   */
+  #finalStateOf(
+    { name, ended, hash, desired }: UnitRecord,
+    oldPlacement: PlacementRecord | undefined,
+  ): FinalStateRecord | undefined {
+    if (ended !== undefined) {
+      const { active, message, atMs } = ended
+      return { active, message, atMs }
+    }
+    const item = this.#records.units.get(name)
+    const isGlobal = item !== undefined && unitFileOf(item.value).isGlobal
+    return isGlobal && oldPlacement?.hash === hash && oldPlacement.desired === desired
+      ? oldPlacement.ended
+      : undefined
+  }
+
+  needsOf(unit: UnitName): Needs | undefined {
+    const item = this.#records.units.get(unit)
+    if (item === undefined) return undefined
+    const { needs } = unitFileOf(item.value)
+    return item.value.ended === undefined ? needs : needsOfEndedUnit(needs)
+  }
+}
+
+/** The placement is marked as moving until the unit runs elsewhere, however long that takes. */
+const untilReplaced = { untilMs: Number.MAX_SAFE_INTEGER }
+
+const isSameFinalState = (
+  a: FinalStateRecord | undefined,
+  b: FinalStateRecord | undefined,
+): boolean => a?.atMs === b?.atMs && a?.active === b?.active && a?.message === b?.message

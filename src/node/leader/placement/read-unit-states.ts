@@ -1,0 +1,96 @@
+/** Reads the unit states that the next plan depends on. */
+import { generationOf, states } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas.ts'
+import type { TimeSlices } from '../../../ports/time-slices.ts'
+import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
+
+export interface PlacementState {
+  /**
+   * The placement as it was when its unit state was read. If the placement changes later, the state is ignored.
+   */
+  readonly placement: Stored<PlacementRecord>
+  /**
+   * The unit runs, has completed its work, or only has to be loaded. For a unit that was told to stop, true means
+   * that it has stopped.
+   */
+  readonly isInDesiredState: boolean
+  /** The unit does not run on the machine, and will not start there soon. */
+  readonly isDown: boolean
+  /** The agent has reported the unit with the content that the placement names. */
+  readonly isFileHashReported: boolean
+  /**
+   * The unit should run but waits to start: it has no running container, and had none when its engine last
+   * answered.
+   */
+  readonly isWaiting: boolean
+}
+
+export async function readUnitStates(
+  placements: readonly Stored<PlacementRecord>[],
+  store: RecordReader,
+  slices: TimeSlices,
+): Promise<readonly PlacementState[]> {
+  const unitStates: PlacementState[] = []
+  for (const placement of placements) {
+    const state = await stateOf(store, placement)
+    const isFileHashReported = state?.hash === placement.value.hash
+    const isWaiting = placement.value.desired === 'launched' && waitsToStart(state)
+    unitStates.push({
+      placement,
+      isFileHashReported,
+      isWaiting,
+      isInDesiredState: isInDesiredState(placement.value, state),
+      isDown: isUnitDown(state),
+    })
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+  return unitStates
+}
+
+/** The state that the agent reported for this placement, and not for an earlier one. */
+async function stateOf(
+  store: RecordReader,
+  placement: Stored<PlacementRecord>,
+): Promise<UnitStateRecord | undefined> {
+  const { machine, unit } = placement.value
+  const state = (await readLocalRecord(store, states, machine, unit))?.value
+  return state?.generation === generationOf(placement) ? state : undefined
+}
+
+/** Whether the unit is in the state that its placement asks for. */
+function isInDesiredState(
+  { desired, fence, ended }: PlacementRecord,
+  state: UnitStateRecord | undefined,
+): boolean {
+  if (fence?.leaving === true) return state?.released === true
+  if (desired === 'loaded' || ended !== undefined) return true
+  if (state === undefined) return false
+  // A container in the overlay gets traffic only when it is ready.
+  if (state.active === 'active') return state.addresses?.some(({ isReady }) => isReady) ?? true
+  return state.active === 'inactive' && state.containerId !== ''
+}
+
+/**
+ * Whether the unit's image is missing, or the unit fails again and again. A pause before a single restart
+ * does not count, because it is soon over.
+ */
+function isUnitDown(state: UnitStateRecord | undefined): boolean {
+  // In a start-first update, the old container keeps serving while the new container fails.
+  if (state?.addresses?.some(({ isReady }) => isReady) === true) return false
+  if (state?.sub === 'pulling') return state.containerId === ''
+  const isDown = state?.sub === 'failed' || state?.sub === 'image-pull-backoff'
+  return isDown || state?.crashLoop !== undefined
+}
+
+/**
+ * Whether the unit waits to start. An `unknown` unit with a container is not waiting: it was running when its engine last
+ * answered.
+ */
+function waitsToStart(state: UnitStateRecord | undefined): boolean {
+  if (state === undefined) return true
+  const { active, sub, containerId } = state
+  // The old container runs while the image for new content is pulled, and while an update waits.
+  if (active === 'activating') return !['pulling', 'waiting'].includes(sub) || containerId === ''
+  return active === 'unknown' && containerId === ''
+}

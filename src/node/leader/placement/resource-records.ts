@@ -1,0 +1,142 @@
+/**
+ * Two kinds of records that accompany placements. A leaving record reserves a unit's capacity on its old machine
+ * until its container is gone. A volume record says which machine holds a volume.
+ */
+import type { MachineId, Revision, UnitName } from '../../../base/ids.ts'
+import { type Feature, features } from '../../../core/records/features.ts'
+import { clusterSettings, leavingUnits, volumes } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type {
+  ClusterSettingsRecord,
+  LeavingRecord,
+  PlacementRecord,
+  VolumeRecord,
+} from '../../../core/records/schemas.ts'
+import type { SchedulerUnit } from '../../../core/placement/types.ts'
+import type { Compare, Operation } from '../../../core/store/types.ts'
+import { unchanged } from '../../cluster-state/record-access.ts'
+import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
+import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from '../context.ts'
+
+/** Operations that are committed only if all of `compare` are true. */
+export interface GuardedWrites {
+  readonly compare: readonly Compare[]
+  readonly then: readonly Operation[]
+}
+
+export class ResourceRecords {
+  readonly #context: ControllerContext
+  readonly leaving: ChangeTrackingView<LeavingRecord, [string, string]>
+  readonly volumes: ChangeTrackingView<VolumeRecord, [string, string]>
+  /** The cluster's feature level decides which records may be written. */
+  readonly settings: ChangeTrackingView<ClusterSettingsRecord, ['cluster']>
+  /** Keys of the volume records that the current plan has written. */
+  readonly #writtenVolumes = new Set<string>()
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, onChange: () => void) {
+    this.#context = context
+    this.leaving = changeTrackingViewOf(context, leavingUnits, leaderTerm, onChange)
+    this.volumes = changeTrackingViewOf(context, volumes, leaderTerm, onChange)
+    this.settings = changeTrackingViewOf(context, clusterSettings, leaderTerm, onChange)
+  }
+
+  get records(): {
+    readonly leaving: readonly LeavingRecord[]
+    readonly volumes: readonly VolumeRecord[]
+  } {
+    return { leaving: this.leaving.values, volumes: this.volumes.values }
+  }
+
+  startPlan(): void {
+    this.#writtenVolumes.clear()
+  }
+
+  /**
+   * Whether the view already contains the volumes that the operations `then` have created at `revision`. The
+   * next plan needs them.
+   */
+  hasVolumesOf(then: readonly Operation[], revision: Revision): boolean {
+    const createsVolumes = then.some(
+      (each) => each.kind === 'put' && each.key.startsWith(volumes.prefix),
+    )
+    return !createsVolumes || (this.volumes.revision ?? 0) >= revision
+  }
+
+  reserveUntilGone(placement: PlacementRecord): Operation[] {
+    return reserveUntilGone(placement, this.#level, this.#context.clock.wallMs())
+  }
+
+  /**
+   * The writes that go with a new placement: they delete the unit's leaving record for this machine, and create its
+   * missing volume records.
+   */
+  writesForPlacement(
+    unit: UnitName,
+    machine: MachineId,
+    needs: SchedulerUnit['needs'] | undefined,
+  ): GuardedWrites {
+    const leavingRecord = this.leaving.get(machine, unit)
+    const deletions: Operation[] =
+      leavingRecord === undefined ? [] : [{ kind: 'delete', key: leavingRecord.key }]
+    const volumeWrites = this.#newVolumeRecords(unit, machine, needs)
+    return { compare: volumeWrites.compare, then: [...deletions, ...volumeWrites.then] }
+  }
+
+  /**
+   * The new records for volumes of the unit that have none: the unit is new, its volumes have changed, or it
+   * was placed before the cluster recorded volumes.
+   */
+  #newVolumeRecords(
+    unit: UnitName,
+    machine: MachineId,
+    needs: SchedulerUnit['needs'] | undefined,
+  ): GuardedWrites {
+    const compare: Compare[] = []
+    const then: Operation[] = []
+    for (const name of this.#isEnabled('volumes') ? (needs?.volumes ?? []) : []) {
+      const key = volumes.key(name, machine)
+      const record: Stored<VolumeRecord> | undefined = this.volumes.get(name, machine)
+      compare.push(unchanged(key, record))
+      if (record !== undefined || this.#writtenVolumes.has(key)) continue
+      this.#writtenVolumes.add(key)
+      const sinceMs = this.#context.clock.wallMs()
+      then.push(volumes.put({ v: 1, name, machine, driver: 'local', unit, sinceMs }, name, machine))
+    }
+    return { compare, then }
+  }
+
+  /** The missing volume records of a unit that is already placed. Undefined if there are none. */
+  missingVolumeRecords(
+    unit: UnitName,
+    machine: MachineId,
+    needs: SchedulerUnit['needs'] | undefined,
+  ): GuardedWrites | undefined {
+    const writes = this.#newVolumeRecords(unit, machine, needs)
+    return writes.then.length === 0 ? undefined : writes
+  }
+
+  #isEnabled(feature: Feature): boolean {
+    return this.#level >= features[feature]
+  }
+
+  get #level(): number {
+    return this.settings.get('cluster')?.value.featureLevel ?? 0
+  }
+}
+
+/** The needs of a unit that reserves nothing. It gets a record too, because its container still exists. */
+const noReservation = { memoryBytes: 0, nanoCpus: 0, ports: [] }
+
+/**
+ * Keeps the resources of a unit reserved on the machine that it was taken off, until the unit is gone from
+ * there.
+ */
+export function reserveUntilGone(
+  { machine, unit, needs = noReservation, fence }: PlacementRecord,
+  featureLevel: number,
+  sinceMs: number,
+): Operation[] {
+  // A placement with `fence.leaving` is deleted only after its unit has stopped: nothing is left to reserve.
+  if (fence?.leaving === true || featureLevel < features.leaving) return []
+  return [leavingUnits.put({ v: 1, unit, machine, needs, sinceMs }, machine, unit)]
+}

@@ -1,0 +1,316 @@
+/**
+ * Keeps a scheduler up to date for a leader's whole term: with changes in the store, with the reports of
+ * agents, and with changes that depend only on time.
+ */
+import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type {
+  CrashRecord,
+  MachineRecord,
+  PlacementRecord,
+  UnitRecord,
+} from '../../../core/records/schemas.ts'
+import { backoffLeftMs } from '../../../core/placement/constraints/crash-loop.ts'
+import { Scheduler } from '../../../core/placement/scheduler.ts'
+import type { Decision } from '../../../core/placement/decisions.ts'
+import type {
+  SchedulerMachine,
+  SchedulerPlacement,
+  Snapshot,
+} from '../../../core/placement/types.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { splitKey, placementKeyOf, placementKeysOf } from '../../cluster-state/placement-keys.ts'
+import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
+import { type RecordLookup, SchedulerInput } from '../../cluster-state/scheduler-input.ts'
+import type { DrainDeadlines } from './drain-deadlines.ts'
+import type { Fences } from './fence.ts'
+import type { ResourceRecords, GuardedWrites } from './resource-records.ts'
+import type { PlacementState } from './read-unit-states.ts'
+
+/** The number of changes passed to the scheduler between two checks of the time slice. */
+const batchMax = 16
+/** How often unit states are read on machines that cannot start containers. */
+const stuckUnitCheckMs = 2_000
+
+export interface SchedulerRecords {
+  readonly machines: ChangeTrackingView<MachineRecord, [string]>
+  readonly units: ChangeTrackingView<UnitRecord, [string]>
+  readonly placements: ChangeTrackingView<PlacementRecord, [string, string]>
+  readonly crashes: ChangeTrackingView<CrashRecord, [string]>
+  readonly resources: ResourceRecords
+}
+
+export class SchedulerUpdater {
+  readonly scheduler = new Scheduler()
+  readonly #records: SchedulerRecords
+  readonly #fences: Fences
+  readonly #drains: DrainDeadlines
+  readonly #input: SchedulerInput
+  /**
+   * Keys of the placements that are moving or waiting to be fenced. Their state changes with time.
+   */
+  readonly #timeDependent = new Set<string>()
+  readonly #draining = new Set<string>()
+  /** Ready machines that cannot start containers. */
+  readonly #machinesUnableToStartUnits = new Set<string>()
+  /** Keys of placements whose record may be older than the record of their unit. */
+  readonly #outdated = new Set<string>()
+  /** The last unit states that were read, by placement key. */
+  #unitStates: ReadonlyMap<string, PlacementState> = new Map()
+
+  /**
+   * `excludedUnits` maps units to record revisions. Plans skip each of these units until its revision changes.
+   */
+  constructor(
+    records: SchedulerRecords,
+    fences: Fences,
+    drains: DrainDeadlines,
+    excludedUnits: ReadonlyMap<string, number>,
+  ) {
+    this.#records = records
+    this.#fences = fences
+    this.#drains = drains
+    const { machines, units, placements, crashes, resources } = records
+    this.#input = new SchedulerInput(lookupIn(records), {
+      drainLeftMs: (machine, deadline) => drains.leftMs(machine, deadline),
+      hasStopped: (placement) => this.#hasStopped(placement),
+      isStuck: (placement) => this.#isStuck(placement),
+      isExcluded: (unit) =>
+        excludedUnits.has(unit) && excludedUnits.get(unit) === units.get(unit)?.modRevision,
+    })
+    const views = [machines, units, placements, crashes, resources.leaving, resources.volumes]
+    for (const view of views) view.markAllChanged()
+  }
+
+  /** Gives the scheduler all changes so far, with pauses in which the event loop does other work. */
+  async catchUp(clock: Clock, signal: AbortSignal): Promise<void> {
+    const slices = new TimeSlices(clock, signal)
+    while (!signal.aborted && this.#updateSome(clock.wallMs())) {
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+  }
+
+  /**
+   * Like `catchUp`, but also applies unit states and elapsed deadlines.
+   * `unitStates`: the states of the placements that `placementsToRead` returns.
+   * The records must not change while the generator is paused.
+   */
+  *updateAll(wallMs: number, unitStates: readonly PlacementState[]): Generator<undefined> {
+    const states = new Map(unitStates.map((each) => [placementKeyOf(each.placement.value), each]))
+    const keys = [...this.#unitStates.keys(), ...states.keys(), ...this.#timeDependent]
+    this.#unitStates = states
+    yield* forEachYielding(keys, (key) => this.#input.placementChanged(...splitKey(key)))
+    yield* forEachYielding(this.#records.crashes.items.values(), ({ value }) => {
+      this.#input.unitChanged(value.unit)
+    })
+    for (const id of this.#draining) this.#input.machineChanged(id)
+    while (this.#updateSome(wallMs)) yield undefined
+  }
+
+  /** The placements whose unit states the next plan depends on. */
+  placementsToRead(): readonly Stored<PlacementRecord>[] {
+    const { placements } = this.#records
+    const keys = new Set(this.scheduler.placementsToCheck().map(placementKeyOf))
+    for (const key of this.#timeDependent) {
+      if (placements.get(...splitKey(key))?.value.fence?.changed === true) keys.add(key)
+    }
+    for (const id of this.#machinesUnableToStartUnits) {
+      for (const unit of this.#input.unitsOn(id)) keys.add(placementKeyOf({ machine: id, unit }))
+    }
+    return [...keys].flatMap((key) => placements.get(...splitKey(key)) ?? [])
+  }
+
+  /**
+   * Whether the unit waits to start on a machine that cannot start containers, and should move. A unit that
+   * must never run twice stays there, because its agent cannot confirm that the unit has stopped. A global
+   * unit stays too, because it runs on every machine.
+   */
+  #isStuck({ machine, unit, fence }: PlacementRecord): boolean {
+    if (!cannotStartContainers(this.#input.machine(machine)) || fence !== undefined) return false
+    if (this.#input.unit(unit)?.rules.global === true) return false
+    return this.#stateOf({ machine, unit })?.isWaiting === true
+  }
+
+  /** Undefined when the placement has changed since its unit state was read. */
+  #stateOf(placement: Pick<PlacementRecord, 'machine' | 'unit'>): PlacementState | undefined {
+    const state = this.#unitStates.get(placementKeyOf(placement))
+    const stored = this.#records.placements.get(placement.machine, placement.unit)
+    return state?.placement.modRevision === stored?.modRevision ? state : undefined
+  }
+
+  /** Whether a unit with `Fencing=stop` has certainly stopped on the machine of this placement. */
+  #hasStopped(placement: PlacementRecord): boolean {
+    const state = this.#stateOf(placement)
+    if (placement.fence?.leaving === true && state?.isInDesiredState === true) return true
+    return this.#fences.hasStopped(placement, state?.isFileHashReported === true)
+  }
+
+  /** The placements of a unit on machines other than `machine`. */
+  placementsElsewhere(unit: string, machine: string): readonly Stored<PlacementRecord>[] {
+    return [...this.#input.machinesOf(unit)].flatMap((id) =>
+      id === machine ? [] : (this.#records.placements.get(id, unit) ?? []),
+    )
+  }
+
+  /** The placements on machines other than `machine` where the unit waits to start: see `#isStuck`. */
+  stuckElsewhere(unit: string, machine: string): readonly Stored<PlacementRecord>[] {
+    // A global unit has a placement for each machine.
+    if (
+      this.#machinesUnableToStartUnits.size === 0 ||
+      this.#input.unit(unit)?.rules.global === true
+    )
+      return []
+    return this.placementsElsewhere(unit, machine).filter(({ value }) => this.#isStuck(value))
+  }
+
+  /**
+   * The scheduler assumes that its decisions are carried out. Their placements are marked as changed, so that the
+   * scheduler learns the actual result.
+   */
+  recordDecisions(decisions: readonly Decision[]): Generator<undefined> {
+    return forEachYielding(decisions, (decision) => {
+      for (const key of placementKeysOf(decision)) this.#input.placementChanged(...splitKey(key))
+    })
+  }
+
+  /**
+   * Calls `computeUpdate` for each placement record that may be outdated, and returns the updates. `computeUpdate`
+   * returns undefined for a record that is up to date.
+   */
+  *placementUpdates(
+    computeUpdate: (placement: Stored<PlacementRecord>) => GuardedWrites | undefined,
+  ): Generator<undefined, GuardedWrites[]> {
+    const updates: GuardedWrites[] = []
+    yield* forEachYielding(this.#outdated, (key) => {
+      const placement = this.#records.placements.get(...splitKey(key))
+      const update = placement === undefined ? undefined : computeUpdate(placement)
+      if (update === undefined) this.#outdated.delete(key)
+      else updates.push(update)
+    })
+    return updates
+  }
+
+  /**
+   * How long until something changes without a write to the store, apart from what `Scheduler.needsRecheck`
+   * covers.
+   */
+  msUntilNextChange(wallMs: number): number {
+    const { machines, placements, crashes } = this.#records
+    // Poll the machines that cannot start containers, because an agent's report does not start a new plan.
+    let unchangedMs = this.#machinesUnableToStartUnits.size > 0 ? stuckUnitCheckMs : Infinity
+    for (const id of this.#draining) {
+      const machine = machines.get(id)?.value
+      for (const deadline of ['deadlineMs', 'jobsDeadlineMs'] as const) {
+        const leftMs = machine === undefined ? 0 : this.#drains.leftMs(machine, deadline)
+        if (leftMs > 0) unchangedMs = Math.min(unchangedMs, leftMs)
+      }
+    }
+    for (const { value } of crashes.items.values()) {
+      unchangedMs = Math.min(unchangedMs, backoffLeftMs(value, wallMs) || Infinity)
+    }
+    for (const key of this.#timeDependent) {
+      const placement = placements.get(...splitKey(key))?.value
+      unchangedMs = Math.min(
+        unchangedMs,
+        (placement && this.#fences.msUntilStopped(placement)) ?? Infinity,
+      )
+    }
+    return unchangedMs
+  }
+
+  /** Whether a machine has been lost since the last plan. Its units come before new units. */
+  get hasNewlyLostMachine(): boolean {
+    return this.#records.machines.items.values().some(({ value: { id, status } }) => {
+      return status === 'lost' && this.#input.machine(id)?.status === 'ready'
+    })
+  }
+
+  /** Gives the scheduler some of the changes. Returns false when it already has all of them. */
+  #updateSome(wallMs: number): boolean {
+    const isCollected = this.#collectChanges()
+    const changes = this.#input.takeChanges(batchMax, wallMs)
+    if (changes === undefined) return !isCollected
+    for (const { id } of changes.machines) this.#classifyMachine(id)
+    for (const id of changes.machinesGone) this.#classifyMachine(id)
+    for (const placement of [...changes.placements, ...changes.placementsGone])
+      this.#classifyPlacement(placement)
+    this.scheduler.update(changes)
+    return true
+  }
+
+  /**
+   * Tells `#input` which records have changed, at most `batchMax` of each kind. Returns true if there
+   * were no more. Placements come after machines and units, because the scheduler handles them faster if it
+   * knows their machine and unit.
+   */
+  #collectChanges(): boolean {
+    const { machines, units, placements, crashes, resources } = this.#records
+    const input = this.#input
+    let isComplete = true
+    const takeKeys = (view: {
+      takeChangedKeys(max: number): readonly string[]
+    }): readonly string[] => {
+      const keys = view.takeChangedKeys(batchMax)
+      if (keys.length === batchMax) isComplete = false
+      return keys
+    }
+    for (const key of takeKeys(machines)) input.machineChanged(...machines.kind.partsOf(key))
+    for (const key of takeKeys(units)) input.unitChanged(...units.kind.partsOf(key))
+    for (const key of takeKeys(crashes)) input.unitChanged(...crashes.kind.partsOf(key))
+    if (!isComplete) return false
+    for (const key of takeKeys(placements)) input.placementChanged(...placements.kind.partsOf(key))
+    for (const key of takeKeys(resources.leaving)) {
+      input.leavingChanged(...resources.leaving.kind.partsOf(key))
+    }
+    for (const key of takeKeys(resources.volumes))
+      input.volumeChanged(...resources.volumes.kind.partsOf(key))
+    // The settings contain the feature level, which decides whether volumes are recorded.
+    if (takeKeys(resources.settings).length > 0) input.volumeUsersChanged()
+    return isComplete
+  }
+
+  #classifyMachine(id: string): void {
+    const machine = this.#input.machine(id)
+    addOrDelete(this.#draining, id, machine !== undefined && machine.drain !== 'none')
+    addOrDelete(this.#machinesUnableToStartUnits, id, cannotStartContainers(machine))
+  }
+
+  #classifyPlacement({ machine, unit }: Pick<SchedulerPlacement, 'machine' | 'unit'>): void {
+    const key = placementKeyOf({ machine, unit })
+    const placement = this.#records.placements.get(machine, unit)?.value
+    const willBeFenced =
+      placement?.fence !== undefined && this.#input.machine(machine)?.status !== 'ready'
+    addOrDelete(this.#timeDependent, key, placement?.moving !== undefined || willBeFenced)
+    this.#outdated.add(key)
+  }
+
+  /** The part of the cluster that `decisions` touch, for the plan verifier. */
+  snapshotAround(decisions: readonly Decision[], wallMs: number): Generator<undefined, Snapshot> {
+    return this.#input.snapshotAround(decisions, wallMs)
+  }
+}
+
+const lookupIn = ({
+  machines,
+  units,
+  crashes,
+  placements,
+  resources,
+}: SchedulerRecords): RecordLookup => ({
+  machine: (id) => machines.get(id)?.value,
+  unit: (name) => units.get(name)?.value,
+  crash: (unit) => crashes.get(unit)?.value,
+  placement: (machine, unit) => placements.get(machine, unit)?.value,
+  leaving: (machine, unit) => resources.leaving.get(machine, unit)?.value,
+  volume: (name, machine) => resources.volumes.get(name, machine)?.value,
+})
+
+/** Whether the machine's engine does not answer, or cannot write to its disk. */
+const cannotStartContainers = (machine: SchedulerMachine | undefined): boolean =>
+  machine?.status === 'ready' && (machine.engineDown ?? machine.diskReadOnly ?? false)
+
+function addOrDelete(set: Set<string>, key: string, shouldContain: boolean): void {
+  if (shouldContain) set.add(key)
+  else set.delete(key)
+}

@@ -1,0 +1,42 @@
+/** Describes a container in the overlay for `ClusterSocket=`, from its unit file. */
+import { machineId } from '../../../base/ids.ts'
+import { textMax } from '../../../core/records/fields.ts'
+import type { MachineRecord, UnitRecord } from '../../../core/records/schemas.ts'
+import type { DescriptionRecord, EndpointRecord } from '../../../core/records/service-schemas.ts'
+import { containerFor } from '../../../core/units/container.ts'
+import { parseContainerUnit } from '../../../core/units/container-unit.ts'
+
+/** A container whose labels exceed this length is not listed. */
+const labelCharactersMax = 32_768
+
+/**
+ * The labels come from the file, so a machine cannot claim the routes of units that are not placed on it. They are
+ * unknown if the file needs an environment file of its machine. `ports` are the exposed ports that the agent has reported.
+ */
+export function describeContainer(
+  { address, unit }: EndpointRecord,
+  { file }: Pick<UnitRecord, 'file'>,
+  machine: Pick<MachineRecord, 'id' | 'name' | 'address'>,
+  ports: readonly number[],
+): DescriptionRecord {
+  const parsed = parseContainerUnit(unit, file)
+  const spec = parsed.ok ? parsed.spec : undefined
+  const facts = {
+    machineId: machineId(machine.id),
+    hostname: machine.name,
+    address: machine.address,
+  }
+  const result = spec && containerFor(spec, { ...facts, files: new Map() })
+  const { Image: image = '', Labels = {} } = result?.kind === 'ready' ? result.container : {}
+  const name = spec?.containerName ?? unit.replace(/\.service$/, '').replace('@', '-')
+  const isKnown = result?.kind === 'ready' && JSON.stringify(Labels).length <= labelCharactersMax
+  return {
+    v: 1,
+    address,
+    unit,
+    name: name.slice(0, textMax),
+    image: image.slice(0, textMax),
+    ...(isKnown ? { labels: Labels } : { labels: {}, isUnknown: true }),
+    ports: [...ports],
+  }
+}

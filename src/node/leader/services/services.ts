@@ -1,0 +1,306 @@
+/**
+ * Coordinates units on different machines. The controller writes the subnets, endpoints and descriptions of the overlay
+ * (`core/network`), and the permits of units with `OrderScope=cluster` (`core/rollout`). It recomputes all of them
+ * after each change and writes the differences. In a cluster without such units, it watches only the unit files.
+ */
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
+import { describeError, isJangadaError } from '../../../base/errors.ts'
+import { acceptEncryption } from '../../../core/network/encryption.ts'
+import { endpointsOf, portOwners } from '../../../core/network/endpoints.ts'
+import { assignSubnets } from '../../../core/network/subnets.ts'
+import * as keyspace from '../../../core/records/keyspace.ts'
+import type { MachineRecord, PlacementRecord, UnitRecord } from '../../../core/records/schemas.ts'
+import type {
+  DescriptionRecord,
+  EndpointRecord,
+  OverlaySubnetRecord,
+  PermitRecord,
+} from '../../../core/records/service-schemas.ts'
+import { defaults } from '../../../core/records/settings.ts'
+import {
+  decidePermits,
+  Dependencies,
+  type Instance,
+  isReady,
+  type LaunchedUnit,
+} from '../../../core/rollout/permits.ts'
+import { sleep, type Timer } from '../../../ports/clock.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+import { describeContainer } from './descriptions.ts'
+import { OwnedRecords } from './owned-records.ts'
+
+const retryMs = 100
+/** The polling interval while a unit waits for its turn. `UpdateDelay=` can expire without any record changing. */
+const turnCheckMs = 250
+/** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
+const pauseFactor = 3
+
+const serviceOf = (unit: string): string => unit.replace(/@.*\./s, '@.')
+
+const needsOverlay = (unit: UnitRecord): boolean =>
+  (unitFileOf(unit).overlay ?? unitFileOf(unit).forwardedPorts) !== undefined
+
+function claimsOf(unit: UnitRecord) {
+  const { overlay: settings, forwardedPorts = [] } = unitFileOf(unit)
+  return { unit: unit.name, service: serviceOf(unit.name), settings, forwardedPorts }
+}
+
+const isCoordinated = (unit: UnitRecord): boolean =>
+  needsOverlay(unit) || unitFileOf(unit).order !== undefined
+
+export class OverlayAndPermitController {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #task = new CoalescedTask(() => this.#run())
+  readonly #subnets
+  readonly #endpoints
+  readonly #descriptions
+  readonly #permits
+  /** Only the units that are in the overlay or have `OrderScope=cluster`. */
+  readonly #coordinated
+  /** Undefined until the cluster has a coordinated unit, or a record that this controller owns. */
+  #views: ReturnType<typeof clusterViews> | undefined
+  /** When this leader first saw a container as ready, by machine, unit and container id. */
+  #readySinceMs: ReadonlyMap<string, number> = new Map()
+  #timer: Timer | undefined
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#subnets = new OwnedRecords(context, leaderTerm, keyspace.overlaySubnets, (each) =>
+      keyspace.overlaySubnets.key(each.machine),
+    )
+    this.#endpoints = new OwnedRecords(context, leaderTerm, keyspace.endpoints, (each) =>
+      keyspace.endpoints.key(each.address, each.unit),
+    )
+    this.#descriptions = new OwnedRecords(context, leaderTerm, keyspace.descriptions, (each) =>
+      keyspace.descriptions.key(each.address, each.unit),
+    )
+    this.#permits = new OwnedRecords(context, leaderTerm, keyspace.permits, (each) =>
+      keyspace.permits.key(each.machine, each.unit),
+    )
+    const read: typeof keyspace.units.read = (item) => {
+      const stored = keyspace.units.read(item)
+      return stored !== undefined && isCoordinated(stored.value) ? stored : undefined
+    }
+    this.#coordinated = viewOf(context, { ...keyspace.units, read }, leaderTerm, () =>
+      this.#task.request(),
+    )
+  }
+
+  start(): void {
+    this.#leaderTerm.signal.addEventListener('abort', () => this.#timer?.cancel(), { once: true })
+    this.#task.request()
+  }
+
+  async #run(): Promise<void> {
+    const { clock, log } = this.#context
+    const { signal } = this.#leaderTerm
+    if (signal.aborted) return
+    try {
+      const owned = [this.#subnets, this.#endpoints, this.#descriptions, this.#permits]
+      for (const records of owned) await records.load()
+      if (this.#coordinated.items.size > 0 || owned.some(({ size }) => size > 0))
+        this.#views ??= clusterViews(this.#context, this.#leaderTerm, () => this.#task.request())
+      const views = this.#views
+      if (
+        views === undefined ||
+        Object.values(views).some(({ revision }) => revision === undefined)
+      )
+        return
+      await this.#update(views)
+    } catch (error) {
+      if (signal.aborted) return
+      // An error without a code is a bug. It does not end the process, because the next leader would hit the same bug.
+      const level = isJangadaError(error) ? 'debug' : 'error'
+      log[level]('cannot write the endpoints and permits', { cause: describeError(error) })
+      await sleep(clock, isJangadaError(error) ? retryMs : 50 * retryMs, signal)
+      this.#task.request()
+    }
+  }
+
+  async #update(views: Views): Promise<void> {
+    const { clock } = this.#context
+    const { signal } = this.#leaderTerm
+    const startMs = clock.monotonicMs()
+    const slices = new TimeSlices(clock, signal)
+    const byUnit = new Map<string, PlacementRecord[]>()
+    for (const { value } of [...views.placements.items.values()]) {
+      byUnit.set(value.unit, [...(byUnit.get(value.unit) ?? []), value])
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    const subnets = this.#decideSubnets(views)
+    const endpoints = this.#decideEndpoints(views, byUnit, subnets)
+    const socketUnits = this.#coordinated.values.filter((unit) => unitFileOf(unit).hasClusterSocket)
+    const readers = socketUnits.flatMap(({ name }) => byUnit.get(name) ?? [])
+    const shown = new Set(
+      socketUnits
+        .flatMap((unit) => unitFileOf(unit).overlay?.networks ?? [])
+        .map(({ name }) => name),
+    )
+    const described = endpoints.filter(({ networks }) =>
+      networks.some(({ name }) => shown.has(name)),
+    )
+    const descriptions = await slices.runToEnd(this.#decideDescriptions(views, described))
+    const permits = await slices.runToEnd(this.#decidePermits(views, byUnit))
+    const computedMs = clock.monotonicMs() - startMs
+    await this.#subnets.write(this.#subnetRecords(views, subnets, readers))
+    // Agents read the description of a container when they see its endpoint.
+    await this.#descriptions.write(descriptions)
+    await this.#endpoints.write(endpoints)
+    await this.#permits.write(permits)
+    this.#timer?.cancel()
+    if (!signal.aborted && permits.some(({ wait }) => wait?.kind === 'turn'))
+      this.#timer = clock.after(turnCheckMs, () => this.#task.request())
+    await sleep(clock, computedMs * pauseFactor, signal)
+  }
+
+  /** Machines get subnets when the first unit joins the overlay, and keep them. */
+  #decideSubnets({ machines, settings }: Views): ReadonlyMap<string, string> {
+    const isUsed = this.#coordinated.values.some(needsOverlay)
+    if (!isUsed && this.#subnets.size === 0) return new Map()
+    return assignSubnets({
+      range: settings.get('cluster')?.value.overlayRange ?? defaults.overlayRange,
+      machines: machines.values,
+      current: new Map(this.#subnets.values.map(({ machine, subnet }) => [machine, subnet])),
+      inUse: new Set(
+        this.#endpoints.values.flatMap(({ machine, networks }) =>
+          networks.length > 0 ? machine : [],
+        ),
+      ),
+    })
+  }
+
+  #subnetRecords(
+    { machines }: Views,
+    subnets: ReadonlyMap<string, string>,
+    readers: readonly PlacementRecord[],
+  ): readonly OverlaySubnetRecord[] {
+    const readingMachines = new Set(readers.map(({ machine }) => machine))
+    const accepted = acceptEncryption(
+      [...machines.items.values()],
+      new Map(this.#subnets.values.map(({ machine, encryption }) => [machine, encryption])),
+    )
+    return [...subnets].map(([machine, subnet]) => {
+      const encryption = accepted.get(machine)
+      const permissions = readingMachines.has(machine) && ({ readsDescriptions: true } as const)
+      return { v: 1, machine, subnet, ...(encryption && { encryption }), ...permissions }
+    })
+  }
+
+  #decideEndpoints(
+    { units, machines, states }: Views,
+    byUnit: PlacementsByUnit,
+    subnets: ReadonlyMap<string, string>,
+  ): readonly EndpointRecord[] {
+    const names = new Set([
+      ...this.#coordinated.values.map(({ name }) => name),
+      ...this.#endpoints.values.map(({ unit }) => unit),
+    ])
+    const owners = portOwners(
+      this.#coordinated.values.filter(({ name }) => !name.includes('@.')).map(claimsOf),
+    )
+    const placed = [...names].flatMap((name) => byUnit.get(name) ?? [])
+    return placed.flatMap(({ unit, machine: id }) => {
+      const [record, machine] = [units.get(unit)?.value, machines.get(id)?.value]
+      if (record === undefined || machine === undefined) return []
+      const place = { machine, subnet: subnets.get(id), state: states.get(id, unit)?.value }
+      return endpointsOf({ ...claimsOf(record), ...place }, owners, (address) =>
+        this.#endpoints.get(address, unit),
+      )
+    })
+  }
+
+  /** A container keeps its description during an update of its unit. Yields after each new description. */
+  *#decideDescriptions(
+    { units, machines, states }: Views,
+    endpoints: readonly EndpointRecord[],
+  ): Generator<undefined, readonly DescriptionRecord[]> {
+    const all: DescriptionRecord[] = []
+    for (const endpoint of endpoints) {
+      const earlier = this.#descriptions.get(endpoint.address, endpoint.unit)
+      const [unit, machine] = [units.get(endpoint.unit), machines.get(endpoint.machine)]
+      if (earlier !== undefined) all.push(earlier)
+      if (earlier !== undefined || unit === undefined || machine === undefined) continue
+      const { addresses = [] } = states.get(endpoint.machine, endpoint.unit)?.value ?? {}
+      const { ports = [] } = addresses.find(({ address }) => address === endpoint.address) ?? {}
+      all.push(describeContainer(endpoint, unit.value, machine.value, ports))
+      yield undefined
+    }
+    return all
+  }
+
+  /** Yields after each service. */
+  *#decidePermits(
+    views: Views,
+    byUnit: PlacementsByUnit,
+  ): Generator<undefined, readonly PermitRecord[]> {
+    const readySinceMs = new Map<string, number>()
+    const toLaunched = (unit: UnitRecord): LaunchedUnit => ({
+      name: unit.name,
+      hash: unit.hash,
+      ended: unit.ended && (unit.ended.active === 'inactive' ? 'completed' : 'failed'),
+      instances: (byUnit.get(unit.name) ?? [])
+        .filter(({ machine }) => isAlive(views.machines.get(machine)?.value))
+        .map((placement) => this.#instanceOf(views, unit, placement, readySinceMs)),
+    })
+    // The view has all unit files at one revision. So when a deployment changes both a unit and its dependency, the
+    // unit's new file is never combined with the dependency's old file.
+    const launched = views.units.values.filter(({ desired }) => desired === 'launched')
+    const services = Map.groupBy(launched, ({ name }) => serviceOf(name))
+    const byName = Map.groupBy(launched, ({ name }) => name)
+    const dependencies = new Dependencies((name) =>
+      (services.get(name) ?? byName.get(name) ?? []).map(toLaunched),
+    )
+    const earlier = Map.groupBy(this.#permits.values, ({ unit }) => unit)
+    const permits: PermitRecord[] = []
+    for (const units of services.values()) {
+      const ordered = units.flatMap((unit) => {
+        const { order } = unitFileOf(unit)
+        return order ? { ...toLaunched(unit), ...order, permits: earlier.get(unit.name) ?? [] } : []
+      })
+      if (ordered.length === 0) continue
+      for (const permit of decidePermits(ordered, dependencies)) permits.push(permit)
+      yield undefined
+    }
+    this.#readySinceMs = readySinceMs
+    return permits
+  }
+
+  #instanceOf(
+    { states }: Views,
+    { name, hash }: UnitRecord,
+    placement: PlacementRecord,
+    readySinceMs: Map<string, number>,
+  ): Instance {
+    const { machine } = placement
+    const state = states.get(machine, name)?.value
+    const hasCompleted = placement.hash === hash && placement.ended?.active === 'inactive'
+    if (!isReady(state, hash)) return { machine, state, hasCompleted, readyForMs: undefined }
+    const nowMs = this.#context.clock.monotonicMs()
+    const key = `${machine}/${name}/${state?.containerId}`
+    const sinceMs = this.#readySinceMs.get(key) ?? nowMs
+    readySinceMs.set(key, sinceMs)
+    return { machine, state, hasCompleted, readyForMs: nowMs - sinceMs }
+  }
+}
+
+type Views = ReturnType<typeof clusterViews>
+type PlacementsByUnit = ReadonlyMap<string, readonly PlacementRecord[]>
+
+const clusterViews = (
+  context: ControllerContext,
+  leaderTerm: LeaderTerm,
+  onChange: () => void,
+) => ({
+  units: viewOf(context, keyspace.units, leaderTerm, onChange),
+  placements: viewOf(context, keyspace.placements, leaderTerm, onChange),
+  states: viewOf(context, keyspace.states, leaderTerm, onChange),
+  machines: viewOf(context, keyspace.machines, leaderTerm, onChange),
+  settings: viewOf(context, keyspace.clusterSettings, leaderTerm, onChange),
+})
+
+const isAlive = (machine: MachineRecord | undefined): boolean =>
+  machine !== undefined && machine.status !== 'lost' && machine.silent === undefined

@@ -1,0 +1,105 @@
+/**
+ * Records that a unit has ended permanently. Its container shows that too, but anybody can remove the container,
+ * and the machine may be lost. Without the record, the unit would run a second time, on the same machine or
+ * elsewhere.
+ */
+import type { MachineId } from '../../../base/ids.ts'
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
+import { features, firstFeatureLevel } from '../../../core/records/features.ts'
+import {
+  clusterSettings,
+  generationOf,
+  machines,
+  placements,
+  units,
+} from '../../../core/records/keyspace.ts'
+import type { MachineRecord, UnitStateRecord } from '../../../core/records/schemas.ts'
+import type { Operation } from '../../../core/store/types.ts'
+import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
+import type { RecordView } from '../../cluster-state/record-view.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { UnitReport } from '../../replica/heartbeat-messages.ts'
+import { type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+import { UnitStateQueue } from './state-queue.ts'
+
+export class EndedUnits {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #machines: RecordView<MachineRecord, [string]>
+  readonly #queue: UnitStateQueue
+  readonly #task = new CoalescedTask(() => this.#run())
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#queue = new UnitStateQueue(context.log)
+    this.#machines = viewOf(context, machines, leaderTerm, () => this.#task.request())
+  }
+
+  receive(machine: MachineId, reports: readonly UnitReport[]): void {
+    this.#queue.add(machine, reports, ({ final }) => final !== undefined)
+    if (!this.#queue.isEmpty) this.#task.request()
+  }
+
+  async #run(): Promise<void> {
+    if (this.#machines.revision === undefined) return
+    if (!this.#isSupportedEverywhere) this.#queue.clear()
+    await this.#queue.handleAll(this.#leaderTerm.signal, (state) => this.#write(state))
+  }
+
+  /**
+   * Whether every ready machine that can write unit records runs a release that knows the `ended` field. The
+   * cluster's feature level covers only its members, but any machine with the role ceiling `voter` can execute `jangada
+   * start`. An older machine would leave the field in place, and the unit would not start.
+   */
+  get #isSupportedEverywhere(): boolean {
+    return this.#machines.values.every(
+      ({ status, roleCeiling, featureLevel = firstFeatureLevel }) =>
+        status !== 'ready' || roleCeiling === 'worker' || featureLevel >= features.ended,
+    )
+  }
+
+  /**
+   * Records that the unit has ended, but only for the placement that the agent has reported, and only if the
+   * unit should still run with the same content.
+   */
+  async #write({
+    machine,
+    unit,
+    generation,
+    hash,
+    active,
+    message,
+  }: UnitStateRecord): Promise<void> {
+    const { store, clock } = this.#context
+    const settings = await readLocalRecord(store, clusterSettings, 'cluster')
+    if ((settings?.value.featureLevel ?? firstFeatureLevel) < features.ended) return
+    const storedPlacement = await readLocalRecord(store, placements, machine, unit)
+    const storedUnit = await readLocalRecord(store, units, unit)
+    if (storedPlacement === undefined || storedUnit === undefined) return
+    const { value: placement } = storedPlacement
+    const isCurrent = generationOf(storedPlacement) === generation && placement.hash === hash
+    const isWanted = storedUnit.value.desired === 'launched' && storedUnit.value.hash === hash
+    if (!isCurrent || !isWanted || placement.ended !== undefined || placement.fence?.leaving) return
+    const finalState = {
+      active: active === 'failed' ? ('failed' as const) : ('inactive' as const),
+      message,
+      atMs: clock.wallMs(),
+    }
+    // A unit that has ended does not move, and reserves no memory, processors or ports. A global unit keeps
+    // its reservation on each machine: its own record does not say that it has ended, because it may still
+    // run on other machines.
+    const { moving: _moving, needs, ...rest } = placement
+    const then: Operation[] = unitFileOf(storedUnit.value).isGlobal
+      ? [placements.put({ ...rest, ...(needs && { needs }), ended: finalState }, machine, unit)]
+      : [
+          placements.put({ ...rest, ended: finalState }, machine, unit),
+          units.put({ ...storedUnit.value, ended: { ...finalState, machine } }, unit),
+        ]
+    const compare = [
+      unchanged(storedPlacement.key, storedPlacement),
+      unchanged(storedUnit.key, storedUnit),
+    ]
+    await store.transact({ compare, then, otherwise: [], term: this.#leaderTerm.term })
+  }
+}

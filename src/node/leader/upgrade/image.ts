@@ -1,0 +1,259 @@
+/**
+ * The steps of `UpgradeController` that are specific to system image upgrades: drain, reboot and undrain
+ * (`core/upgrade/image-turn.ts`). The controller writes their results together with the record of the upgrade.
+ */
+import { assertNever } from '../../../base/assert.ts'
+import { describeError } from '../../../base/errors.ts'
+import { type MachineId, machineId } from '../../../base/ids.ts'
+import type { ImageManifest } from '../../../base/machines/image-manifest.ts'
+import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
+import { bootDrivesOf } from '../../../core/disks/boot-drives.ts'
+import { bootFiles, machines, placements, upgrades } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type { MachineRecord } from '../../../core/records/schemas.ts'
+import {
+  awaitedUnitsMax,
+  type ImageTurn,
+  type UpgradeRecord,
+} from '../../../core/records/upgrade-schemas.ts'
+import type { Compare, Operation } from '../../../core/store/types.ts'
+import { findBootObstacle } from '../../../core/upgrade/image-machines.ts'
+import {
+  hasBootedTarget,
+  type MachineReport,
+  nextTurnStep,
+  type TurnStep,
+} from '../../../core/upgrade/image-turn.ts'
+import { findRebootObstacle, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
+import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { findDrainObstacle } from '../../cluster-state/drain-progress.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord, readRecord, unchanged } from '../../cluster-state/record-access.ts'
+import type { ImageRequest } from '../../upgrade/messages.ts'
+import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../context.ts'
+import { DrainDeadlines } from '../placement/drain-deadlines.ts'
+
+export interface ImageStepsOptions {
+  readonly context: ControllerContext
+  readonly leaderTerm: LeaderTerm
+  /** Rejects when the machine does not answer. */
+  readonly sendImageRequest: (machine: MachineId, request: ImageRequest) => Promise<MachineReport>
+}
+
+/** Guards and operations to commit together with the upgrade record. */
+export interface Writes {
+  readonly compare?: readonly Compare[]
+  readonly operations: readonly Operation[]
+}
+
+export type TurnOutcome =
+  | { readonly kind: 'wait'; readonly why: string; readonly hasLimit: boolean }
+  | { readonly kind: 'fail'; readonly reason: string }
+  /** An undefined `turn` means that the machine's upgrade is complete. */
+  | ({ readonly kind: 'write'; readonly turn: ImageTurn | undefined } & Writes)
+
+export interface CurrentTurn {
+  readonly upgrade: Stored<UpgradeRecord>
+  readonly turn: ImageTurn
+  readonly id: string
+  /** The image that the machine gets. */
+  readonly targetImage: ImageManifest
+  /** All machines, as they are at the time of the call. */
+  readonly readMachines: () => Promise<{
+    readonly all: readonly UpgradeMachine[]
+    readonly records: readonly MachineRecord[]
+  }>
+}
+
+export class ImageSteps {
+  readonly #options: ImageStepsOptions
+  readonly #drains: DrainDeadlines
+  /** When the timeout for the machine's current attempt started. A step without a time limit resets it. */
+  #limit: { readonly key: string; readonly sinceMs: number } | undefined
+
+  constructor(options: ImageStepsOptions) {
+    this.#options = options
+    this.#drains = new DrainDeadlines(options.context.clock)
+  }
+
+  async continueTurn(current: CurrentTurn): Promise<TurnOutcome> {
+    const { upgrade, turn, id } = current
+    const { store, clock } = this.#options.context
+    const key = `${id} ${upgrade.value.attempt}`
+    if (this.#limit?.key !== key) this.#limit = { key, sinceMs: clock.monotonicMs() }
+    const { sinceMs } = this.#limit
+    const before = await this.#readMachine(id)
+    const bootId = turn.stage === 'reboot' ? turn.bootId : before.value.bootId
+    const targetDigest = upgrade.value.to.sha256
+    const action = hasBootedTarget({ turn, targetDigest, machine: before.value })
+      ? 'report'
+      : 'prepare'
+    const report = await this.#ask(current, { action, bootId })
+    // Read the record again, because the request may have taken seconds.
+    const stored = await this.#readMachine(id)
+    const machine = stored.value
+    const isDraining = turn.stage === 'drain' && machine.drain !== undefined && action === 'prepare'
+    const waitsForJobs = this.#drains.leftMs(machine, 'jobsDeadlineMs') > 0
+    const drainObstacle = isDraining
+      ? await findDrainObstacle(await readClusterWithFiles({ store, clock }), machine, {
+          clock,
+          waitsForJobs,
+        })
+      : 'the drain has just begun'
+    const placed = await listRecords(store, placements, 'local', { under: [id] })
+    const step = nextTurnStep({
+      turn,
+      targetDigest,
+      machine,
+      report,
+      drainObstacle,
+      obstacle: await this.#findObstacle(current, machine),
+      placedUnits: placed.flatMap(({ value: { unit, desired, ended } }) =>
+        desired === 'launched' && ended === undefined ? [unit] : [],
+      ),
+      waitedMs: clock.monotonicMs() - sinceMs,
+    })
+    const hasLimit = step.kind === 'reboot' || (step.kind === 'wait' && step.hasLimit)
+    if (!hasLimit) this.#limit = undefined
+    return this.#carryOut(step, current, stored)
+  }
+
+  /** Ends the drain of this machine, unless an operator has drained it. */
+  undrain(stored: Stored<MachineRecord>): Writes {
+    const { drain, ...machine } = stored.value
+    if (drain?.byUpgrade !== true) return { operations: [] }
+    return this.#changeDrain(stored, machine, 'machine.undrained', 'accepts units again')
+  }
+
+  async #carryOut(
+    step: TurnStep,
+    current: CurrentTurn,
+    stored: Stored<MachineRecord>,
+  ): Promise<TurnOutcome> {
+    switch (step.kind) {
+      case 'wait':
+      case 'fail':
+        return step
+      case 'drain': {
+        const sinceMs = this.#options.context.clock.wallMs()
+        const jobsDeadlineMs = sinceMs + drainWaitsForJobsMs
+        const drain = { sinceMs, jobsDeadlineMs, byUpgrade: true } as const
+        const text = 'is being drained before its reboot with another system image'
+        const writes = this.#changeDrain(
+          stored,
+          { ...stored.value, drain },
+          'machine.drained',
+          text,
+        )
+        return { kind: 'write', turn: current.turn, ...writes }
+      }
+      case 'record-reboot': {
+        const units = step.units.slice(0, awaitedUnitsMax)
+        const turn = { stage: 'reboot', bootId: step.bootId, units } as const
+        const event = this.#event(
+          stored.value,
+          'upgrade.reboot',
+          'reboots with another system image',
+        )
+        return {
+          kind: 'write',
+          turn,
+          compare: [unchanged(stored.key, stored)],
+          operations: [event],
+        }
+      }
+      case 'reboot':
+        await this.#requestReboot(current, step.bootId)
+        return {
+          kind: 'wait',
+          why: `${stored.value.name} is not back from its reboot`,
+          hasLimit: true,
+        }
+      case 'repeat':
+        return { kind: 'write', turn: { stage: 'drain' }, operations: [] }
+      case 'complete':
+        return { kind: 'write', turn: undefined, ...this.undrain(stored) }
+      default:
+        return assertNever(step)
+    }
+  }
+
+  /** Does nothing if an operator has paused the upgrade meanwhile, or if another member leads. */
+  async #requestReboot(current: CurrentTurn, bootId: string): Promise<void> {
+    const { context, leaderTerm } = this.#options
+    const latest = await readRecord(context.store, upgrades, 'current')
+    assertStillLeading(leaderTerm)
+    if (latest?.modRevision !== current.upgrade.modRevision) return
+    await this.#ask(current, { action: 'reboot', bootId })
+  }
+
+  /** Undefined when the machine does not answer. */
+  async #ask(
+    { upgrade, id }: CurrentTurn,
+    request: Pick<ImageRequest, 'action' | 'bootId'>,
+  ): Promise<MachineReport | undefined> {
+    const { to, attempt } = upgrade.value
+    try {
+      return await this.#options.sendImageRequest(machineId(id), {
+        ...request,
+        rootImage: to.sha256,
+        attempt,
+      })
+    } catch (error) {
+      this.#options.context.log.debug('the machine that is being upgraded does not answer', {
+        cause: describeError(error),
+      })
+      return undefined
+    }
+  }
+
+  async #findObstacle(
+    { upgrade, targetImage, readMachines }: CurrentTurn,
+    machine: MachineRecord,
+  ): Promise<string | undefined> {
+    const { id, name } = machine
+    const { all, records } = await readMachines()
+    const rebooting = all.find((each) => each.id === id)
+    if (rebooting === undefined) return `${name} has left the cluster`
+    const files = await listRecords(this.#options.context.store, bootFiles, 'local')
+    const startsFromDisk = bootDrivesOf(machine) > 0
+    return (
+      findRebootObstacle(upgrade.value, rebooting, all) ??
+      findBootObstacle(
+        { id, startsFromDisk },
+        targetImage,
+        records,
+        files.map(({ value }) => value),
+      )
+    )
+  }
+
+  async #readMachine(id: string): Promise<Stored<MachineRecord>> {
+    const stored = await readLocalRecord(this.#options.context.store, machines, id)
+    // The controller has just listed the record, and machine records are never deleted.
+    if (stored === undefined) throw new Error(`the record of machine ${id} no longer exists`)
+    return stored
+  }
+
+  #changeDrain(
+    stored: Stored<MachineRecord>,
+    value: MachineRecord,
+    kind: string,
+    text: string,
+  ): Writes {
+    return {
+      compare: [unchanged(stored.key, stored)],
+      operations: [machines.put(value, value.id), this.#event(value, kind, text)],
+    }
+  }
+
+  #event({ id, name }: MachineRecord, kind: string, text: string): Operation {
+    return putEvent(this.#options.context, {
+      kind,
+      severity: 'info',
+      message: `${name} ${text}`,
+      machine: id,
+    })
+  }
+}

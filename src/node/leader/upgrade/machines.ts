@@ -1,0 +1,130 @@
+/** The machines as `core/upgrade` needs them. */
+import { statusOf } from '../../../base/machines/status.ts'
+import {
+  admissions,
+  clusterSettings,
+  placements,
+  profiles,
+  units,
+  volumes,
+} from '../../../core/records/keyspace.ts'
+import type { MachineRecord, MemberRecord } from '../../../core/records/schemas.ts'
+import type {
+  Release,
+  UpgradedRecord,
+  UpgradeRecord,
+} from '../../../core/records/upgrade-schemas.ts'
+import { needsApprovalAfterReboot } from '../../../core/trust/admission.ts'
+import { whyNotRebooted } from '../../../core/upgrade/image-machines.ts'
+import type { UpgradeMachine } from '../../../core/upgrade/next-step.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { profileOfAdmitted } from '../../cluster-state/machine-profile.ts'
+import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { MemberReport, QuorumReport } from '../voters/quorum-report.ts'
+
+/** A lag of up to this many entries is normal replication delay. */
+const lagEntriesMax = 64
+
+export interface UpgradeRecords {
+  readonly machines: readonly MachineRecord[]
+  readonly members: readonly MemberRecord[]
+  readonly upgraded: readonly UpgradedRecord[]
+}
+
+/** All machines that have not left the cluster. Without `upgrade`, none of them counts as upgraded. */
+export function toUpgradeMachines(
+  { machines, members, upgraded }: UpgradeRecords,
+  upgrade: { readonly to: Pick<Release, 'sha256'> } | undefined,
+  quorum: QuorumReport,
+): readonly UpgradeMachine[] {
+  const reports = new Map(quorum.members.map((report) => [report.memberId, report]))
+  const reportOf = new Map(
+    members.flatMap(({ machineId, memberId }) => {
+      const report = reports.get(memberId)
+      return report === undefined ? [] : [[machineId, report] as const]
+    }),
+  )
+  const releases = new Map(upgraded.map(({ machine, sha256 }) => [machine, sha256]))
+  return machines.flatMap((machine) => {
+    const { id, name, conditions = [] } = machine
+    const status = statusOf(machine)
+    if (status === 'left') return []
+    const report = reportOf.get(id)
+    const isUpgraded = upgrade !== undefined && releases.get(id) === upgrade.to.sha256
+    const isBehind =
+      report !== undefined && (!report.isReachable || report.lagEntries > lagEntriesMax)
+    const isEngineReachable = !conditions.some(({ type }) => type === 'EngineReady')
+    const role = roleOf(report, quorum.leader)
+    return [{ id, name, status, isUpgraded, isBehind, isEngineReachable, role }]
+  })
+}
+
+function roleOf(report: MemberReport | undefined, leader: number): UpgradeMachine['role'] {
+  if (report === undefined) return 'worker'
+  if (report.memberId === leader) return 'leader'
+  return report.isVoter ? 'voter' : 'standby'
+}
+
+export interface ImageMachine extends UpgradeMachine {
+  /** Why the upgrade does not reboot a machine that needs the image. */
+  readonly skipReason?: string
+}
+
+/**
+ * Extends `all` with the fields that a system image upgrade needs. A machine is skipped if it does not boot this
+ * image, or if only an operator may reboot it. Reads this node's copy of the store.
+ */
+export async function readImageMachines(
+  store: RecordReader,
+  all: readonly UpgradeMachine[],
+  records: readonly MachineRecord[],
+  upgrade: Pick<UpgradeRecord, 'image' | 'machine' | 'turn'> & {
+    readonly to: Pick<Release, 'sha256'>
+  },
+): Promise<readonly ImageMachine[]> {
+  const recordOf = new Map(records.map((record) => [record.id, record]))
+  const admitted = await listRecords(store, admissions, 'local')
+  const admissionOf = new Map(admitted.map(({ value }) => [value.machineId, value]))
+  const volumeRecords = await listRecords(store, volumes, 'local')
+  const volumeOf = new Map(volumeRecords.map(({ value }) => [value.machine, value.name]))
+  const profileRecords = (await listRecords(store, profiles, 'local')).map(({ value }) => value)
+  const settings = await readLocalRecord(store, clusterSettings, 'cluster')
+  const policy = settings?.value.admission ?? 'sticky'
+  const toImageMachine = async (machine: UpgradeMachine): Promise<ImageMachine> => {
+    const { id } = machine
+    const [record, admission] = [recordOf.get(id), admissionOf.get(id)]
+    const turn = upgrade.machine === id ? upgrade.turn : undefined
+    // Never skip a rebooting machine: if it comes back with the wrong system, the upgrade must stop.
+    if (turn?.stage === 'reboot') return { ...machine, isUpgraded: false }
+    const skipped = { ...machine, isUpgraded: false, isSkipped: true }
+    if (record?.rootImage === undefined || admission === undefined) return skipped
+    if (profileOfAdmitted(profileRecords, admission, record).image !== upgrade.image) return skipped
+    if (record.rootImage === upgrade.to.sha256)
+      return { ...machine, isUpgraded: turn === undefined }
+    const needsApproval = needsApprovalAfterReboot(admission, record, policy)
+    const volume = record.durable
+      ? undefined
+      : (volumeOf.get(id) ?? (await findUnitVolume(store, id)))
+    const skipReason = whyNotRebooted(record, { needsApproval, volume })
+    return skipReason === undefined ? { ...machine, isUpgraded: false } : { ...skipped, skipReason }
+  }
+  const result: ImageMachine[] = []
+  for (const machine of all) result.push(await toImageMachine(machine))
+  return result
+}
+
+/** Describes a volume of a unit on the machine. Some volumes have no record, for example `data-%H`. */
+export async function findUnitVolume(
+  store: RecordReader,
+  machine: string,
+): Promise<string | undefined> {
+  for (const { value } of await listRecords(store, placements, 'local', { under: [machine] })) {
+    const unit = await readLocalRecord(store, units, value.unit)
+    if (unit === undefined) continue
+    const { needs, hasMachineVolume } = unitFileOf(unit.value)
+    const volume = hasMachineVolume ? `for ${value.unit}` : needs.volumes?.[0]
+    if (volume !== undefined) return volume
+  }
+  return undefined
+}

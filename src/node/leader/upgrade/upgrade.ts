@@ -1,0 +1,368 @@
+/**
+ * Drives the upgrade that an operator has started: one machine at a time gets the new `jangada` binary
+ * or system image (`core/upgrade`). Everything that the next leader needs is in the record of the upgrade.
+ */
+import { assertNever } from '../../../base/assert.ts'
+import { describeError } from '../../../base/errors.ts'
+import { machineId, type MachineId } from '../../../base/ids.ts'
+import { cutText } from '../../../base/text/text.ts'
+import { type MachineRecord, type MemberRecord, textMax } from '../../../core/records/schemas.ts'
+import type { UpgradedRecord, UpgradeRecord } from '../../../core/records/upgrade-schemas.ts'
+import { machines, members, upgradedMachines, upgrades } from '../../../core/records/keyspace.ts'
+import type { RecordKind, Stored } from '../../../core/records/record.ts'
+import type { Operation } from '../../../core/store/types.ts'
+import { silentMsMax } from '../../../core/upgrade/image-turn.ts'
+import { findTargetImage, renamesAtCompletion } from '../../../core/upgrade/image-versions.ts'
+import { nextUpgradeStep, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
+import { completeUpgrade, describeTarget } from '../../../core/upgrade/requests.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
+import { readImageVersions } from '../../cluster-state/image-versions.ts'
+import { unchanged } from '../../cluster-state/record-access.ts'
+import type { RecordView } from '../../cluster-state/record-view.ts'
+import type { UpgradeResponse, UpgradeRequest } from '../../upgrade/messages.ts'
+import { viewOf } from '../context.ts'
+import type { QuorumReport } from '../voters/quorum-report.ts'
+import { ImageSteps, type ImageStepsOptions, type Writes } from './image.ts'
+import { type ImageMachine, readImageMachines, toUpgradeMachines } from './machines.ts'
+
+const checkEveryMs = 250
+/** The pause between two checks while there is no upgrade, and while an upgrade waits. */
+const waitMs = 1000
+/** An obstacle that lasts for this long is reported in an event, in case nobody is watching the upgrade. */
+const reportObstacleAfterMs = 10 * 60_000
+/** The maximum number of sources for the release. The upgrading machine tries them in turn. */
+const sourcesMax = 8
+
+interface Views {
+  readonly machines: RecordView<MachineRecord, [string]>
+  readonly members: RecordView<MemberRecord, [string]>
+  readonly upgraded: RecordView<UpgradedRecord, [string]>
+}
+
+export interface UpgradeControllerOptions extends ImageStepsOptions {
+  readonly quorum: () => QuorumReport
+  /** Tells a machine to get the release. Rejects when it does not answer. */
+  readonly upgradeMachine: (machine: MachineId, request: UpgradeRequest) => Promise<UpgradeResponse>
+}
+
+export class UpgradeController {
+  readonly #options: UpgradeControllerOptions
+  readonly #imageSteps: ImageSteps
+  /** The machine whose turn it is, and when it last answered this leader. */
+  #lastResponse: { readonly machine: string; readonly attempt: number; atMs: number } | undefined
+  /** When the last machine was upgraded in this term, or the beginning of the term. */
+  #upgradedMs: number
+  /** Why the upgrade waits, and since when. */
+  #obstacle = { why: '', sinceMs: 0, isReported: false }
+  /** Created with the first upgrade of the term. */
+  #views: Views | undefined
+
+  constructor(options: UpgradeControllerOptions) {
+    this.#options = options
+    this.#imageSteps = new ImageSteps(options)
+    this.#upgradedMs = options.leaderTerm.electedMs
+  }
+
+  start(): void {
+    void this.#run()
+  }
+
+  async #run(): Promise<void> {
+    const { context, leaderTerm } = this.#options
+    const { signal } = leaderTerm
+    while (!signal.aborted) {
+      let pauseMs = checkEveryMs
+      try {
+        const item = context.store.member.store.get(upgrades.key('current'))
+        const upgrade = item && upgrades.read(item)
+        if (upgrade === undefined || !(await this.#continue(upgrade))) pauseMs = waitMs
+      } catch (error) {
+        context.log.debug('cannot continue the upgrade yet', { cause: describeError(error) })
+      }
+      await sleep(context.clock, pauseMs, signal)
+    }
+  }
+
+  /** Resolves to false while there is nothing to do. */
+  async #continue(upgrade: Stored<UpgradeRecord>): Promise<boolean> {
+    const { state, absent } = upgrade.value
+    const isOver = state === 'done' && absent.length === 0
+    if (isOver || state === 'paused' || state === 'failed') return false
+    const all = await this.#readMachines(upgrade.value)
+    if (all === undefined) return true
+    if ((await this.#cleanUp(upgrade, all)) || (await this.#addOffMachinesToAbsent(upgrade, all)))
+      return true
+    const step = nextUpgradeStep(upgrade.value, all)
+    switch (step.kind) {
+      case 'none':
+        return false
+      case 'wait':
+        await this.#wait(upgrade, step.why)
+        return false
+      case 'upgrade':
+        if (step.machine.id !== upgrade.value.machine && this.#isTooEarly(upgrade.value))
+          return true
+        if (upgrade.value.image !== undefined)
+          return this.#upgradeImage(upgrade, upgrade.value.image, step.machine)
+        await this.#upgrade(upgrade, step.machine, all)
+        return true
+      case 'finish':
+        if (this.#isTooEarly(upgrade.value)) return true
+        await this.#finish(upgrade, all)
+        return true
+      default:
+        return assertNever(step)
+    }
+  }
+
+  /** True during the pause after each upgraded machine. The pause gives problems time to appear. */
+  #isTooEarly({ machine, intervalMs }: UpgradeRecord): boolean {
+    const { clock } = this.#options.context
+    return machine !== undefined && clock.monotonicMs() - this.#upgradedMs < intervalMs
+  }
+
+  /** A wait with a time limit ends in an alarm, so it needs no event. */
+  async #wait(upgrade: Stored<UpgradeRecord>, why: string, hasLimit = false): Promise<void> {
+    const { context } = this.#options
+    const nowMs = context.clock.monotonicMs()
+    if (this.#obstacle.why !== why) this.#obstacle = { why, sinceMs: nowMs, isReported: false }
+    const { isReported, sinceMs } = this.#obstacle
+    const reason = cutText(`waits: ${why}`, textMax)
+    if (hasLimit || isReported || nowMs - sinceMs < reportObstacleAfterMs) {
+      await this.#write(upgrade, { reason })
+      return
+    }
+    this.#obstacle = { why, sinceMs, isReported: true }
+    const message =
+      `the upgrade to ${describeTarget(upgrade.value)} ${reason}. ` +
+      'Next: correct this, or run "jangada upgrade resume" to continue without machines that are lost'
+    const event = { kind: 'upgrade.waiting', severity: 'warning', message } as const
+    await this.#write(upgrade, { reason }, [putEvent(context, event)])
+  }
+
+  /** Undefined until the records are read. */
+  async #readMachines(upgrade: UpgradeRecord): Promise<readonly ImageMachine[] | undefined> {
+    const { context, leaderTerm, quorum } = this.#options
+    const view = <T>(kind: RecordKind<T, [string]>): RecordView<T, [string]> =>
+      viewOf(context, kind, leaderTerm, () => undefined)
+    this.#views ??= {
+      machines: view(machines),
+      members: view(members),
+      upgraded: view(upgradedMachines),
+    }
+    const { machines: known, members: memberRecords, upgraded } = this.#views
+    if ([known, memberRecords, upgraded].some(({ revision }) => revision === undefined))
+      return undefined
+    const records = {
+      machines: known.values,
+      members: memberRecords.values,
+      upgraded: upgraded.values,
+    }
+    const all = toUpgradeMachines(records, upgrade, quorum())
+    if (upgrade.image === undefined) return all
+    return readImageMachines(timeSlicedReader(context), all, records.machines, upgrade)
+  }
+
+  /**
+   * Ends drains that the upgrade of an image no longer needs, for example during a rollback, or because a binary
+   * upgrade has superseded it. Forgets absent machines that have come back and need no reboot. Resolves to true if it
+   * has written something.
+   */
+  async #cleanUp(upgrade: Stored<UpgradeRecord>, all: readonly UpgradeMachine[]): Promise<boolean> {
+    const { image, absent, machine: current, turn } = upgrade.value
+    const needsNoReboot = ({ isUpgraded, isSkipped }: UpgradeMachine): boolean =>
+      isUpgraded || isSkipped === true
+    for (const machine of all) {
+      const stored = this.#views?.machines.get(machine.id)
+      if (stored?.value.drain?.byUpgrade !== true) continue
+      const isRebooting = machine.id === current && turn?.stage === 'reboot'
+      const isAbsent = machine.status !== 'ready' && absent.includes(machine.id) && !isRebooting
+      if (image !== undefined && !needsNoReboot(machine) && !isAbsent) continue
+      await this.#transact(upgrade, upgrade.value, this.#imageSteps.undrain(stored))
+      return true
+    }
+    if (image === undefined) return false
+    const remaining = new Set(
+      all.flatMap((each) => (each.status !== 'ready' || !needsNoReboot(each) ? [each.id] : [])),
+    )
+    if (absent.every((id) => remaining.has(id))) return false
+    await this.#write(upgrade, { absent: absent.filter((id) => remaining.has(id)) })
+    return true
+  }
+
+  /**
+   * A machine that was still shutting down when the upgrade began is not in `absent`. This adds it, so that it is
+   * upgraded when it is back. Resolves to true if the record was written.
+   */
+  async #addOffMachinesToAbsent(
+    upgrade: Stored<UpgradeRecord>,
+    all: readonly UpgradeMachine[],
+  ): Promise<boolean> {
+    const { state, absent } = upgrade.value
+    const missed = all.filter(
+      ({ id, status, isUpgraded }) => status === 'off' && !isUpgraded && !absent.includes(id),
+    )
+    if (state !== 'running' || missed.length === 0) return false
+    await this.#write(upgrade, { absent: [...absent, ...missed.map(({ id }) => id)] })
+    return true
+  }
+
+  /** Resolves to false while the upgrade waits. */
+  async #upgradeImage(
+    upgrade: Stored<UpgradeRecord>,
+    image: string,
+    { id }: UpgradeMachine,
+  ): Promise<boolean> {
+    const { store, clock } = this.#options.context
+    const { turn, ...withoutTurn } = upgrade.value
+    const targetImage = findTargetImage(
+      upgrade.value,
+      (await readImageVersions(store, image)).manifests,
+    )
+    if (targetImage === undefined) {
+      // After the upgrade, an operator may import another image. A returning machine then boots that image.
+      if (upgrade.value.state === 'done') {
+        const stored = this.#views?.machines.get(id)
+        const writes = stored === undefined ? { operations: [] } : this.#imageSteps.undrain(stored)
+        await this.#transact(upgrade, { ...withoutTurn, absent: [] }, writes)
+      } else await this.#fail(upgrade, id, 'its image was deleted or replaced')
+      return false
+    }
+    if (upgrade.value.machine !== id || turn === undefined) {
+      await this.#write(upgrade, { machine: id, turn: { stage: 'drain' }, reason: '' })
+      return true
+    }
+    const readMachines = async () => ({
+      all: (await this.#readMachines(upgrade.value)) ?? [],
+      records: this.#views?.machines.values ?? [],
+    })
+    const outcome = await this.#imageSteps.continueTurn({
+      upgrade,
+      turn,
+      id,
+      targetImage,
+      readMachines,
+    })
+    switch (outcome.kind) {
+      case 'wait':
+        await this.#wait(upgrade, outcome.why, outcome.hasLimit)
+        return false
+      case 'fail':
+        await this.#fail(upgrade, id, outcome.reason)
+        return false
+      case 'write':
+        this.#upgradedMs = clock.monotonicMs()
+        await this.#transact(
+          upgrade,
+          { ...withoutTurn, ...(outcome.turn && { turn: outcome.turn }), reason: '' },
+          outcome,
+        )
+        return true
+      default:
+        return assertNever(outcome)
+    }
+  }
+
+  async #upgrade(
+    upgrade: Stored<UpgradeRecord>,
+    { id, name }: UpgradeMachine,
+    all: readonly UpgradeMachine[],
+  ): Promise<void> {
+    const { clock } = this.#options.context
+    if (upgrade.value.machine !== id || upgrade.value.reason !== '') {
+      // A new leader must know whose turn it is before the machine changes anything.
+      await this.#write(upgrade, { machine: id, reason: '' })
+      return
+    }
+    const { to, attempt, source } = upgrade.value
+    if (this.#lastResponse?.machine !== id || this.#lastResponse.attempt !== attempt)
+      this.#lastResponse = { machine: id, attempt, atMs: clock.monotonicMs() }
+    // Workers are not used as sources: a restricted worker cannot read the record that says which binary it may send.
+    const upgraded = all.filter(
+      (each) => each.isUpgraded && each.status === 'ready' && each.role !== 'worker',
+    )
+    const sources = [...new Set([source, ...upgraded.map((each) => each.id)])]
+    const request = { sha256: to.sha256, size: to.size, attempt }
+    let response: UpgradeResponse
+    try {
+      response = await this.#options.upgradeMachine(machineId(id), {
+        ...request,
+        sources: sources.filter((each) => each !== id).slice(0, sourcesMax),
+      })
+    } catch (error) {
+      if (clock.monotonicMs() - this.#lastResponse.atMs < silentMsMax) return
+      await this.#fail(upgrade, id, `${name} does not answer: ${describeError(error)}`)
+      return
+    }
+    this.#lastResponse.atMs = clock.monotonicMs()
+    if (response.state === 'failed') await this.#fail(upgrade, id, `${name}: ${response.reason}`)
+    if (response.state === 'done') await this.#recordUpgraded(upgrade, id)
+  }
+
+  async #recordUpgraded(upgrade: Stored<UpgradeRecord>, id: string): Promise<void> {
+    const { to, absent } = upgrade.value
+    const atMs = this.#options.context.clock.wallMs()
+    const record = { v: 1, machine: id, sha256: to.sha256, atMs } as const
+    this.#upgradedMs = this.#options.context.clock.monotonicMs()
+    const change = { absent: absent.filter((each) => each !== id) }
+    await this.#write(upgrade, change, [upgradedMachines.put(record, id)])
+  }
+
+  async #fail(upgrade: Stored<UpgradeRecord>, machine: string, reason: string): Promise<void> {
+    const message =
+      `the upgrade to ${describeTarget(upgrade.value)} has stopped: ${reason}. Next: correct this and run ` +
+      '"jangada upgrade resume", or return to the earlier release with "jangada upgrade back"'
+    const event = { kind: 'upgrade.failed', severity: 'alarm', code: 'JGD_UPGRADE_FAILED' } as const
+    await this.#write(upgrade, { state: 'failed', reason: cutText(reason, textMax) }, [
+      putEvent(this.#options.context, { ...event, message, machine }),
+    ])
+  }
+
+  async #finish(upgrade: Stored<UpgradeRecord>, all: readonly ImageMachine[]): Promise<void> {
+    const { context } = this.#options
+    const record = completeUpgrade(upgrade.value, context.clock.wallMs())
+    const skipped = all.flatMap(({ name, skipReason }) => (skipReason === undefined ? [] : [name]))
+    const message =
+      record.image === undefined
+        ? `all machines run release ${record.to.version}`
+        : `the upgrade to ${describeTarget(record)} is complete` +
+          (skipped.length === 0
+            ? ''
+            : `. These machines get the image when you reboot them: ${skipped.join(', ')}`)
+    const event = putEvent(context, { kind: 'upgrade.done', severity: 'info', message })
+    const versions =
+      record.image === undefined ? undefined : await readImageVersions(context.store, record.image)
+    const renames = versions?.rename(renamesAtCompletion(record, versions.manifests))
+    await this.#transact(upgrade, record, {
+      ...renames,
+      operations: [...(renames?.operations ?? []), event],
+    })
+  }
+
+  /** Writes nothing if the record would stay the same. */
+  async #write(
+    upgrade: Stored<UpgradeRecord>,
+    change: Partial<UpgradeRecord>,
+    operations: readonly Operation[] = [],
+  ): Promise<void> {
+    const value = { ...upgrade.value, ...change }
+    if (operations.length === 0 && JSON.stringify(value) === JSON.stringify(upgrade.value)) return
+    await this.#transact(upgrade, value, { operations })
+  }
+
+  /** Does nothing if an operator has changed the record meanwhile. */
+  async #transact(
+    upgrade: Stored<UpgradeRecord>,
+    value: UpgradeRecord,
+    { compare = [], operations }: Writes,
+  ): Promise<void> {
+    await this.#options.context.store.transact({
+      compare: [unchanged(upgrade.key, upgrade), ...compare],
+      then: [upgrades.put(value, 'current'), ...operations],
+      otherwise: [],
+      term: this.#options.leaderTerm.term,
+    })
+  }
+}

@@ -1,0 +1,170 @@
+/** Carries out one step of `core/voters`, and says in an event what was done and why. */
+import { JangadaError } from '../../../base/errors.ts'
+import { type MachineId, machineId, type MemberId, memberId } from '../../../base/ids.ts'
+import { members } from '../../../core/records/keyspace.ts'
+import type { MachineRecord, MemberRecord } from '../../../core/records/schemas.ts'
+import type { VotersStep } from '../../../core/voters/view.ts'
+import type { MemberStep } from '../../../core/raft/types.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { unchanged } from '../../cluster-state/record-access.ts'
+import type { RecordView } from '../../cluster-state/record-view.ts'
+import { formatAddress } from '../../wire/address-book.ts'
+import type { PeerConnections } from '../../wire/peer-connections.ts'
+import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../context.ts'
+
+const prepareTimeoutMs = 5000
+/** A little longer than an election timeout. A voter that does not lead by then is asked again later. */
+const transferWaitMs = 400
+const transferPollMs = 10
+
+export interface VotersOptions {
+  readonly context: ControllerContext
+  readonly leaderTerm: LeaderTerm
+  readonly connections: () => PeerConnections
+  readonly peerPort: number
+  /** The highest feature level of this machine's own binary. */
+  readonly featureLevel: number
+  /**
+   * The id of the member that runs on the machine according to its heartbeats; 0 for none. Undefined while
+   * that is uncertain; see `LivenessController.reportedMember`.
+   */
+  readonly reportedMember: (machine: MachineId) => number | undefined
+  readonly forgetReportedMember: (machine: MachineId) => void
+  /** Encrypts the CA's key and the nonce key for a machine that is about to become a voter. */
+  readonly sealClusterKeysFor: (machine: MachineId) => Promise<void>
+}
+
+type Step<Kind extends VotersStep['kind']> = Extract<VotersStep, { kind: Kind }>
+
+export class VotersSteps {
+  readonly #options: VotersOptions
+  readonly #machines: RecordView<MachineRecord, [string]>
+  readonly #members: RecordView<MemberRecord, [string]>
+
+  constructor(
+    options: VotersOptions,
+    machines: RecordView<MachineRecord, [string]>,
+    memberRecords: RecordView<MemberRecord, [string]>,
+  ) {
+    this.#options = options
+    this.#machines = machines
+    this.#members = memberRecords
+  }
+
+  /** The machine creates the member's log first, so that every member in the configuration has a log. */
+  async addLearner({ machine, why }: Step<'addLearner'>): Promise<void> {
+    const { context, connections, peerPort, leaderTerm } = this.#options
+    const record = this.#machines.get(machine)
+    if (record === undefined) return
+    // The index of a new log entry serves as the member id, because no two entries share an index.
+    const { index } = await context.store.member.proposeEmpty()
+    const id = memberId(index)
+    const calls = await connections().callStreamTo(machine)
+    assertStillLeading(leaderTerm)
+    const response = await calls.call('member.prepare', { memberId: id }, prepareTimeoutMs)
+    this.#options.forgetReportedMember(machine)
+    const incarnation = (response as { incarnation?: unknown }).incarnation
+    if (typeof incarnation !== 'string') throw new Error('the machine returned no incarnation')
+    const member: MemberRecord = {
+      v: 1,
+      memberId: id,
+      machineId: machine,
+      address: formatAddress({ host: record.value.address, port: peerPort }),
+      incarnation,
+      addedMs: context.clock.wallMs(),
+    }
+    const message = `${record.value.name} is now member ${id}: ${why}`
+    await context.store.transact({
+      compare: [],
+      then: [
+        members.put(member, String(id)),
+        putEvent(context, { kind: 'member.added', severity: 'info', message, machine }),
+      ],
+      otherwise: [],
+      term: leaderTerm.term,
+    })
+    await context.store.member.changeMembers({
+      kind: 'simple',
+      steps: [{ kind: 'addLearner', id }],
+    })
+  }
+
+  async change({ add, demote, remove, why }: Step<'change'>): Promise<void> {
+    const { context, sealClusterKeysFor, leaderTerm } = this.#options
+    for (const id of add) {
+      const machine = this.#members.get(String(id))?.value.machineId
+      if (machine !== undefined) await sealClusterKeysFor(machineId(machine))
+    }
+    const steps: MemberStep[] = [
+      ...add.map((id) => ({ kind: 'addVoter', id }) as const),
+      ...demote.map((id) => ({ kind: 'addLearner', id }) as const),
+      ...remove.map((id) => ({ kind: 'remove', id }) as const),
+    ]
+    // Unlike a transaction, a membership change carries no term. If this machine was re-elected, it must not make a
+    // change that it decided on in its previous term.
+    assertStillLeading(leaderTerm)
+    const isSimple = steps.length === 1
+    await context.store.member.changeMembers(
+      isSimple ? { kind: 'simple', steps } : { kind: 'enterJoint', steps, autoLeave: true },
+    )
+    context.log.info('changing the voters', { add, demote, remove, why })
+    await this.writeEvent('voters.changed', why, [...add, ...demote, ...remove][0])
+  }
+
+  /** Resolves when another member leads, or when the time for the transfer is over. */
+  async transfer({ to, why }: Step<'transfer'>): Promise<void> {
+    const { context, leaderTerm } = this.#options
+    const { member } = context.store
+    await this.writeEvent('leader.transfer', `leadership moves to ${this.#nameOf(to)}: ${why}`, to)
+    assertStillLeading(leaderTerm)
+    member.transferTo(to)
+    const untilMs = context.clock.monotonicMs() + transferWaitMs
+    while (!leaderTerm.signal.aborted && context.clock.monotonicMs() < untilMs) {
+      await sleep(context.clock, transferPollMs, leaderTerm.signal)
+    }
+  }
+
+  async deleteRecord(id: MemberId): Promise<void> {
+    const { context, leaderTerm } = this.#options
+    const stored = this.#members.get(String(id))
+    if (stored === undefined) return
+    await context.store.transact({
+      compare: [unchanged(stored.key, stored)],
+      then: [
+        { kind: 'delete', key: stored.key },
+        putEvent(context, {
+          kind: 'member.removed',
+          severity: 'info',
+          message: `${this.#nameOf(id)} is no longer member ${id}`,
+          machine: stored.value.machineId,
+        }),
+      ],
+      otherwise: [],
+      term: leaderTerm.term,
+    })
+  }
+
+  /** Writes an event. The event is lost if the membership change itself ends this term. */
+  async writeEvent(kind: string, message: string, about: MemberId | undefined): Promise<void> {
+    const { context, leaderTerm } = this.#options
+    const machine = this.#members.get(String(about))?.value.machineId ?? ''
+    try {
+      await context.store.transact({
+        compare: [],
+        then: [putEvent(context, { kind, severity: 'info', message, machine })],
+        otherwise: [],
+        term: leaderTerm.term,
+      })
+    } catch (error) {
+      if (!(error instanceof JangadaError)) throw error
+      context.log.info('cannot write an event', { kind, message, code: error.code })
+    }
+  }
+
+  #nameOf(id: MemberId): string {
+    const machine = this.#members.get(String(id))?.value.machineId
+    const name = machine === undefined ? undefined : this.#machines.get(machine)?.value.name
+    return name ?? `member ${id}`
+  }
+}

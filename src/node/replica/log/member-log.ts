@@ -1,0 +1,36 @@
+/** The interface between a member and its log. `node/wal` implements it. */
+import type { AppendEffect, SnapshotRef } from '../../../core/raft/types.ts'
+
+/** The part of an `append` effect that goes to disk, without the messages that wait for it. */
+export type LogAppend = Pick<
+  AppendEffect,
+  'hardState' | 'truncateFrom' | 'entries' | 'snapshot' | 'mustSync'
+>
+
+export interface MemberLog {
+  /**
+   * Resolves when the append is durable. Without `mustSync`, it may resolve earlier. Appends resolve in
+   * order.
+   */
+  append(append: LogAppend): Promise<void>
+  /** Writes the state machine's snapshot; resolves when durable. */
+  writeSnapshot(snapshot: SnapshotRef, pieces: Iterable<Uint8Array>): Promise<void>
+  /** Reads the pieces of a snapshot that is in this log. */
+  readSnapshot(snapshot: SnapshotRef): AsyncIterable<Uint8Array>
+  /**
+   * Call this once the state is restored from this snapshot, unless a later snapshot has been passed to `append`. Older
+   * snapshots may then be deleted.
+   */
+  onRestored(snapshot: SnapshotRef): Promise<void>
+  /** Starts to receive a snapshot from another member. The snapshot may later be passed to `append`. */
+  receiveSnapshot(snapshot: SnapshotRef): Promise<SnapshotReceiver>
+  close(): Promise<void>
+}
+
+export interface SnapshotReceiver {
+  write(piece: Uint8Array): Promise<void>
+  /** Resolves when the snapshot is complete and durable. Rejects with JGD_WAL_DAMAGED. */
+  finish(): Promise<void>
+  /** Deletes the snapshot. This is allowed after `finish` too, until the snapshot is passed to `append`. */
+  abort(): Promise<void>
+}

@@ -1,0 +1,137 @@
+/**
+ * Linearizable reads by ReadIndex. All reads that are waiting when a round begins share that round. No
+ * read joins a round that began before the read was requested. A read is served when the state
+ * machine has reached the index that its round confirmed.
+ *
+ * Invariant: at most one round is in progress.
+ */
+import type { JangadaError } from '../../../base/errors.ts'
+import type { Index } from '../../../base/ids.ts'
+import type { ReadId } from '../../../core/raft/types.ts'
+import type { Clock, Timer } from '../../../ports/clock.ts'
+import { noQuorumError } from '../errors.ts'
+
+/** A read that finds no quorum in this time fails. */
+export const readTimeoutMs = 3000
+/** A round that is not confirmed within this time is repeated, because its messages may have been lost. */
+const roundTimeoutMs = 400
+/** The pause between a failed round and the next one. */
+const retryMs = 20
+
+interface WaitingRead {
+  readonly resolve: () => void
+  readonly reject: (error: JangadaError) => void
+  readonly timer: Timer
+  done: boolean
+}
+
+interface ConfirmedRound {
+  readonly index: Index
+  readonly waiting: readonly WaitingRead[]
+}
+
+export class Reads {
+  readonly #clock: Clock
+  /** Starts a round in the Raft core, which later answers with `onReady` or `onFailed`. */
+  readonly #begin: (id: ReadId) => void
+  readonly #appliedIndex: () => Index
+  readonly #hasLeader: () => boolean
+  #queue: WaitingRead[] = []
+  #round: { readonly id: ReadId; readonly waiting: WaitingRead[] } | undefined
+  #confirmed: ConfirmedRound[] = []
+  #roundTimer: Timer | undefined
+  #nextId = 1
+
+  constructor(
+    clock: Clock,
+    begin: (id: ReadId) => void,
+    appliedIndex: () => Index,
+    hasLeader: () => boolean,
+  ) {
+    this.#clock = clock
+    this.#begin = begin
+    this.#appliedIndex = appliedIndex
+    this.#hasLeader = hasLeader
+  }
+
+  /** Resolves when the state machine has applied every write acknowledged before the call. */
+  barrier(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const waiting: WaitingRead = {
+        resolve,
+        reject,
+        done: false,
+        timer: this.#clock.after(readTimeoutMs, () => {
+          waiting.done = true
+          reject(noQuorumError())
+        }),
+      }
+      this.#queue.push(waiting)
+      this.#startRound()
+    })
+  }
+
+  onReady(id: ReadId, index: Index): void {
+    if (this.#round?.id !== id) return
+    this.#roundTimer?.cancel()
+    this.#confirmed.push({ index, waiting: this.#round.waiting })
+    this.#round = undefined
+    this.onApplied()
+    this.#startRound()
+  }
+
+  onFailed(id: ReadId): void {
+    if (this.#round?.id !== id) return
+    this.#roundTimer?.cancel()
+    this.#queue = [...this.#round.waiting.filter(({ done }) => !done), ...this.#queue]
+    this.#round = undefined
+    // Without a leader, the next round begins in `onLeaderKnown`.
+    if (this.#queue.length > 0 && this.#hasLeader())
+      this.#clock.after(retryMs, () => this.#startRound())
+  }
+
+  /** Call this when this member has learned of a leader. */
+  onLeaderKnown(): void {
+    this.#startRound()
+  }
+
+  /** Call this after the state machine has applied entries. */
+  onApplied(): void {
+    const appliedIndex = this.#appliedIndex()
+    const remaining: ConfirmedRound[] = []
+    for (const confirmed of this.#confirmed) {
+      if (confirmed.index > appliedIndex) remaining.push(confirmed)
+      else for (const waiting of confirmed.waiting) settle(waiting, () => waiting.resolve())
+    }
+    this.#confirmed = remaining
+  }
+
+  failAll(error: JangadaError): void {
+    const confirmed = this.#confirmed.flatMap(({ waiting }) => waiting)
+    const all = [...this.#queue, ...(this.#round?.waiting ?? []), ...confirmed]
+    this.#roundTimer?.cancel()
+    this.#queue = []
+    this.#round = undefined
+    this.#confirmed = []
+    for (const waiting of all) settle(waiting, () => waiting.reject(error))
+  }
+
+  #startRound(): void {
+    if (this.#round !== undefined) return
+    this.#queue = this.#queue.filter(({ done }) => !done)
+    if (this.#queue.length === 0) return
+    const id = this.#nextId as ReadId
+    this.#nextId += 1
+    this.#round = { id, waiting: this.#queue }
+    this.#queue = []
+    this.#roundTimer = this.#clock.after(roundTimeoutMs, () => this.onFailed(id))
+    this.#begin(id)
+  }
+}
+
+function settle(waiting: WaitingRead, callback: () => void): void {
+  if (waiting.done) return
+  waiting.done = true
+  waiting.timer.cancel()
+  callback()
+}

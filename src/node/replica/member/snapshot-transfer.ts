@@ -1,0 +1,246 @@
+/**
+ * Sends a snapshot from the leader to a member: begin, pieces in order, end. Each call is acknowledged. If
+ * the connection breaks, the member keeps what it has received and reports it at the next `snapshot.begin`,
+ * so that the leader can resume from that point.
+ */
+import { crc32 } from 'node:zlib'
+import * as Type from 'typebox'
+import { index, memberId, type MemberId, noMember, term } from '../../../base/ids.ts'
+import { brokenInvariantOf } from '../../../core/raft/config.ts'
+import type { ConfState, Session, SnapshotMessage } from '../../../core/raft/types.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import type { CallContext, CallMethods, CallStream } from '../../wire/calls.ts'
+import type { Member } from './member.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { nothingReceived, type Sender, type ReceivedPart } from './snapshots.ts'
+import { checker } from '../wire-schemas.ts'
+
+const callTimeoutMs = 10_000
+/**
+ * The limit on consecutive disconnections without progress. Beyond it, the transfer fails and Raft decides what to
+ * send next.
+ */
+const breaksInARowMax = 5
+const pauseAfterBreakMs = 200
+
+const naturalNumber = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
+/** Indexes and terms must be positive: no entry has index 0, and term 0 never has a leader. */
+const positive = Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER })
+const ids = Type.Array(positive, { maxItems: 64 })
+const receivedPart = Type.Object({ bytes: naturalNumber, crc: naturalNumber })
+const messageFields = {
+  from: positive,
+  to: positive,
+  term: positive,
+  session: naturalNumber,
+  snapshot: Type.Object({
+    index: positive,
+    term: positive,
+    config: Type.Object({
+      voters: ids,
+      outgoing: ids,
+      learners: ids,
+      learnersNext: ids,
+      autoLeave: Type.Boolean(),
+    }),
+  }),
+}
+/** Older releases, which cannot resume a transfer, omit the fields `resume`, `at` (a piece's offset) and `whole`. */
+const checkBegin = checker(Type.Object({ ...messageFields, resume: Type.Optional(Type.Boolean()) }))
+const checkPiece = checker(
+  Type.Object({
+    index: naturalNumber,
+    at: Type.Optional(naturalNumber),
+    piece: Type.Unsafe<Uint8Array>(Type.Object({})),
+  }),
+)
+const checkEnd = checker(Type.Object({ ...messageFields, whole: Type.Optional(receivedPart) }))
+/** The response to `snapshot.begin`. Releases that cannot resume leave out `taken`. */
+const checkBeginResponse = checker(Type.Object({ taken: Type.Optional(receivedPart) }))
+
+export interface SnapshotSending {
+  readonly message: SnapshotMessage
+  /** Opens a stream to the member's machine. Called again after each disconnection. */
+  readonly dial: () => Promise<CallStream>
+  /** Reads the snapshot from the beginning. Called again after each disconnection. */
+  readonly read: () => AsyncIterable<Uint8Array>
+  /**
+   * False when this member no longer leads in the message's term. The sender then does not retry,
+   * so that it does not disturb the transfer of another leader.
+   */
+  readonly isWanted: () => boolean
+  readonly clock: Clock
+}
+
+/** Rejects when the receiving member did not accept every piece. */
+export async function sendSnapshot(sending: SnapshotSending): Promise<void> {
+  const { isWanted, clock } = sending
+  const progress = { reached: 0 }
+  let breaks = 0
+  for (let mayResume = true; ;) {
+    const reachedBefore = progress.reached
+    try {
+      if (await sendOnce(sending, mayResume, progress)) return
+      mayResume = false
+    } catch (error) {
+      breaks = progress.reached > reachedBefore ? 1 : breaks + 1
+      const isBroken = error instanceof JangadaError && breakCodes.has(error.code)
+      if (!isBroken || breaks > breaksInARowMax || !isWanted()) throw error
+      mayResume = true
+      await sleep(clock, pauseAfterBreakMs)
+    }
+  }
+}
+
+const breakCodes: ReadonlySet<string> = new Set(['JGD_OUTCOME_UNKNOWN', 'JGD_UNREACHABLE'])
+
+/** Returns false if the bytes that the member already has are not a prefix of this snapshot. */
+async function sendOnce(
+  { message, dial, read }: SnapshotSending,
+  mayResume: boolean,
+  progress: { reached: number },
+): Promise<boolean> {
+  const { kind: _kind, ...body } = message
+  const calls = await dial()
+  const begin = { ...body, resume: mayResume }
+  const response = checkBeginResponse(await calls.call('snapshot.begin', begin, callTimeoutMs))
+  const received = response.taken ?? nothingReceived
+  let sent: ReceivedPart = nothingReceived
+  for await (const piece of read()) {
+    const skippedBytes = Math.min(piece.length, Math.max(0, received.bytes - sent.bytes))
+    sent = addPiece(sent, piece.subarray(0, skippedBytes))
+    if (sent.bytes === received.bytes && sent.crc !== received.crc) return false
+    const rest = piece.subarray(skippedBytes)
+    if (rest.length === 0) continue
+    const call = { index: message.snapshot.index, at: sent.bytes, piece: rest }
+    await calls.call('snapshot.piece', call, callTimeoutMs)
+    sent = addPiece(sent, rest)
+    // A member that cannot resume starts over after each disconnection, so resent bytes do not count as progress.
+    progress.reached = Math.max(progress.reached, sent.bytes)
+  }
+  if (sent.bytes < received.bytes) return false
+  await calls.call('snapshot.end', { ...body, whole: sent }, callTimeoutMs)
+  return true
+}
+
+const addPiece = ({ bytes, crc }: ReceivedPart, piece: Uint8Array): ReceivedPart =>
+  piece.length === 0 ? { bytes, crc } : { bytes: bytes + piece.length, crc: crc32(piece, crc) }
+
+/** `machineOf` returns the machine of a member, as far as this machine knows. */
+export function snapshotMethods(
+  member: () => Member | undefined,
+  machineOf: (id: MemberId) => string | undefined,
+): CallMethods {
+  const requireMember = (): Member => {
+    const currentMember = member()
+    if (currentMember !== undefined) return currentMember
+    throw new JangadaError('JGD_UNREACHABLE', 'this machine has no member')
+  }
+  const requireReceiver = (message: SnapshotMessage, sender: Sender): Member => {
+    requireValidSender(requireMember(), message, sender, machineOf(message.from))
+    return requireMember()
+  }
+  return {
+    calls: new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
+      [
+        'snapshot.begin',
+        async (body, context) => {
+          const begin = checkBegin(body)
+          const message = toMessage(begin)
+          const sender = senderOf(message, context)
+          const { snapshots } = requireReceiver(message, sender)
+          const mayResume = begin.resume === true
+          return { taken: await snapshots.receiveBegin(message.snapshot, mayResume, sender) }
+        },
+      ],
+      [
+        'snapshot.piece',
+        async (body, { peer }) => {
+          const { index: ofSnapshot, piece, at } = checkPiece(body)
+          if (!(piece instanceof Uint8Array)) throw malformedRequestError('a piece must be bytes')
+          const { snapshots } = requireMember()
+          await snapshots.receivePiece(index(ofSnapshot), piece, peer.machineId, at)
+          return {}
+        },
+      ],
+      [
+        'snapshot.end',
+        async (body, context) => {
+          const end = checkEnd(body)
+          const message = toMessage(end)
+          const sender = senderOf(message, context)
+          const { snapshots } = requireReceiver(message, sender)
+          const discard = await snapshots.receiveEnd(message.snapshot, sender, end.whole)
+          let isAccepted = false
+          try {
+            const currentMember = requireReceiver(message, sender)
+            currentMember.receive([message])
+            isAccepted = currentMember.status().isRestoring
+          } finally {
+            // The member may have received these entries as appends meanwhile, or it may follow another leader now.
+            if (!isAccepted) await discard()
+          }
+          return {}
+        },
+      ],
+    ]),
+    streamingCalls: new Map(),
+  }
+}
+
+/**
+ * Throws when the message is not for this member, or not from the leader. `machine` is the machine
+ * of the sending member; undefined when this machine does not know that member yet.
+ */
+function requireValidSender(
+  currentMember: Member,
+  { from, to, term: senderTerm }: SnapshotMessage,
+  { machineId }: Sender,
+  machine: string | undefined,
+): void {
+  if (currentMember.id !== to) {
+    throw new JangadaError('JGD_UNREACHABLE', 'this machine does not run the requested member')
+  }
+  if (machine !== undefined && machine !== machineId) {
+    throw new JangadaError('JGD_FORBIDDEN', `member ${from} belongs to another machine`)
+  }
+  const { leader, term: ownTerm } = currentMember.status()
+  if (senderTerm === ownTerm && leader !== noMember && leader !== from) {
+    throw new JangadaError('JGD_CONFLICT', `member ${leader} leads in term ${ownTerm}`)
+  }
+}
+
+const senderOf = ({ from, term: senderTerm }: SnapshotMessage, { peer }: CallContext): Sender => ({
+  machineId: peer.machineId,
+  id: from,
+  term: senderTerm,
+})
+
+const malformedRequestError = (message: string): JangadaError =>
+  new JangadaError('JGD_BAD_REQUEST', message)
+
+/** Throws JGD_BAD_REQUEST for values that would break the invariants of Raft and its log. */
+function toMessage(body: ReturnType<typeof checkEnd>): SnapshotMessage {
+  const { voters, outgoing, learners, learnersNext, autoLeave } = body.snapshot.config
+  const toIds = (list: readonly number[]): MemberId[] => list.map(memberId)
+  const config: ConfState = {
+    voters: toIds(voters),
+    outgoing: toIds(outgoing),
+    learners: toIds(learners),
+    learnersNext: toIds(learnersNext),
+    autoLeave,
+  }
+  const fault = brokenInvariantOf(config)
+  if (fault !== undefined) throw malformedRequestError(`the members of a snapshot: ${fault}`)
+  if (voters.length === 0) throw malformedRequestError('a snapshot must have voters')
+  if (body.snapshot.term > body.term)
+    throw malformedRequestError('a snapshot cannot be from a later term')
+  return {
+    kind: 'snapshot',
+    from: memberId(body.from),
+    to: memberId(body.to),
+    term: term(body.term),
+    session: body.session as Session,
+    snapshot: { index: index(body.snapshot.index), term: term(body.snapshot.term), config },
+  }
+}

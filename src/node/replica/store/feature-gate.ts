@@ -1,0 +1,32 @@
+/** Refuses commands that members of the previous release could not apply, before they enter the log. */
+import { JangadaError } from '../../../base/errors.ts'
+import { commandLevels, firstFeatureLevel } from '../../../core/records/features.ts'
+import { clusterSettings } from '../../../core/records/keyspace.ts'
+import type { Store } from '../../../core/store/store.ts'
+import type { Command } from '../../../core/store/types.ts'
+
+/**
+ * Throws JGD_FEATURE_LEVEL when the cluster's feature level, read from `store`, is below the level
+ * that introduced `command`. Commands of the first level need no read.
+ */
+export function requireLevelOf(
+  command: Pick<Command, 'kind'>,
+  store: Pick<Store, 'get'>,
+  levels: Readonly<Record<Command['kind'], number>> = commandLevels,
+): void {
+  const needed = levels[command.kind]
+  if (needed <= firstFeatureLevel) return
+  const level = clusterLevel(store)
+  if (needed <= level) return
+  throw new JangadaError(
+    'JGD_FEATURE_LEVEL',
+    `the command needs feature level ${needed}, and the cluster has level ${level}`,
+    { hint: 'upgrade every member; the level then rises automatically' },
+  )
+}
+
+function clusterLevel(store: Pick<Store, 'get'>): number {
+  const item = store.get(clusterSettings.key('cluster'))
+  const settings = item === undefined ? undefined : clusterSettings.read(item)?.value
+  return settings?.featureLevel ?? firstFeatureLevel
+}

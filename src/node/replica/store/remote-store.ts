@@ -1,0 +1,251 @@
+/**
+ * `StoreAccess` on a worker. It sends requests to one member at a time, and fails over to the next if that
+ * member does not respond. Reads are monotonic: a member rejects the request if it is behind the newest
+ * revision that this machine has seen.
+ */
+import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { type Revision, revision } from '../../../base/ids.ts'
+import { encodeCommand } from '../../../core/store/command-codec.ts'
+import type {
+  ApplyResult,
+  Command,
+  EventBatch,
+  LeaseId,
+  LeaseListing,
+  RangeRequest,
+  RangeResult,
+} from '../../../core/store/types.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import type { Entropy } from '../../../ports/entropy.ts'
+import type { CallStream } from '../../wire/calls.ts'
+import type { PeerConnections } from '../../wire/peer-connections.ts'
+import { StoreWrites } from './writes.ts'
+import { withOutcomeUnknown } from '../errors.ts'
+import { parseKeepAliveResponse, parseTimeToLiveResponse } from './member-store.ts'
+import type {
+  Consistency,
+  LeaseQuery,
+  LeaseTimeToLive,
+  MemberView,
+  WatchRequest,
+} from '../store-access.ts'
+
+const callTimeoutMs = 6000
+/**
+ * A call is tried on the members in turn for this long, or for `retryForMsWhenCutOff` if no member could
+ * be reached in the last attempt.
+ */
+const retryForMs = 4000
+const retryForMsWhenCutOff = 300
+const retryMs = 50
+/** For this long, a member that did not respond is tried last. */
+const avoidMs = 5000
+
+export interface RemoteStoreOptions {
+  readonly connections: () => PeerConnections
+  readonly clock: Clock
+  readonly entropy: Entropy
+  /** The machines of the members, in the order in which to try them. Called for each request. */
+  readonly peers: () => readonly string[]
+}
+
+export class RemoteStore extends StoreWrites {
+  readonly #options: RemoteStoreOptions
+  #newestRevision: Revision = revision(0)
+  /** The member that responded most recently. */
+  #preferred: string | undefined
+  /** No member could be reached at the last attempt. The next call gives up sooner. */
+  #isCutOff = false
+  /** Members that failed, each with the time until which it is tried last. At most one entry per member. */
+  readonly #avoided = new Map<string, number>()
+
+  constructor(options: RemoteStoreOptions) {
+    super(options.entropy)
+    this.#options = options
+  }
+
+  /** The newest revision that any member has reported. */
+  get newestRevision(): Revision {
+    return this.#newestRevision
+  }
+
+  /**
+   * Notes a revision that was seen through another store. Responses from older revisions are not accepted
+   * from now on.
+   */
+  setNewestRevision(at: Revision): void {
+    this.#newestRevision = laterRevision(this.#newestRevision, at)
+  }
+
+  async range(request: RangeRequest, consistency: Consistency): Promise<RangeResult> {
+    const result = await this.#callMembers('store.range', {
+      request,
+      consistency,
+      atLeast: this.#newestRevision,
+    })
+    return this.#recordRevision(result as RangeResult)
+  }
+
+  async *watch(request: WatchRequest, signal: AbortSignal): AsyncGenerator<EventBatch> {
+    let { fromRevision } = request
+    while (!signal.aborted) {
+      const found = await this.#connectToAny(signal)
+      if (found === undefined) return
+      const { calls, machine } = found
+      try {
+        for await (const item of calls.streamingCall(
+          'store.watch',
+          { ...request, fromRevision },
+          signal,
+        )) {
+          const batch = item as EventBatch
+          this.#newestRevision = laterRevision(this.#newestRevision, batch.revision)
+          fromRevision = revision(batch.revision + 1)
+          yield batch
+        }
+        return
+      } catch (error) {
+        // The connection broke or the member is behind. Another member continues from the same
+        // revision.
+        if (!isTransient(error)) throw error
+        this.#avoid(machine)
+        await sleep(this.#options.clock, retryMs, signal)
+      }
+    }
+  }
+
+  async leaseKeepAlive(id: LeaseId): Promise<boolean> {
+    return parseKeepAliveResponse(await this.#callMembers('lease.keepAlive', { id }))
+  }
+
+  async leaseTimeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined> {
+    return parseTimeToLiveResponse(await this.#callMembers('lease.timeToLive', query))
+  }
+
+  async leaseList(after: LeaseId): Promise<LeaseListing> {
+    return (await this.#callMembers('lease.list', { after })) as LeaseListing
+  }
+
+  async view(): Promise<MemberView> {
+    const view = (await this.#callMembers('store.view', {})) as MemberView
+    return { ...view, memberId: undefined, role: 'worker' }
+  }
+
+  protected override async propose(command: Command): Promise<ApplyResult> {
+    const body = { command: encodeCommand(command) }
+    const result = (await withOutcomeUnknown(
+      this.#callMembers('store.propose', body),
+    )) as ApplyResult
+    // From now on, members that do not have this write yet decline this machine's reads.
+    if ('revision' in result) this.setNewestRevision(result.revision)
+    return result
+  }
+
+  #recordRevision(result: RangeResult): RangeResult {
+    this.#newestRevision = laterRevision(this.#newestRevision, result.revision)
+    return result
+  }
+
+  /** Asks members in turn. A write whose outcome is unknown is never repeated. */
+  async #callMembers(method: string, body: unknown): Promise<unknown> {
+    const { clock } = this.#options
+    const deadlineMs = clock.monotonicMs() + (this.#isCutOff ? retryForMsWhenCutOff : retryForMs)
+    let lastError: unknown
+    let isConnected = false
+    for (;;) {
+      isConnected = false
+      for (const machine of this.#membersInOrder()) {
+        try {
+          const calls = await this.#options.connections().callStreamTo(machine)
+          isConnected = true
+          const response = await calls.call(method, body, callTimeoutMs)
+          this.#preferred = machine
+          this.#isCutOff = false
+          return response
+        } catch (error) {
+          lastError = error
+          const isOutcomeUnknown = isJangadaError(error, 'JGD_OUTCOME_UNKNOWN')
+          if (isTransient(error)) this.#avoid(machine)
+          if (!isTransient(error) || (isOutcomeUnknown && method === 'store.propose')) throw error
+        }
+      }
+      if (this.#options.connections().isClosed) {
+        throw new JangadaError('JGD_SHUTTING_DOWN', 'this node is stopping')
+      }
+      if (clock.monotonicMs() >= deadlineMs) break
+      await sleep(clock, retryMs)
+    }
+    this.#isCutOff = !isConnected
+    if (isJangadaError(lastError, 'JGD_NO_QUORUM')) throw lastError
+    const cause = lastError === undefined ? 'no member is known' : describeError(lastError)
+    throw new JangadaError('JGD_UNREACHABLE', `no member answers: ${cause}`, { cause: lastError })
+  }
+
+  /**
+   * Connects to a member, preferably the member that responded most recently. Rejects with JGD_UNREACHABLE when none
+   * can be reached.
+   */
+  async connect(): Promise<CallStream> {
+    const connected = await this.#tryMembers()
+    if (connected !== undefined) return connected.calls
+    throw new JangadaError('JGD_UNREACHABLE', 'no member answers')
+  }
+
+  async #connectToAny(
+    signal: AbortSignal,
+  ): Promise<{ readonly calls: CallStream; readonly machine: string } | undefined> {
+    while (!signal.aborted) {
+      const connected = await this.#tryMembers()
+      if (connected !== undefined) return connected
+      await sleep(this.#options.clock, retryMs, signal)
+    }
+    return undefined
+  }
+
+  /** Undefined when no member can be reached. */
+  async #tryMembers(): Promise<
+    { readonly calls: CallStream; readonly machine: string } | undefined
+  > {
+    for (const machine of this.#membersInOrder()) {
+      try {
+        const calls = await this.#options.connections().callStreamTo(machine)
+        this.#preferred = machine
+        return { calls, machine }
+      } catch (error) {
+        if (!isTransient(error)) throw error
+        this.#avoid(machine)
+      }
+    }
+    return undefined
+  }
+
+  #avoid(machine: string): void {
+    if (this.#preferred === machine) this.#preferred = undefined
+    const nowMs = this.#options.clock.monotonicMs()
+    for (const [other, untilMs] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(other)
+    this.#avoided.set(machine, nowMs + avoidMs)
+  }
+
+  /**
+   * The members in the order in which to ask them. The member that answered most recently comes first, and
+   * members that failed recently come last.
+   */
+  #membersInOrder(): readonly string[] {
+    const nowMs = this.#options.clock.monotonicMs()
+    const rank = (machine: string): number => {
+      if (machine === this.#preferred) return 0
+      return (this.#avoided.get(machine) ?? 0) > nowMs ? 2 : 1
+    }
+    return this.#options.peers().toSorted((a, b) => rank(a) - rank(b))
+  }
+}
+
+const laterRevision = (a: Revision, b: Revision): Revision => (a > b ? a : b)
+
+/** Returns true when another member may succeed. */
+const isTransient = (error: unknown): boolean =>
+  isJangadaError(error, 'JGD_UNREACHABLE') ||
+  isJangadaError(error, 'JGD_OUTCOME_UNKNOWN') ||
+  isJangadaError(error, 'JGD_NOT_LEADER') ||
+  isJangadaError(error, 'JGD_NO_QUORUM') ||
+  isJangadaError(error, 'JGD_SHUTTING_DOWN')

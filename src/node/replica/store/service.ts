@@ -1,0 +1,238 @@
+/** The store calls that a member serves for other machines. */
+import { JangadaError } from '../../../base/errors.ts'
+import { isMachineId } from '../../../base/ids.ts'
+import type { ApplyResult, Command, RangeRequest } from '../../../core/store/types.ts'
+import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
+import { isEvent, mayRead, mayWatch, mayWrite } from '../../../core/records/worker-access.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import type { PeerIdentity } from '../../../ports/network/streams.ts'
+import type { CallContext, CallMethods } from '../../wire/calls.ts'
+import { withOutcomeUnknown } from '../errors.ts'
+import type { MemberStore } from './member-store.ts'
+import type { WatchRequest } from '../store-access.ts'
+import {
+  checkLease,
+  checkLeaseList,
+  checkLeaseQuery,
+  checkPropose,
+  checkRangeCall,
+  checkWatch,
+} from '../wire-schemas.ts'
+
+/**
+ * A member that is behind the revision that the caller has seen waits this long to catch up, then rejects the
+ * call.
+ */
+const catchUpMs = 500
+const catchUpStepMs = 10
+/** Longer than any election. A member that has not heard from a leader for this long is cut off. */
+const leaderSilentMs = 2000
+const leaderCheckMs = 1000
+/**
+ * How often a worker may write records other than events. The burst is large because a machine writes one
+ * record for each new volume.
+ */
+const recordWrites = { perSecond: 0.1, burst: 100 }
+/**
+ * How often a worker may write events. The store keeps only the latest 10,000 events of the whole cluster.
+ */
+const eventWrites = { perSecond: 1 / 60, burst: 50 }
+/** The maximum number of write budgets in memory. Each worker has two, so this is enough for 20,000 workers. */
+const budgetsMax = 40_000
+
+export interface StoreMethodsOptions {
+  /** Undefined while this machine is not a member. */
+  readonly store: () => MemberStore | undefined
+  readonly clock: Clock
+  /** A restricted worker may only read and write what `core/records/worker-access.ts` allows. */
+  readonly isRestrictedWorker: (peer: PeerIdentity) => boolean
+}
+
+export function storeMethods({
+  store,
+  clock,
+  isRestrictedWorker,
+}: StoreMethodsOptions): CallMethods {
+  const workerWrites = new WorkerWrites(clock)
+  const requireStore = (): MemberStore => {
+    const local = store()
+    if (local !== undefined) return local
+    throw new JangadaError('JGD_UNREACHABLE', 'this machine is not a member')
+  }
+  return {
+    calls: new Map([
+      [
+        'store.propose',
+        async (body: unknown, { peer }: CallContext): Promise<unknown> => {
+          const command = checkPropose(body)
+          const local = requireStore()
+          if (isRestrictedWorker(peer)) {
+            const conflict = workerWrites.check(local, peer.machineId, command)
+            if (conflict !== undefined) return conflict
+          }
+          // Only the leader accepts the command. Another member refuses it and does not forward it: between
+          // members that disagree about the leader, the command could go in a circle.
+          const { result } = await withOutcomeUnknown(local.proposeHere(command))
+          return result
+        },
+      ],
+      [
+        'store.range',
+        async (body: unknown, { peer }: CallContext): Promise<unknown> => {
+          const call = checkRangeCall(body)
+          const local = requireStore()
+          await waitForRevision(clock, local, call.atLeast)
+          if (isRestrictedWorker(peer)) checkWorkerRead(local, peer.machineId, call.request)
+          return local.range(call.request, call.consistency)
+        },
+      ],
+      ...leaseCalls(requireStore),
+      ['store.view', (): Promise<unknown> => requireStore().view()],
+    ]),
+    streamingCalls: new Map([
+      [
+        'store.watch',
+        (body: unknown, { peer }: CallContext, signal: AbortSignal): AsyncIterable<unknown> => {
+          const request = checkWatch(body)
+          const local = requireStore()
+          if (isRestrictedWorker(peer)) checkWorkerRead(local, peer.machineId, request, mayWatch)
+          return watchWhileLeaderKnown(local, clock, request, signal)
+        },
+      ],
+    ]),
+  }
+}
+
+const leaseCalls = (store: () => MemberStore): [string, (body: unknown) => Promise<unknown>][] => [
+  [
+    'lease.keepAlive',
+    async (body) => ({ alive: await store().leaseKeepAlive(checkLease(body).id) }),
+  ],
+  [
+    'lease.timeToLive',
+    async (body) => ({ lease: await store().leaseTimeToLive(checkLeaseQuery(body)) }),
+  ],
+  ['lease.list', (body) => store().leaseList(checkLeaseList(body).after)],
+]
+
+async function waitForRevision(
+  clock: Clock,
+  { member }: MemberStore,
+  revision: number,
+): Promise<void> {
+  const deadlineMs = clock.monotonicMs() + catchUpMs
+  while (member.store.revision < revision) {
+    if (clock.monotonicMs() >= deadlineMs) {
+      throw new JangadaError('JGD_UNREACHABLE', 'this member is behind; ask another member')
+    }
+    await sleep(clock, catchUpStepMs)
+  }
+}
+
+/** Throws JGD_FORBIDDEN unless the worker may read the range. */
+function checkWorkerRead(
+  { member }: MemberStore,
+  machine: string,
+  range: Pick<RangeRequest, 'key' | 'rangeEnd' | 'revision'>,
+  isAllowed = mayRead,
+): void {
+  if (isMachineId(machine) && isAllowed(machine, range, member.store)) return
+  throw new JangadaError(
+    'JGD_FORBIDDEN',
+    `machine ${machine} was admitted as a worker and may not read "${range.key}"`,
+  )
+}
+
+/**
+ * Checks the writes of workers, and limits their number: a stolen worker must not fill the store, or displace
+ * the events of the cluster. Events have a limit of their own, so that they never delay the registration of
+ * the machine.
+ */
+class WorkerWrites {
+  readonly #clock: Clock
+  /** Keyed by machine and kind of write. Invariant: at most `budgetsMax`. */
+  readonly #budgets = new Map<string, TokenBucket>()
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /**
+   * Throws JGD_NOT_LEADER, JGD_OVERLOADED or JGD_FORBIDDEN unless this member leads and the worker may write
+   * the command. If the command is disallowed but would fail anyway, because a record has changed since the worker
+   * read it, this returns a failed transaction result instead of throwing.
+   */
+  check({ member }: MemberStore, machine: string, command: Command): ApplyResult | undefined {
+    if (member.leadership.role !== 'leader') {
+      throw new JangadaError('JGD_NOT_LEADER', 'this member is not the leader')
+    }
+    if (isMachineId(machine) && mayWrite(machine, command, member.store)) {
+      if (this.#budgetOf(machine, command).take(this.#clock.monotonicMs())) return undefined
+      throw new JangadaError('JGD_OVERLOADED', `machine ${machine} writes too often`)
+    }
+    const { store } = member
+    if (command.kind === 'transaction' && command.transaction.otherwise.length === 0) {
+      const isOutdated = command.transaction.compare.some(
+        ({ target, key, is, to }) =>
+          target === 'modRevision' && is === '=' && to !== (store.get(key)?.modRevision ?? 0),
+      )
+      if (isOutdated) {
+        return { kind: 'transaction', succeeded: false, revision: store.revision, results: [] }
+      }
+    }
+    throw new JangadaError(
+      'JGD_FORBIDDEN',
+      `machine ${machine} was admitted as a worker and may not write these records`,
+    )
+  }
+
+  #budgetOf(machine: string, command: Command): TokenBucket {
+    const written = command.kind === 'transaction' ? command.transaction.then : []
+    const areEvents = written.every(isEvent)
+    const name = `${machine} ${areEvents ? 'events' : 'records'}`
+    const known = this.#budgets.get(name)
+    if (known !== undefined) return known
+    const [oldest] = this.#budgets.keys()
+    if (this.#budgets.size >= budgetsMax && oldest !== undefined) this.#budgets.delete(oldest)
+    const { perSecond, burst } = areEvents ? eventWrites : recordWrites
+    const budget = new TokenBucket(perSecond, burst, this.#clock.monotonicMs())
+    this.#budgets.set(name, budget)
+    return budget
+  }
+}
+
+/**
+ * Ends a watch when this member has lost contact with the leader. A member that is cut off or was removed
+ * silently stops getting changes. A client that watches through it would see nothing for ever,
+ * so the error sends it to another member.
+ */
+async function* watchWhileLeaderKnown(
+  store: MemberStore,
+  clock: Clock,
+  request: WatchRequest,
+  signal: AbortSignal,
+): AsyncGenerator {
+  // A watch may begin at the revision after the newest one that the caller has seen.
+  await waitForRevision(clock, store, request.fromRevision - 1)
+  if (signal.aborted) return
+  // Avoid `AbortSignal.any`: Node retains a composite signal and its listeners until it aborts.
+  const ended = new AbortController()
+  const end = (): void => ended.abort()
+  signal.addEventListener('abort', end, { once: true })
+  let hasNoLeader = false
+  const checkLeader = (): void => {
+    hasNoLeader = store.member.staleForMs >= leaderSilentMs
+    if (hasNoLeader) end()
+    else timer = clock.after(leaderCheckMs, checkLeader)
+  }
+  let timer = clock.after(leaderCheckMs, checkLeader)
+  try {
+    yield* store.watch(request, ended.signal)
+  } finally {
+    timer.cancel()
+    signal.removeEventListener('abort', end)
+  }
+  if (hasNoLeader) {
+    throw new JangadaError('JGD_UNREACHABLE', 'this member has no leader; ask another member')
+  }
+}

@@ -1,0 +1,190 @@
+/** Implements `ports/ImageArchives` with a Docker engine. */
+import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
+import type Docker from 'dockerode'
+import { extract, type Pack, pack } from 'tar-stream'
+import { dockerfileEntry } from '../../base/units/blobs.ts'
+import { JangadaError } from '../../base/errors.ts'
+import type { BuildOptions, ImageArchives } from '../../ports/files/blobs.ts'
+import { BuildProgress } from './buildkit-progress.ts'
+import type { DockerConnection } from './connection.ts'
+import { jsonLines } from './streams.ts'
+
+/** A line of the engine's response to a build or a load. */
+interface EngineMessage {
+  readonly id?: string
+  readonly stream?: string
+  readonly error?: string
+  readonly aux?: string | { readonly ID?: string }
+}
+
+export function dockerArchives(connection: DockerConnection): ImageArchives {
+  return {
+    build: (context, options, signal) => build(connection, context, options, signal),
+    async *save(id, signal) {
+      const request = { method: 'GET', path: `/images/${id}/get`, abortSignal: signal }
+      yield* await connection.call((docker) => openStream(docker, request))
+    },
+    load: async (archive, name, signal) => {
+      let id: string | undefined
+      const request = { path: '/images/load?', options: { quiet: true }, signal }
+      for await (const { stream = '', error } of upload(
+        connection,
+        request,
+        withoutImageNames(archive),
+      )) {
+        if (error !== undefined)
+          throw new JangadaError('JGD_IMAGE_PULL', `cannot load ${name}: ${error}`)
+        id ??= /^Loaded image ID: (\S+)/.exec(stream)?.[1]
+      }
+      const loaded = id
+      if (loaded === undefined)
+        throw new JangadaError('JGD_IMAGE_PULL', `the archive of ${name} has no image`)
+      const colon = name.lastIndexOf(':')
+      const parts = { repo: name.slice(0, colon), tag: name.slice(colon + 1) }
+      await connection.change((docker) => docker.getImage(loaded).tag(parts))
+    },
+  }
+}
+
+/** The path of a layer or an image configuration, in the archive formats both before and since Docker 25. */
+const imagePartPattern = /^(?:blobs\/sha256\/[0-9a-f]{64}|[0-9a-f]{64}(?:\.json|\/layer\.tar))$/
+/** Before Docker 25, a layer that occurs twice in an image is a link. */
+const layerLinkPattern = /^\.\.\/[0-9a-f]{64}\/layer\.tar$/
+const manifestName = 'manifest.json'
+const manifestBytesMax = 2 ** 20
+
+/**
+ * The engine gives a loaded image the names that its archive lists, and removes these names from other images. Any
+ * `deploy` token may upload a blob, and must not replace the image of a privileged unit. So the engine gets a new
+ * archive, with only the layers, the configuration and a manifest without names. Throws JGD_IMAGE_PULL, and the errors
+ * of `archive`.
+ */
+export async function* withoutImageNames(
+  archive: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  const [input, output] = [extract(), pack()]
+  const reading = pipeline(Readable.from(archive, { objectMode: false }), input)
+  Promise.all([reading, copyImageParts(input, output)])
+    .then(([, manifest]) => {
+      output.entry({ name: manifestName }, manifestWithoutNames(manifest))
+      output.finalize()
+    })
+    .catch((error: unknown) => output.destroy(error as Error))
+  try {
+    yield* Readable.from(output) as AsyncIterable<Uint8Array>
+  } finally {
+    input.destroy()
+  }
+}
+
+/** Resolves with the text of the manifest, which is not copied. */
+async function copyImageParts(input: ReturnType<typeof extract>, output: Pack): Promise<string> {
+  let manifest = ''
+  for await (const entry of input) {
+    const { name, type, size, linkname } = entry.header
+    const isPart = imagePartPattern.test(name)
+    if (isPart && type === 'file') await pipeline(entry, output.entry({ name, size }))
+    else if (name === manifestName && size <= manifestBytesMax)
+      manifest = await text(Readable.from(entry))
+    else {
+      if (isPart && type === 'symlink' && layerLinkPattern.test(linkname ?? '')) {
+        output.entry({ name, type, linkname }, '')
+      }
+      entry.resume()
+    }
+  }
+  return manifest
+}
+
+function manifestWithoutNames(manifest: string): string {
+  const isPart = (name: unknown): boolean => typeof name === 'string' && imagePartPattern.test(name)
+  try {
+    const images = JSON.parse(manifest) as [{ Config: unknown; Layers: unknown[] | null }]
+    const [{ Config, Layers }] = images
+    if (images.length === 1 && [Config, ...(Layers ?? [])].every(isPart)) {
+      return JSON.stringify([{ Config, Layers }])
+    }
+  } catch {
+    // The manifest is malformed.
+  }
+  throw new JangadaError('JGD_IMAGE_PULL', 'this is not the archive of one image')
+}
+
+/**
+ * BuildKit normally talks back to its client over gRPC, for files and for registry logins. It needs no such session
+ * when the context is an archive and the base images are present.
+ */
+async function* build(
+  connection: DockerConnection,
+  context: AsyncIterable<Uint8Array>,
+  { args, labels, target, usesCache }: BuildOptions,
+  signal: AbortSignal,
+): AsyncGenerator<string, string> {
+  const options = {
+    version: '2',
+    dockerfile: dockerfileEntry,
+    buildargs: JSON.stringify(args),
+    labels: JSON.stringify(labels),
+    target,
+    nocache: !usesCache,
+  }
+  const progress = new BuildProgress()
+  let imageId: string | undefined
+  for await (const { id, aux, error } of upload(
+    connection,
+    { path: '/build?', options, signal },
+    context,
+  )) {
+    if (error !== undefined) throw new JangadaError('JGD_BUILD_FAILED', error)
+    if (typeof aux === 'string') yield* progress.linesOf(Buffer.from(aux, 'base64'))
+    else if (id === 'moby.image.id') imageId = aux?.ID
+  }
+  if (imageId !== undefined) return imageId
+  throw new JangadaError(
+    'JGD_BUILD_FAILED',
+    'the container engine ended the build without an image',
+  )
+}
+
+/** Sends an archive and yields the engine's messages. An error of `archive` ends the request, and is thrown. */
+async function* upload(
+  connection: DockerConnection,
+  {
+    signal,
+    ...request
+  }: {
+    readonly path: string
+    readonly options: Record<string, unknown>
+    readonly signal: AbortSignal
+  },
+  archive: AsyncIterable<Uint8Array>,
+): AsyncGenerator<EngineMessage> {
+  const file = Readable.from(archive, { objectMode: false })
+  const failure = new AbortController()
+  file.on('error', (error) => failure.abort(error))
+  const abortSignal = AbortSignal.any([signal, failure.signal])
+  try {
+    const response = await connection.call((docker) =>
+      openStream(docker, { ...request, method: 'POST', file, abortSignal }),
+    )
+    yield* jsonLines(response) as AsyncIterable<EngineMessage>
+  } finally {
+    file.destroy()
+    failure.signal.throwIfAborted()
+  }
+}
+
+/** dockerode's own methods for these requests cannot be aborted, or need gRPC. */
+const openStream = (
+  docker: Docker,
+  request: Parameters<Docker['modem']['dial']>[0],
+): Promise<AsyncIterable<Uint8Array>> =>
+  new Promise((resolve, reject) => {
+    const options = { ...request, isStream: true, statusCodes: { 200: true } }
+    docker.modem.dial(options, (error, response) => {
+      if (error) reject(error)
+      else resolve(response as AsyncIterable<Uint8Array>)
+    })
+  })

@@ -1,0 +1,620 @@
+/**
+ * Implements `ports/Containers` with a Docker engine, through its HTTP API on a unix socket.
+ */
+import type Docker from 'dockerode'
+import { JangadaError } from '../../base/errors.ts'
+import { type ContainerSpec, keptVolumePrefix } from '../../base/units/container-spec.ts'
+import type {
+  ContainerEvent,
+  ContainerFacts,
+  ContainerHealth,
+  Containers,
+  EngineInfo,
+  ExecOptions,
+  ExecProcess,
+  LogOptions,
+  VolumeFacts,
+} from '../../ports/engine/containers.ts'
+import type { ResourceUsage } from '../../ports/usage.ts'
+import type { DiskSpace, ImageFacts, PullOptions } from '../../ports/engine/images.ts'
+import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
+import { abortAfter, DockerConnection } from './connection.ts'
+import { engineConfiguresLogging, outputLimit } from '../engine/container-output.ts'
+import { readEngineSettings, setsNameServers } from '../engine/settings.ts'
+import type { TerminalSize } from '../../ports/terminal.ts'
+import { dockerAttach, dockerExec } from './exec.ts'
+import { AnnouncedExits, type EngineEvent } from './exits.ts'
+import { DockerImages } from './images.ts'
+import { DockerLogs } from './logs.ts'
+import { jsonLines } from './streams.ts'
+import { ContainerUsageReader } from '../host/kernel-usage.ts'
+import { engineError, isAbsent, statusOf } from './errors.ts'
+
+export interface DockerOptions {
+  readonly socketPath?: string
+  /**
+   * The path at which this process sees the engine's `/` directory. The engine's data directories are resolved
+   * against it.
+   */
+  readonly root?: string
+  /** When it aborts, open requests end and later requests are refused. */
+  readonly signal?: AbortSignal
+  /** An engine that does not answer a read request in this time counts as down. The default is 5 s. */
+  readonly readTimeoutMs?: number
+  /** Called before each pull. */
+  readonly credentials?: RegistryCredentials
+}
+
+export const defaultDockerSocket = '/var/run/docker.sock'
+
+/** The limit of simultaneous inspections. */
+const parallelRequestsMax = 8
+/** The time limit from SIGKILL until the engine reports the container's exit. */
+const killTimeoutMs = 30_000
+/** How many characters to keep from a health check's output. The engine has the same limit. */
+const healthOutputMax = 4096
+
+/**
+ * Requests that show whether parts of the engine hang. Observed with Docker 20.10:
+ * - While dockerd is frozen, it answers no request.
+ * - While containerd is frozen, dockerd does not answer `docker version`, but answers `docker ps`.
+ * - When the storage hangs and a client has tried to create a container, dockerd does not answer `docker
+ *   ps`, but answers `docker version`.
+ *
+ * A ping is answered in the last two cases, so it is not used.
+ */
+const probes: readonly {
+  readonly command: string
+  readonly request: (docker: Docker, abortSignal: AbortSignal) => Promise<unknown>
+}[] = [
+  {
+    command: 'docker version',
+    request: (docker, abortSignal) => {
+      // dockerode accepts options here, but its types do not declare them.
+      const version = docker.version.bind(docker) as (options: object) => Promise<unknown>
+      return version({ abortSignal })
+    },
+  },
+  {
+    command: 'docker ps',
+    request: (docker, abortSignal) => docker.listContainers({ all: true, limit: 1, abortSignal }),
+  },
+]
+
+export function dockerContainers(options: DockerOptions = {}): Containers {
+  const { socketPath = defaultDockerSocket, root = '/', signal, readTimeoutMs } = options
+  const credentials = options.credentials ?? (() => Promise.resolve(undefined))
+  const connection = new DockerConnection({ socketPath, signal, readTimeoutMs })
+  const newConnections = new DockerConnection({
+    socketPath,
+    signal,
+    readTimeoutMs,
+    keepAlive: false,
+  })
+  const images = new DockerImages(connection, root, credentials)
+  return new DockerEngine(connection, newConnections, images, root)
+}
+
+class DockerEngine implements Containers {
+  readonly #connection: DockerConnection
+  readonly #usageReader = new ContainerUsageReader()
+  /**
+   * Opens a new connection for each request, so a response proves that dockerd is not shutting down. During shutdown,
+   * dockerd accepts no new connections, but it still answers on open connections while it stops its
+   * containers (Docker 20.10).
+   */
+  readonly #newConnections: DockerConnection
+  readonly #images: DockerImages
+  readonly #logs: DockerLogs
+  #liveRestore = false
+  /** The path at which this process sees the engine's `/` directory. */
+  readonly #root: string
+  /**
+   * The facts from each container's last inspection, kept while the container stays in the same state. Inspections
+   * are needed because a container list has neither exit codes nor times.
+   */
+  readonly #inspected = new Map<string, ContainerFacts>()
+  /**
+   * Keyed by container: a token for the latest inspection in flight. An event that makes the inspection stale
+   * removes it.
+   */
+  readonly #pendingInspections = new Map<string, symbol>()
+  readonly #announcedExits = new AnnouncedExits()
+
+  constructor(
+    connection: DockerConnection,
+    newConnections: DockerConnection,
+    images: DockerImages,
+    root: string,
+  ) {
+    this.#connection = connection
+    this.#newConnections = newConnections
+    this.#images = images
+    this.#logs = new DockerLogs(connection, root)
+    this.#root = root
+  }
+
+  async info(): Promise<EngineInfo> {
+    const info = await this.#newConnections.info()
+    this.#images.setDataDirectories(info)
+    this.#liveRestore = info.LiveRestoreEnabled === true
+    return {
+      id: String(info.ID),
+      name: String(info.Name),
+      version: String(info.ServerVersion),
+      liveRestore: this.#liveRestore,
+      cpus: Number(info.NCPU),
+      memoryBytes: Number(info.MemTotal),
+      dataPath: String(info.DockerRootDir),
+      hasNameServers: setsNameServers(await readEngineSettings(this.#root)),
+    }
+  }
+
+  async instance(): Promise<string | undefined> {
+    return this.#liveRestore ? undefined : this.#bridgeId()
+  }
+
+  /**
+   * The id of the network `bridge`, which identifies one run of dockerd: dockerd creates this network again
+   * when it starts, unless a container has outlived the previous dockerd (moby, `daemon/daemon_unix.go`,
+   * "Clear stale bridge network"). Undefined with `"bridge": "none"`.
+   */
+  async #bridgeId(): Promise<string | undefined> {
+    try {
+      const inspect = (docker: Docker): Promise<{ Id: string }> =>
+        docker.getNetwork('bridge').inspect()
+      return (await this.#newConnections.read(inspect)).Id
+    } catch (error) {
+      if (!isAbsent(error)) throw error
+      return undefined
+    }
+  }
+
+  async findUnansweredCommand(): Promise<string | undefined> {
+    for (const { command, request } of probes) {
+      try {
+        await this.#connection.read(request)
+      } catch (error) {
+        // An error with an HTTP status is a response too.
+        if (statusOf(error) === undefined) return command
+      }
+    }
+    return undefined
+  }
+
+  async list(label: string, value: string): Promise<readonly ContainerFacts[]> {
+    const filters = { label: [`${label}=${value}`] }
+    const rows = await this.#connection.read((docker, abortSignal) =>
+      docker.listContainers({ all: true, filters, abortSignal }),
+    )
+    const ids = new Set(rows.map(({ Id }) => Id))
+    for (const id of this.#inspected.keys()) if (!ids.has(id)) this.#inspected.delete(id)
+    this.#announcedExits.keepOnly(ids)
+    // A copy, because an event may remove facts from `#inspected` during the inspections below. The caller
+    // lists the containers again after each event, and then the removed facts are read again.
+    const known = new Map(this.#inspected)
+    const unknown = rows.filter((row) => !agreesWith(row, known.get(row.Id)))
+    for (let at = 0; at < unknown.length; at += parallelRequestsMax) {
+      const batch = unknown.slice(at, at + parallelRequestsMax)
+      await Promise.all(
+        batch.map(async ({ Id, State }) => {
+          const exit = State === 'running' ? this.#announcedExits.get(Id) : undefined
+          const facts = await (exit === undefined ? this.#inspect(Id) : this.#addReportedBy(exit))
+          if (facts === undefined) known.delete(Id)
+          else known.set(Id, facts)
+        }),
+      )
+    }
+    return rows.flatMap(({ Id }) => known.get(Id) ?? [])
+  }
+
+  async *events(label: string, value: string, signal: AbortSignal): AsyncGenerator<ContainerEvent> {
+    const filters = { type: ['container'], label: [`${label}=${value}`] }
+    const options = { filters, abortSignal: signal } as Docker.GetEventsOptions
+    const stream = await this.#connection.call((docker) => docker.getEvents(options))
+    yield { id: '', kind: 'subscribed' }
+    try {
+      for await (const item of jsonLines(stream as AsyncIterable<Uint8Array>)) {
+        const { Actor: actor, Action: action } = item as EngineEvent
+        const id = actor?.ID
+        if (id === undefined || action === undefined) continue
+        // Every run of a health check is an exec, with three events that change nothing.
+        if (action.startsWith('exec_')) continue
+        this.#announcedExits.noteEvent(id, item as EngineEvent, this.#inspected.get(id))
+        this.#inspected.delete(id)
+        this.#pendingInspections.delete(id)
+        yield { id, kind: eventKind(action) }
+      }
+    } catch {
+      // The connection broke or `signal` aborted: either way this stream is over.
+    } finally {
+      this.#announcedExits.forgetExits()
+    }
+  }
+
+  /** Engines before Docker 25 create a container with one network only. The others are connected afterwards. */
+  async create(name: string, spec: ContainerSpec): Promise<string> {
+    const endpoints = Object.entries(spec.NetworkingConfig?.EndpointsConfig ?? {})
+    if (endpoints.length <= 1) return this.#create(name, spec)
+    const isFirst = ([network]: (typeof endpoints)[number]): boolean =>
+      network === spec.HostConfig?.NetworkMode
+    const EndpointsConfig = Object.fromEntries(endpoints.filter(isFirst))
+    const id = await this.#create(name, { ...spec, NetworkingConfig: { EndpointsConfig } })
+    try {
+      for (const [network, settings] of endpoints.filter((each) => !isFirst(each))) {
+        const body = structuredClone({
+          Container: id,
+          EndpointConfig: settings,
+        }) as Docker.NetworkConnectOptions
+        await this.#connection.change((docker) => docker.getNetwork(network).connect(body))
+      }
+      return id
+    } catch (error) {
+      await this.remove(id).catch(() => undefined)
+      throw error
+    }
+  }
+
+  async #create(name: string, spec: ContainerSpec): Promise<string> {
+    try {
+      const isLoggingConfigured =
+        spec.HostConfig?.LogConfig !== undefined || (await engineConfiguresLogging(this.#root))
+      const HostConfig = {
+        ...spec.HostConfig,
+        ...(!isLoggingConfigured && { LogConfig: outputLimit }),
+      }
+      const body = {
+        ...structuredClone({ ...spec, HostConfig }),
+        name,
+      } as Docker.ContainerCreateOptions
+      const container = await this.#connection.change((docker, abortSignal) =>
+        docker.createContainer({ ...body, abortSignal }),
+      )
+      return container.id
+    } catch (error) {
+      if (statusOf(error) !== 404) throw error
+      // The engine also answers 404 for a missing plugin, such as the driver of a volume.
+      const { message } = engineError(error)
+      if (/\bplugin\b.* not found/.test(message)) throw new JangadaError('JGD_BAD_REQUEST', message)
+      // The cause is left out. It adds nothing, and users read this message in the state of the unit.
+      throw new JangadaError('JGD_IMAGE_MISSING', `image ${spec.Image} is not on this machine`)
+    }
+  }
+
+  async start(id: string): Promise<void> {
+    this.#inspected.delete(id)
+    try {
+      await this.#connection.change((docker, abortSignal) =>
+        docker.getContainer(id).start({ abortSignal }),
+      )
+    } catch (error) {
+      // 304: the container runs already.
+      if (statusOf(error) !== 304) throw error
+    }
+  }
+
+  async sendSignal(id: string, signal: string): Promise<void> {
+    try {
+      await this.#kill(id, signal)
+    } catch (error) {
+      if (!isAbsent(error)) throw error
+    }
+  }
+
+  async stop(
+    id: string,
+    signal: string | undefined,
+    graceMs: number | undefined,
+    abort?: AbortSignal,
+  ): Promise<void> {
+    try {
+      const signalToSend = signal ?? (await this.#stopSignal(id))
+      if (await this.#stopWithSignal(id, signalToSend, graceMs, abort)) return
+      if (!(await this.#stopWithSignal(id, 'SIGKILL', killTimeoutMs, abort))) {
+        throw new JangadaError(
+          'JGD_ENGINE_DOWN',
+          `container ${id.slice(0, 12)} still runs after it was killed`,
+        )
+      }
+    } catch (error) {
+      if (!isAbsent(error)) throw error
+    } finally {
+      this.#inspected.delete(id)
+    }
+  }
+
+  async remove(id: string): Promise<void> {
+    try {
+      await this.#connection.change((docker, abortSignal) =>
+        docker.getContainer(id).remove({ force: true, v: true, abortSignal }),
+      )
+    } catch (error) {
+      // 409: another client is removing the container at this moment.
+      if (!isAbsent(error) && statusOf(error) !== 409) throw error
+    } finally {
+      this.#inspected.delete(id)
+    }
+  }
+
+  async removeStopped(id: string): Promise<boolean> {
+    try {
+      await this.#connection.change((docker, abortSignal) =>
+        docker.getContainer(id).remove({ v: true, abortSignal }),
+      )
+    } catch (error) {
+      // 409: the container runs, or another client is removing it at this moment.
+      if (statusOf(error) === 409) return false
+      if (!isAbsent(error)) throw error
+    }
+    this.#inspected.delete(id)
+    return true
+  }
+
+  async rename(id: string, name: string): Promise<void> {
+    await this.#connection.change((docker, abortSignal) =>
+      docker.getContainer(id).rename({ name, abortSignal }),
+    )
+    this.#inspected.delete(id)
+  }
+
+  async volume(name: string): Promise<VolumeFacts> {
+    const disk = await this.#images.volumesDisk()
+    try {
+      await this.#connection.read((docker, abortSignal) =>
+        docker.getVolume(name).inspect({ abortSignal }),
+      )
+      return { exists: true, disk }
+    } catch (error) {
+      if (!isAbsent(error)) throw error
+      return { exists: false, disk }
+    }
+  }
+
+  imageId(reference: string): Promise<string | undefined> {
+    return this.#images.imageId(reference)
+  }
+
+  pull(reference: string, options: PullOptions): Promise<void> {
+    return this.#images.pull(reference, options)
+  }
+
+  images(): Promise<readonly ImageFacts[]> {
+    return this.#images.list()
+  }
+
+  removeImage(id: string, names: readonly string[]): Promise<void> {
+    return this.#images.remove(id, names)
+  }
+
+  diskSpace(): Promise<DiskSpace> {
+    return this.#images.diskSpace()
+  }
+
+  exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess> {
+    return dockerExec(this.#connection, id, options, signal)
+  }
+
+  attach(
+    id: string,
+    terminal: TerminalSize | undefined,
+    signal: AbortSignal,
+  ): Promise<ExecProcess> {
+    return dockerAttach(this.#connection, id, terminal !== undefined, signal)
+  }
+
+  logs(id: string, options: LogOptions, signal: AbortSignal): ReturnType<Containers['logs']> {
+    return this.#logs.read(id, options, signal)
+  }
+
+  watchLogs(id: string, listener: () => void, signal: AbortSignal): Promise<void> {
+    return this.#logs.watch(id, listener, signal)
+  }
+
+  /** The result leaves out containers that have ended or were removed. */
+  usage(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>> {
+    return this.#usageReader.read(ids)
+  }
+
+  async #inspect(id: string): Promise<ContainerFacts | undefined> {
+    const token = Symbol(id)
+    this.#pendingInspections.set(id, token)
+    try {
+      const inspection = await this.#connection.read((docker, abortSignal) =>
+        docker.getContainer(id).inspect({ abortSignal }),
+      )
+      this.#logs.rememberSettings(inspection)
+      this.#announcedExits.noteInspection(inspection)
+      const facts = await this.#addReportedBy(toFacts(inspection))
+      // The result is not cached if an event has arrived since the request.
+      if (this.#pendingInspections.get(id) === token) this.#inspected.set(id, facts)
+      return facts
+    } catch (error) {
+      if (!isAbsent(error)) throw error
+      this.#inspected.delete(id)
+      return undefined
+    } finally {
+      if (this.#pendingInspections.get(id) === token) this.#pendingInspections.delete(id)
+    }
+  }
+
+  /**
+   * Adds the id of the dockerd run that reported the container's exit. A dockerd that shuts down stops its
+   * containers, and accepts no new connections. So if it answers on a new connection after the exit, it did
+   * not cause the exit.
+   */
+  async #addReportedBy(facts: ContainerFacts): Promise<ContainerFacts> {
+    if (facts.state !== 'exited' && facts.state !== 'dead') return facts
+    const reportedBy = await this.#bridgeId()
+    return reportedBy === undefined ? facts : { ...facts, reportedBy }
+  }
+
+  async #stopSignal(id: string): Promise<string> {
+    const { Config } = await this.#connection.read((docker, abortSignal) =>
+      docker.getContainer(id).inspect({ abortSignal }),
+    )
+    const { StopSignal: signal } = Config as { StopSignal?: string }
+    return signal === undefined || signal === '' ? 'SIGTERM' : signal
+  }
+
+  async #kill(id: string, signal: string): Promise<void> {
+    try {
+      await this.#connection.change((docker, abortSignal) =>
+        docker.getContainer(id).kill({ signal, abortSignal }),
+      )
+    } catch (error) {
+      // 409: the container does not run.
+      if (statusOf(error) !== 409) throw error
+    }
+  }
+
+  /**
+   * Sends `signal` and waits for the container's exit. Returns false when the container still runs after
+   * `graceMs`. This time begins when the engine has sent the signal, because a busy engine needs seconds to
+   * send it. Without `graceMs`, only the exit or `abort` ends the wait.
+   */
+  async #stopWithSignal(
+    id: string,
+    signal: string,
+    graceMs: number | undefined,
+    abort?: AbortSignal,
+  ): Promise<boolean> {
+    const deadline = new AbortController()
+    const expire = (): void => deadline.abort()
+    // The wait starts before the signal is sent, so that the container's exit cannot be missed.
+    const exited = this.#waitForExit(id, deadline.signal, abort)
+    const sent = this.#kill(id, signal).then(
+      () => {
+        if (graceMs === undefined) return
+        abortAfter(graceMs).addEventListener('abort', expire, { once: true })
+      },
+      (error: unknown) => {
+        expire()
+        throw error
+      },
+    )
+    await Promise.all([sent, exited])
+    return exited
+  }
+
+  /** Returns false when the container still runs at the time that `deadline` aborts. */
+  async #waitForExit(
+    id: string,
+    deadline: AbortSignal,
+    abort: AbortSignal = new AbortController().signal,
+  ): Promise<boolean> {
+    abort.throwIfAborted()
+    const stopWaiting = new AbortController()
+    const end = (): void => stopWaiting.abort()
+    deadline.addEventListener('abort', end, { once: true })
+    abort.addEventListener('abort', end, { once: true })
+    try {
+      await this.#connection.call((docker) =>
+        docker.getContainer(id).wait({ condition: 'not-running', abortSignal: stopWaiting.signal }),
+      )
+      return true
+    } catch (error) {
+      if (abort.aborted) throw error
+      if (deadline.aborted) return false
+      if (isAbsent(error)) return true
+      throw error
+    } finally {
+      abort.removeEventListener('abort', end)
+    }
+  }
+}
+
+function eventKind(action: string): ContainerEvent['kind'] {
+  if (action === 'oom') return 'out-of-memory'
+  return action === 'create' || action === 'start' || action === 'die' || action === 'destroy'
+    ? action
+    : 'other'
+}
+
+function toFacts(inspection: Docker.ContainerInspectInfo): ContainerFacts {
+  const state = inspection.State.Status as ContainerFacts['state']
+  const hasEnded = state === 'exited' || state === 'dead'
+  const memoryLimitBytes = inspection.HostConfig.Memory ?? 0
+  return {
+    id: inspection.Id,
+    name: inspection.Name.replace(/^\//, ''),
+    image: inspection.Config.Image,
+    imageDigest: inspection.Image,
+    labels: inspection.Config.Labels,
+    state,
+    exitCode: hasEnded ? inspection.State.ExitCode : undefined,
+    startedAtMs: readTime(inspection.State.StartedAt),
+    finishedAtMs: hasEnded ? readTime(inspection.State.FinishedAt) : undefined,
+    ...(state === 'running' ? readHealth(inspection.State.Health) : {}),
+    ...(hasEnded && inspection.State.OOMKilled ? { isOutOfMemory: true } : {}),
+    ...(memoryLimitBytes > 0 ? { memoryLimitBytes } : {}),
+    ...((inspection.HostConfig.Dns ?? []).length > 0 ? { hasNameServers: true } : {}),
+    ...exposedPortsOf(inspection.Config.ExposedPorts),
+    ...volumesOf(inspection.Mounts),
+    ...hostPathsOf(inspection.Mounts),
+  }
+}
+
+function exposedPortsOf(exposed: object | null = {}): Pick<ContainerFacts, 'exposedPorts'> {
+  const ports = Object.keys(exposed ?? {}).flatMap(
+    (key) => /^(\d+)(?:\/tcp)?$/.exec(key)?.[1] ?? [],
+  )
+  const valid = ports.map(Number).filter((port) => port >= 1 && port <= 65_535)
+  return valid.length > 0 ? { exposedPorts: valid.toSorted((a, b) => a - b) } : {}
+}
+
+function hostPathsOf(
+  mounts: Docker.ContainerInspectInfo['Mounts'] = [],
+): Pick<ContainerFacts, 'hostPaths'> {
+  const hostPaths = mounts.flatMap(({ Type, Source }) => (Type === 'bind' ? [Source] : []))
+  return hostPaths.length > 0 ? { hostPaths } : {}
+}
+
+/**
+ * Separates named from anonymous volumes. The engine gives an anonymous volume a name of 64 hexadecimal digits.
+ */
+function volumesOf(
+  mounts: Docker.ContainerInspectInfo['Mounts'] = [],
+): Pick<ContainerFacts, 'volumes' | 'anonymousVolumePaths'> {
+  const all = mounts.filter(({ Type }) => Type === 'volume')
+  const isAnonymous = ({ Name = '' }: { Name?: string | undefined }): boolean =>
+    /^[0-9a-f]{64}$/.test(Name) || Name.startsWith(keptVolumePrefix)
+  const volumes = all.flatMap((each) => (isAnonymous(each) ? [] : (each.Name ?? [])))
+  const anonymousVolumes = all.filter(isAnonymous).map(({ Destination }) => Destination)
+  return {
+    ...(volumes.length > 0 ? { volumes: volumes.toSorted() } : {}),
+    ...(anonymousVolumes.length > 0 ? { anonymousVolumePaths: anonymousVolumes.toSorted() } : {}),
+  }
+}
+
+const healthStates: ReadonlySet<string> = new Set<ContainerHealth['status']>([
+  'starting',
+  'healthy',
+  'unhealthy',
+])
+
+/**
+ * Events are lost while the agent reconnects to a busy engine, so outdated facts must be detected from the container
+ * list. The list reports health only as human-readable text, such as `Up 2 seconds (health: starting)`.
+ */
+function agreesWith({ State, Status }: Docker.ContainerInfo, facts?: ContainerFacts): boolean {
+  const health = /(starting|healthy|unhealthy)\)$/.exec(Status)?.[1]
+  return facts?.state === State && (health === undefined || facts.health?.status === health)
+}
+
+/** The engine reports the status `none` for a container without a health check. */
+function readHealth(
+  health: Docker.ContainerInspectInfo['State']['Health'],
+): Pick<ContainerFacts, 'health'> {
+  if (health === undefined || !healthStates.has(health.Status)) return {}
+  // After `docker pause`, the engine calls a container unhealthy until its next check, although no check has failed.
+  const isUnchecked = health.Status === 'unhealthy' && health.FailingStreak === 0
+  const status = isUnchecked ? 'starting' : (health.Status as ContainerHealth['status'])
+  const output = health.Log?.at(-1)?.Output ?? ''
+  return { health: { status, output: output.slice(0, healthOutputMax) } }
+}
+
+/** Undefined for "never", which the engine writes as the year 1. */
+function readTime(text: string): number | undefined {
+  const ms = Date.parse(text)
+  return Number.isNaN(ms) || ms <= 0 ? undefined : ms
+}

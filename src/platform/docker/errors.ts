@@ -1,0 +1,35 @@
+/** Turns errors of the Docker engine into `JangadaError`s. */
+import { describeError, JangadaError } from '../../base/errors.ts'
+
+/** The HTTP status of an error from `engineError` or from dockerode; undefined when there is none. */
+export function statusOf(error: unknown): number | undefined {
+  const original = error instanceof JangadaError ? error.cause : error
+  const { statusCode } = (original ?? {}) as { statusCode?: unknown }
+  return typeof statusCode === 'number' ? statusCode : undefined
+}
+
+export const isAbsent = (error: unknown): boolean => statusOf(error) === 404
+
+/**
+ * An error without an HTTP status means that the engine does not answer: there is no socket, the connection
+ * broke, or the time limit passed.
+ */
+export function engineError(error: unknown): JangadaError {
+  if (error instanceof JangadaError) return error
+  const status = statusOf(error)
+  if (status === undefined) {
+    const message = `the container engine does not answer: ${describeError(error)}`
+    return new JangadaError('JGD_ENGINE_DOWN', message, {
+      cause: error,
+      hint: 'is dockerd running on this machine?',
+    })
+  }
+  const { json } = error as { json?: { message?: unknown } }
+  const message = typeof json?.message === 'string' ? json.message : describeError(error)
+  const code =
+    status === 404 ? 'JGD_NOT_FOUND' : status === 409 ? 'JGD_CONFLICT' : 'JGD_BAD_REQUEST'
+  // dockerode's message repeats the engine's message. Only the HTTP status is new, so only the status is
+  // kept.
+  const cause = Object.assign(new Error(`HTTP ${status}`), { statusCode: status })
+  return new JangadaError(code, message, { cause })
+}

@@ -1,0 +1,229 @@
+/** The images of a Docker engine, and the disk space that they use. */
+import { stat } from 'node:fs/promises'
+import path from 'node:path'
+import type Docker from 'dockerode'
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { dockerHub, registryOfImage } from '../../base/units/registry-name.ts'
+import type { DiskSpace, ImageFacts, Images } from '../../ports/engine/images.ts'
+import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
+import { dockerHubKey } from './config.ts'
+import type { DockerConnection } from './connection.ts'
+import { engineError, isAbsent } from './errors.ts'
+import { jsonLines } from './streams.ts'
+import { readDiskSpace } from '../host/limits.ts'
+import { PullTimeouts, type PullReport } from './pull-timeouts.ts'
+
+/** Removing an image deletes thousands of files, possibly on a slow disk that other containers use too. */
+const removeTimeoutMs = 600_000
+/** The directory of containerd's images, for engines that use containerd's image store. */
+const containerdRoot = '/var/lib/containerd'
+/** The name that the engine reports for an image without a name. */
+const noName = '<none>:<none>'
+
+export class DockerImages {
+  readonly #connection: DockerConnection
+  /** The path at which this process sees the engine's root directory. */
+  readonly #root: string
+  readonly #credentials: RegistryCredentials
+  /** The directories with the engine's data. Undefined until the engine has reported them. */
+  #dataDirectories: readonly string[] | undefined
+
+  constructor(connection: DockerConnection, root: string, credentials: RegistryCredentials) {
+    this.#connection = connection
+    this.#root = root
+    this.#credentials = credentials
+  }
+
+  async imageId(reference: string): Promise<string | undefined> {
+    return (await this.#inspect(reference))?.Id
+  }
+
+  async pull(
+    reference: string,
+    { limits, signal, onProgress }: Parameters<Images['pull']>[1],
+  ): Promise<void> {
+    const timeouts = new PullTimeouts(limits, signal)
+    try {
+      const authconfig = await this.#authFor(reference, timeouts.signal)
+      const stream = await this.#connection.call((docker) =>
+        docker.pull(reference, { abortSignal: timeouts.signal, ...(authconfig && { authconfig }) }),
+      )
+      for await (const item of jsonLines(stream as AsyncIterable<Uint8Array>)) {
+        const report = item as PullReport
+        const failure = report.errorDetail?.message ?? report.error
+        if (failure !== undefined) throw new Error(failure)
+        timeouts.handleReport(report)
+        onProgress(timeouts.describe(report.status ?? ''))
+      }
+      // When a response is aborted before it is read, Node ends it as if it were complete.
+      if (timeouts.reason !== undefined) throw new Error(timeouts.reason)
+    } catch (error) {
+      const { reason } = timeouts
+      if (isJangadaError(error, 'JGD_ENGINE_DOWN') && reason === undefined) throw error
+      const message = reason ?? reasonOf(error)
+      const login = isRefusal(message)
+        ? `; if the registry needs a login: jangada registry login ${registryOfImage(reference)}`
+        : ''
+      throw new JangadaError('JGD_IMAGE_PULL', `cannot pull ${reference}: ${message}${login}`, {
+        hint: 'check the name, and whether this machine can reach the registry',
+      })
+    } finally {
+      timeouts.end()
+    }
+  }
+
+  /** The credentials for the registry of `reference`, in the engine's field names. */
+  async #authFor(
+    reference: string,
+    signal: AbortSignal,
+  ): Promise<Readonly<Record<string, string>> | undefined> {
+    const registry = registryOfImage(reference)
+    const auth = await this.#credentials(registry, signal)
+    if (auth === undefined) return undefined
+    const serveraddress = registry === dockerHub ? dockerHubKey : registry
+    return 'identityToken' in auth
+      ? { identitytoken: auth.identityToken, serveraddress }
+      : { ...auth, serveraddress }
+  }
+
+  async list(): Promise<readonly ImageFacts[]> {
+    const listed = await this.#connection.read((docker, abortSignal) =>
+      docker.listImages({ abortSignal }),
+    )
+    // List the containers after the images, so that an image counts as in use if a container has started to
+    // use it in between.
+    const used = await this.#imagesInUse()
+    return listed.map(({ Id: id, RepoTags: names, Size: sizeBytes }) => ({
+      id,
+      names: namesOf(names),
+      sizeBytes,
+      isInUse: used.has(id),
+    }))
+  }
+
+  /**
+   * Removes one name after the other and then the id, never by force: before the last name is removed, the
+   * engine itself checks again whether a container uses the image.
+   */
+  async remove(id: string, names: readonly string[]): Promise<void> {
+    const image = await this.#inspect(id)
+    if (image === undefined) return
+    const tags = namesOf(image.RepoTags)
+    const otherName = tags.find((name) => !names.includes(name))
+    if (otherName !== undefined)
+      throw new JangadaError('JGD_CONFLICT', `image ${id} also has the name ${otherName}`)
+    if ((await this.#imagesInUse()).has(id)) {
+      throw new JangadaError('JGD_CONFLICT', `a container uses image ${id}`)
+    }
+    for (const each of [...tags, ...(image.RepoDigests ?? []), id]) await this.#removeOne(each)
+  }
+
+  async #removeOne(reference: string): Promise<void> {
+    try {
+      await this.#connection.change(
+        (docker, abortSignal) => docker.getImage(reference).remove({ noprune: true, abortSignal }),
+        removeTimeoutMs,
+      )
+    } catch (error) {
+      // This reference may already be gone: removing the last name removes the image, and removing the last tag
+      // removes the digest.
+      if (!isAbsent(error)) throw error
+    }
+  }
+
+  /**
+   * Reads the data directories from the engine's `info`. The agent requests `info` at the first contact, and
+   * not for each check of the disk: the engine does not answer `info` while a DNS lookup for a registry hangs.
+   */
+  setDataDirectories(info: Readonly<Record<string, unknown>>): readonly string[] {
+    const { DockerRootDir, DriverStatus } = info as unknown as EngineData
+    const usesContainerd = (DriverStatus ?? []).some(([, value]) => /containerd/.test(value))
+    this.#dataDirectories = [DockerRootDir, ...(usesContainerd ? [containerdRoot] : [])]
+    return this.#dataDirectories
+  }
+
+  /**
+   * Returns an id of the disk that holds the volumes: the inode and birth time of their directory.
+   * Device numbers are not used, because they change when a machine restarts.
+   */
+  async volumesDisk(): Promise<string | undefined> {
+    const [dataRoot = ''] = await this.#readDataDirectories()
+    try {
+      const { ino, birthtimeMs } = await stat(path.join(this.#root, dataRoot, 'volumes'))
+      return `${ino}-${Math.round(birthtimeMs)}`
+    } catch {
+      return undefined
+    }
+  }
+
+  async #readDataDirectories(): Promise<readonly string[]> {
+    return this.#dataDirectories ?? this.setDataDirectories(await this.#connection.info())
+  }
+
+  async diskSpace(): Promise<DiskSpace> {
+    const directories = await this.#readDataDirectories()
+    const spaces = await Promise.all(directories.map((each) => this.#spaceAt(each)))
+    const [first, ...others] = spaces.filter((space) => space !== undefined)
+    if (first === undefined) {
+      throw new JangadaError(
+        'JGD_NOT_FOUND',
+        `the container engine has no data directory at ${directories.join(' or ')}`,
+      )
+    }
+    return others.reduce((a, b) => (freeShare(b) < freeShare(a) ? b : a), first)
+  }
+
+  /** Undefined when the directory does not exist or its file system has no size. */
+  async #spaceAt(directory: string): Promise<DiskSpace | undefined> {
+    try {
+      const space = await readDiskSpace(path.join(this.#root, directory))
+      return space && { ...space, path: directory }
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+      throw engineError(error)
+    }
+  }
+
+  async #inspect(reference: string): Promise<Docker.ImageInspectInfo | undefined> {
+    try {
+      return await this.#connection.read((docker) => docker.getImage(reference).inspect())
+    } catch (error) {
+      if (isAbsent(error)) return undefined
+      throw error
+    }
+  }
+
+  /** The ids of the images that containers use. */
+  async #imagesInUse(): Promise<ReadonlySet<string>> {
+    const containers = await this.#connection.read((docker, abortSignal) =>
+      docker.listContainers({ all: true, abortSignal }),
+    )
+    return new Set(containers.map(({ ImageID }) => ImageID))
+  }
+}
+
+/** The engine's message, without the HTTP status that dockerode puts before it. */
+const reasonOf = (error: unknown): string =>
+  (error instanceof Error ? error.message : String(error))
+    .replace(/^\(HTTP code \d+\) [a-z ]+ - /, '')
+    .trim()
+
+/**
+ * True when the message may mean that a login is missing. Registries report an image as absent to clients
+ * that are not allowed to see it.
+ */
+const isRefusal = (message: string): boolean =>
+  /no basic auth credentials|unauthorized|authentication required|access .*denied|forbidden/i.test(
+    message,
+  )
+
+interface EngineData {
+  readonly DockerRootDir: string
+  readonly DriverStatus?: readonly (readonly [string, string])[] | null
+}
+
+const namesOf = (tags: readonly string[] | null | undefined): readonly string[] =>
+  (tags ?? []).filter((name) => name !== noName)
+
+const freeShare = ({ freeBytes, totalBytes, freeInodes, totalInodes }: DiskSpace): number =>
+  Math.min(freeBytes / totalBytes, totalInodes === 0 ? 1 : freeInodes / totalInodes)

@@ -1,0 +1,283 @@
+/** Reads the output of containers from a Docker engine. */
+import { type FSWatcher, watch } from 'node:fs'
+import { connect } from 'node:net'
+import path from 'node:path'
+import type Docker from 'dockerode'
+import { lineLengthMax, type OutputLine } from '../../base/logs/output-lines.ts'
+import { setNewest } from '../../base/collections/set-newest.ts'
+import type { LogOptions } from '../../ports/engine/containers.ts'
+import type { DockerConnection } from './connection.ts'
+import { engineError } from './errors.ts'
+import { headerBytes, stderrStream } from './streams.ts'
+
+/** Maximum number of containers whose settings are cached. */
+const containersMax = 4096
+const readBytesMax = 131_072
+/** Each message begins with a time of fixed length and a space: `2026-05-01T12:00:00.123456789Z `. */
+const stampBytes = 31
+const secondsBytes = 19
+const newline = 10
+/** The engine divides a longer line into messages of this size, which all have the time of the first. */
+const messageBytesMax = 16_384
+
+/** The settings of a container that matter here. They never change once it has started. */
+interface LogSettings {
+  readonly hasTerminal: boolean
+  /** Empty unless the driver is `json-file`. */
+  readonly file: string
+}
+
+export class DockerLogs {
+  readonly #connection: DockerConnection
+  /** The path at which this process sees the engine's `/` directory. */
+  readonly #root: string
+  /** Keyed by container. */
+  readonly #settings = new Map<string, LogSettings>()
+
+  constructor(connection: DockerConnection, root: string) {
+    this.#connection = connection
+    this.#root = root
+  }
+
+  /** See `Containers.logs`. */
+  async *read(
+    id: string,
+    options: LogOptions,
+    signal: AbortSignal,
+  ): AsyncGenerator<readonly OutputLine[]> {
+    const { tail = 'all', sinceUs = 0, follow } = options
+    const decoder = new LogDecoder((await this.#settingsOf(id)).hasTerminal)
+    const since = (sinceUs / 1e6).toFixed(6)
+    const url = `/containers/${id}/logs?stdout=1&stderr=1&timestamps=1&follow=${follow}&tail=${tail}&since=${since}`
+    try {
+      for await (const chunk of readBody(this.#connection.socketPath, url, signal)) {
+        const lines = decoder.push(chunk)
+        if (lines.length > 0) yield lines
+      }
+      // In HTTP/1.0, the death of the engine looks like the end of the response.
+      for await (const _ of readBody(this.#connection.socketPath, '/_ping', signal));
+    } catch (error) {
+      throw engineError(error)
+    }
+    const unfinished = signal.aborted ? [] : decoder.end()
+    if (unfinished.length > 0) yield unfinished
+  }
+
+  /**
+   * See `Containers.watchLogs`. It watches the container's log file, and all such watches of this process share one
+   * inotify instance. Docker 20.10 takes an instance for each container that is followed, and Linux allows only 128
+   * by default.
+   */
+  async watch(id: string, listener: () => void, signal: AbortSignal): Promise<void> {
+    const { file } = await this.#settingsOf(id)
+    let watcher: FSWatcher | undefined
+    const notify = (): void => {
+      watcher?.close()
+      listener()
+    }
+    // Without a watch, assume that the container has new output.
+    if (file === '') return notify()
+    try {
+      watcher = watch(path.join(this.#root, file), { persistent: false, signal }, notify)
+      watcher.on('error', notify)
+    } catch {
+      notify()
+    }
+  }
+
+  async #settingsOf(id: string): Promise<LogSettings> {
+    const known = this.#settings.get(id)
+    if (known !== undefined) return known
+    return this.rememberSettings(
+      await this.#connection.read((docker, abortSignal) =>
+        docker.getContainer(id).inspect({ abortSignal }),
+      ),
+    )
+  }
+
+  /** Call this with each inspection, so that reading the container's output needs no second one. */
+  rememberSettings({ Id, Config, LogPath, State }: Docker.ContainerInspectInfo): LogSettings {
+    const settings = { hasTerminal: Config.Tty, file: LogPath }
+    if (State.Status !== 'created') setNewest(this.#settings, Id, settings, containersMax)
+    return settings
+  }
+}
+
+/** All sockets read into this buffer, and each read is copied at once. */
+let readBuffer: Buffer | undefined
+
+/**
+ * Yields the body of the response to a GET request, and ends when `signal` aborts. Rejects like dockerode.
+ *
+ * The engine writes each line separately. Node's HTTP client would wake up for each one, and parse it as a chunk of its
+ * own. So this function uses HTTP/1.0, which has no
+ * chunks, and reads the socket only when the caller wants more. Lines collect in the kernel meanwhile.
+ */
+async function* readBody(
+  socketPath: string,
+  url: string,
+  signal: AbortSignal,
+): AsyncGenerator<Buffer> {
+  let head = Buffer.alloc(0)
+  let statusCode: number | undefined
+  for await (const chunk of exchange(socketPath, `GET ${url} HTTP/1.0\r\n\r\n`, signal)) {
+    if (statusCode === 200) {
+      yield chunk
+      continue
+    }
+    head = Buffer.concat([head, chunk]).subarray(0, 2 * readBytesMax)
+    const end = head.indexOf('\r\n\r\n')
+    if (end < 0) continue
+    statusCode = Number(head.toString('latin1', 'HTTP/1.0 '.length, 'HTTP/1.0 200'.length))
+    if (statusCode === 200) yield head.subarray(end + 4)
+  }
+  if (statusCode === 200 || signal.aborted) return
+  const message = /"message": *"(.*)"/.exec(head.toString())?.[1] ?? 'no complete response'
+  throw Object.assign(new Error(message), { statusCode })
+}
+
+async function* exchange(
+  socketPath: string,
+  request: string,
+  signal: AbortSignal,
+): AsyncGenerator<Buffer> {
+  const buffer = (readBuffer ??= Buffer.allocUnsafe(readBytesMax))
+  /** The chunks that were read, and at last `null` or an error. */
+  const results: (Buffer | Error | null)[] = []
+  let wake = (): void => undefined
+  const add = (result: (typeof results)[number]): false => {
+    results.push(result)
+    wake()
+    // This pauses the socket.
+    return false
+  }
+  const callback = (bytes: number): false => add(Buffer.from(buffer.subarray(0, bytes)))
+  const end = (): void => void add(null)
+  const socket = connect({ path: socketPath, onread: { buffer, callback } })
+  socket.on('error', add).on('end', end).write(request)
+  signal.addEventListener('abort', end)
+  try {
+    while (!signal.aborted) {
+      const result = results.shift()
+      if (result === null) return
+      if (result instanceof Error) throw result
+      if (result !== undefined) yield result
+      else {
+        socket.resume()
+        await new Promise<void>((resolve) => (wake = resolve))
+      }
+    }
+  } finally {
+    signal.removeEventListener('abort', end)
+    socket.destroy()
+  }
+}
+
+/** Divides the response to a request for logs with timestamps into lines. */
+export class LogDecoder {
+  /** A container with a terminal has one stream, which the engine sends without headers. */
+  readonly #hasTerminal: boolean
+  /** The beginning of the next message. */
+  #rest: Buffer = Buffer.alloc(0)
+  /** For each stream, the messages of a line whose end has not arrived. */
+  readonly #unfinished = new Map<OutputLine['stream'], UnfinishedLine>()
+  /** The last time that was parsed, without its fraction. Most lines have the same as the line before. */
+  #seconds = { text: '', us: 0 }
+
+  constructor(hasTerminal: boolean) {
+    this.#hasTerminal = hasTerminal
+  }
+
+  /** Returns the lines that `chunk` completes. */
+  push(chunk: Buffer): OutputLine[] {
+    const bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
+    const lines: OutputLine[] = []
+    let at = 0
+    while (at < bytes.length) {
+      const start = this.#hasTerminal ? at : at + headerBytes
+      const end = this.#endOfMessage(bytes, start)
+      if (end > bytes.length) break
+      const stream = !this.#hasTerminal && bytes[at] === stderrStream ? 'stderr' : 'stdout'
+      this.#addMessage(lines, stream, bytes, start, end)
+      at = end
+    }
+    this.#rest = bytes.subarray(at)
+    return lines
+  }
+
+  /** Returns the last lines, if they have no newline. */
+  end(): OutputLine[] {
+    const lines: OutputLine[] = []
+    if (this.#hasTerminal) this.#addMessage(lines, 'stdout', this.#rest, 0, this.#rest.length)
+    for (const line of this.#unfinished.values()) if (line.bytes > 0) lines.push(takeText(line))
+    return lines
+  }
+
+  /** Greater than the length of `bytes` if the message is not complete. */
+  #endOfMessage(bytes: Buffer, start: number): number {
+    if (start > bytes.length) return Infinity
+    if (!this.#hasTerminal) return start + bytes.readUInt32BE(start - 4)
+    const fullEnd = start + stampBytes + messageBytesMax
+    const newlineAt = bytes.indexOf(newline, start)
+    if (newlineAt >= 0 && newlineAt < fullEnd) return newlineAt + 1
+    // The engine replaces invalid UTF-8 with longer sequences, so the next time shows where a full message ends.
+    const nextStamp = bytes.indexOf(bytes.subarray(start, start + stampBytes), fullEnd)
+    if (nextStamp >= 0 && (newlineAt < 0 || nextStamp < newlineAt)) return nextStamp
+    if (newlineAt >= 0) return newlineAt + 1
+    return bytes.length - start > lineLengthMax ? bytes.length : Infinity
+  }
+
+  #addMessage(
+    lines: OutputLine[],
+    stream: OutputLine['stream'],
+    bytes: Buffer,
+    start: number,
+    end: number,
+  ): void {
+    const stamp = bytes.toString('latin1', start, Math.min(end, start + stampBytes))
+    const nanoseconds = Number(stamp.slice(secondsBytes + 1, -2))
+    const timeUs = this.#parseSeconds(stamp) + Math.floor(nanoseconds / 1000)
+    // The engine reports its own errors in messages without a time.
+    if (stamp.length < stampBytes || !Number.isSafeInteger(timeUs)) return
+    const serial = nanoseconds % 1000
+    const isLast = bytes[end - 1] === newline
+    const [textStart, textEnd] = [start + stampBytes, isLast ? end - 1 : end]
+    const before = this.#unfinished.get(stream)
+    if (isLast && before === undefined && textEnd - textStart <= lineLengthMax) {
+      lines.push({ timeUs, serial, stream, text: bytes.toString('utf8', textStart, textEnd) })
+      return
+    }
+    const line = before ?? { timeUs, serial, stream, parts: [], bytes: 0 }
+    for (let at = textStart; at < textEnd; at += messageBytesMax) {
+      const part = bytes.subarray(at, Math.min(textEnd, at + messageBytesMax))
+      if (line.bytes + part.length > lineLengthMax) lines.push(takeText(line))
+      line.parts.push(Buffer.from(part))
+      line.bytes += part.length
+    }
+    if (!isLast) this.#unfinished.set(stream, line)
+    else {
+      this.#unfinished.delete(stream)
+      lines.push(takeText(line))
+    }
+  }
+
+  #parseSeconds(stamp: string): number {
+    const text = stamp.slice(0, secondsBytes)
+    if (text !== this.#seconds.text) this.#seconds = { text, us: Date.parse(`${text}Z`) * 1000 }
+    return this.#seconds.us
+  }
+}
+
+interface UnfinishedLine extends Pick<OutputLine, 'timeUs' | 'stream'> {
+  serial: number
+  parts: Buffer[]
+  /** Invariant: the total length of `parts`, and at most `lineLengthMax`. */
+  bytes: number
+}
+
+/** Returns the text so far as a line. The rest of the text gets a serial number that no time can have. */
+function takeText(unfinished: UnfinishedLine): OutputLine {
+  const { timeUs, serial, stream, parts } = unfinished
+  Object.assign(unfinished, { serial: serial + 1000, parts: [], bytes: 0 })
+  return { timeUs, serial, stream, text: Buffer.concat(parts).toString() }
+}

@@ -1,0 +1,53 @@
+/** The parts that HTTP/1.1 and gRPC share on etcd's ports. */
+import type { Writable } from 'node:stream'
+import type { EtcdClient } from '../../node/api/etcd/exchange.ts'
+import type { HeldRequest } from '../limits/held-bytes.ts'
+
+/** An accepted connection, as `listener.ts` passes it to the server of its protocol. */
+export interface EtcdConnection {
+  /** The client, without the token that each request may bring. */
+  readonly client: EtcdClient
+  /** Marks the connection as busy, until the returned function is called. */
+  beginRequest(): () => void
+  /** Counts the memory of a request. `close` is called when the port holds too much. */
+  openRequest(close: () => void): HeldRequest
+}
+
+/** The time limit for receiving a request. */
+export const requestTimeoutMs = 15_000
+
+/**
+ * Adds the token to the client. Clients of v2 send it as the password of Basic authentication, and clients of v3
+ * send it alone.
+ */
+export function withToken(client: EtcdClient, authorization: unknown): EtcdClient {
+  if (typeof authorization !== 'string' || authorization === '') return client
+  const basic = /^Basic +(\S+)$/i.exec(authorization)?.[1]
+  const bearer =
+    basic === undefined
+      ? authorization.replace(/^Bearer +/i, '')
+      : Buffer.from(basic, 'base64')
+          .toString()
+          .replace(/^[^:]*:/, '')
+  return { ...client, bearer }
+}
+
+/** Resolves when `chunk` has been passed on to the kernel, or when `signal` aborts. Never rejects. */
+export function writeChunk(
+  output: Writable,
+  chunk: Uint8Array | string,
+  held: HeldRequest,
+  signal: AbortSignal,
+): Promise<void> {
+  held.hold(chunk.length)
+  return new Promise((resolve) => {
+    const finish = (): void => {
+      signal.removeEventListener('abort', finish)
+      held.hold(0)
+      resolve()
+    }
+    if (signal.aborted) return finish()
+    signal.addEventListener('abort', finish)
+    output.write(chunk, finish)
+  })
+}

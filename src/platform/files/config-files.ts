@@ -1,0 +1,64 @@
+/** Implements `ports/ConfigFiles` in the directory that the XDG Base Directory Specification names. */
+import { existsSync } from 'node:fs'
+import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import type { ConfigFiles } from '../../ports/files/config-files.ts'
+
+/** Uses `$XDG_CONFIG_HOME/jangada` or `$HOME/.config/jangada`. Without both variables, there are no files. */
+export function userConfigFiles(variables: NodeJS.ProcessEnv): ConfigFiles {
+  const { XDG_CONFIG_HOME = '', HOME = '' } = variables
+  // The specification says that a relative path is ignored.
+  const base = [XDG_CONFIG_HOME, path.join(HOME, '.config')].find((each) => path.isAbsolute(each))
+  return base === undefined ? noFiles : filesIn(path.join(base, 'jangada'))
+}
+
+const noFiles: ConfigFiles = {
+  pathOf: (name) => name,
+  read: async () => undefined,
+  list: async () => [],
+  write: () =>
+    Promise.reject(
+      new JangadaError('JGD_USAGE', 'there is no directory for the settings of this user', {
+        hint: 'set HOME or XDG_CONFIG_HOME',
+      }),
+    ),
+  remove: async () => undefined,
+}
+
+function filesIn(directory: string): ConfigFiles {
+  const pathOf = (name: string): string => path.join(directory, name)
+  const fail = (action: string, name: string) => (cause: unknown) => {
+    const message = `cannot ${action} ${pathOf(name)}: ${describeError(cause)}`
+    throw new JangadaError('JGD_USAGE', message, {
+      hint: `check the directory ${directory}`,
+      cause,
+    })
+  }
+  const ignoreMissing = (error: NodeJS.ErrnoException): undefined => {
+    // After `su`, $HOME may be the home of another user. A directory that this user cannot reach has no settings.
+    if (error.code === 'ENOENT' || !existsSync(directory)) return undefined
+    throw error
+  }
+  return {
+    pathOf,
+    read: (name) => readFile(pathOf(name), 'utf8').catch(ignoreMissing).catch(fail('read', name)),
+    list: async (folder) => {
+      const names = await readdir(pathOf(folder)).catch(ignoreMissing).catch(fail('read', folder))
+      return (names ?? []).toSorted()
+    },
+    write: (name, text) => replaceFile(pathOf(name), text).catch(fail('write', name)),
+    remove: (name) => rm(pathOf(name), { force: true }).catch(fail('remove', name)),
+  }
+}
+
+async function replaceFile(file: string, text: string): Promise<void> {
+  await mkdir(path.dirname(file), { recursive: true, mode: 0o700 })
+  const temporary = `${file}.${crypto.randomUUID()}.tmp`
+  try {
+    await writeFile(temporary, text, { mode: 0o600, flag: 'wx', flush: true })
+    await rename(temporary, file)
+  } finally {
+    await rm(temporary, { force: true })
+  }
+}

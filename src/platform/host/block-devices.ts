@@ -1,0 +1,398 @@
+/**
+ * Implements `ports/BlockDevices` with the programs of util-linux, gdisk and e2fsprogs.
+ *
+ * | partition | content |
+ * |---|---|
+ * | 1, 1 MiB | reserved for GRUB, which starts the machine by BIOS |
+ * | 2, 64 MiB | reserved for the loaders that UEFI starts |
+ * | 3, the rest | ext4 with the label `JANGADA` |
+ *
+ * The id of the partition table is the id of the cluster, and the id of partition 3 is the id of the machine.
+ * So the owner of a disk is known without mounting it. The id of partition 1 encodes the time at which the disk was
+ * prepared.
+ */
+import { constants } from 'node:fs'
+import { type FileHandle, open, readdir, readFile, realpath } from 'node:fs/promises'
+import path from 'node:path'
+import type { BlockDevice, DiskLabel } from '../../base/machines/block-device.ts'
+import type { BlockDevices } from '../../ports/host/block-devices.ts'
+import { runCommand } from '../commands.ts'
+import { makeDirectories } from '../files/file-tree.ts'
+
+const mebibyte = 2 ** 20
+const sectorBytes = 512
+/** A check of a large file system takes minutes. */
+const commandMsMax = 10 * 60_000
+const dataPartition = 3
+const fileSystemLabel = 'JANGADA'
+const partitionNames = ['BIOS', 'EFI', fileSystemLabel] as const
+
+/**
+ * This mark is on the disk while the disk is being prepared. It is written first and removed last, so that a power cut
+ * leaves a disk that can be prepared again. It lies between the partition table and the first partition.
+ */
+const mark = Buffer.alloc(4096)
+mark.write('JANGADA is preparing this disk\n')
+const markAt = mebibyte / 2
+
+/** All known signatures are in the first or last bytes of a disk, or in one of the copies below. */
+const endBytes = 4 * mebibyte
+/** Copies of superblocks: of ext4 with blocks of 1 KiB and 4 KiB, and of btrfs. */
+const copiesAt = [8 * mebibyte, 128 * mebibyte, 64 * mebibyte] as const
+const copyBytes = 64 * 1024
+
+/**
+ * The MBR boot code that is used until GRUB replaces it. A BIOS boots any disk with a partition
+ * table, and would hang without boot code. `int 0x18` tells the BIOS to try its next device, `int 0x19` restarts the
+ * boot sequence, and a jump repeats both.
+ */
+const fallbackBootCode = Buffer.alloc(440)
+fallbackBootCode.write('cd18cd19ebfa', 'hex')
+
+export interface BlockDevicesOptions {
+  /** Only these devices, of any type. Tests use loop devices. */
+  readonly names?: readonly string[]
+}
+
+export function systemBlockDevices({ names }: BlockDevicesOptions = {}): BlockDevices {
+  return {
+    list: async () => {
+      const found = names ?? (await diskNames())
+      return Promise.all(found.map(readDevice))
+    },
+    prepare,
+    finish: (name) => withDevice(pathOf(name), constants.O_WRONLY, removeMark),
+    mount,
+    mountReadOnly: async (name, directory) => {
+      await makeDirectories(directory, 0o700)
+      const device = partitionPath(name, dataPartition)
+      // Even with `ro,noload`, ext4 releases the files that were deleted but still open at a power cut. The journal is
+      // later replayed over these writes, which damages the file system. A read-only loop device prevents them.
+      await runLocked(name, 'mount', '-t', 'ext4', '-o', 'ro,noload,loop', device, directory)
+    },
+    bind: async (from, to) => {
+      await makeDirectories(from, 0o700)
+      await makeDirectories(to, 0o700)
+      await run('mount', '--bind', from, to)
+    },
+    unmount: async (directory) => {
+      await run('umount', directory)
+    },
+  }
+}
+
+const run = (program: string, ...args: readonly string[]): Promise<string> =>
+  runCommand(program, args, { timeoutMs: commandMsMax })
+
+/**
+ * Runs a command under a lock that keeps udev away from the disk. Otherwise udev would reread the partition table
+ * after each write, and the partitions would briefly disappear.
+ */
+const runLocked = (name: string, ...command: readonly string[]): Promise<string> =>
+  run('flock', pathOf(name), ...command)
+
+const pathOf = (name: string): string => `/dev/${name}`
+
+/** `sda3`, but `nvme0n1p3`. */
+const partitionPath = (name: string, partition: number): string =>
+  `/dev/${name}${/\d$/.test(name) ? 'p' : ''}${partition}`
+
+/**
+ * Disks have a device of their own in sysfs. Loop devices, RAM disks, volume groups and RAIDs have none.
+ * CD-ROM and floppy drives are left out, as are the individual paths of a multipath NVMe disk, such as `nvme0c1n1`.
+ */
+async function diskNames(): Promise<readonly string[]> {
+  const found: string[] = []
+  for (const name of await readdir('/sys/block')) {
+    if (/^(sr|fd)\d|^nvme\d+c/.test(name)) continue
+    const hasDevice = await realpath(`/sys/block/${name}/device`).catch(() => undefined)
+    if (hasDevice !== undefined) found.push(name)
+  }
+  return found
+}
+
+const readSysfsNumber = async (name: string, file: string): Promise<number> =>
+  Number(await readFile(path.join('/sys/block', name, file), 'utf8'))
+
+/** The kernel counts sectors of 512 bytes, whatever the disk's real sector size. */
+const sizeOf = async (name: string): Promise<number> => (await readSysfsNumber(name, 'size')) * 512
+
+async function readDevice(name: string): Promise<BlockDevice> {
+  const directory = await realpath(path.join('/sys/block', name))
+  const bytes = await sizeOf(name)
+  const isRemovable =
+    (await readSysfsNumber(name, 'removable')) === 1 || /\/(usb\d|mmc_host)/.test(directory)
+  return {
+    name,
+    bytes,
+    isReadOnly: (await readSysfsNumber(name, 'ro')) === 1,
+    isRemovable,
+    isInStorageNetwork: isInStorageNetwork(directory, await nvmeTransports(name)),
+    isRotational: (await readSysfsNumber(name, 'queue/rotational')) === 1,
+    ...(await readContent(name, bytes)),
+  }
+}
+
+/**
+ * In sysfs, the path of a disk has the remote port (Fibre Channel) or the session (iSCSI) through which the kernel
+ * found it.
+ */
+export const isInStorageNetwork = (sysfsPath: string, transports: readonly string[]): boolean =>
+  /\/(rport-|session)\d/.test(sysfsPath) || transports.some((transport) => transport !== 'pcie')
+
+/** The transport of each controller of an NVMe disk. A multipath disk has several controllers. */
+async function nvmeTransports(name: string): Promise<readonly string[]> {
+  if (!name.startsWith('nvme')) return []
+  const device = `/sys/block/${name}/device`
+  const controllers = (await readdir(device)).filter((entry) => /^nvme\d+$/.test(entry))
+  const read = async (directory: string): Promise<string> =>
+    (await readFile(`${directory}/transport`, 'utf8').catch(() => 'unknown')).trim()
+  const directories = controllers.map((controller) => `${device}/${controller}`)
+  return Promise.all((directories.length > 0 ? directories : [device]).map(read))
+}
+
+type Content = Pick<BlockDevice, 'isInUse' | 'signatures' | 'hasUnknownData' | 'label'>
+
+async function readContent(name: string, bytes: number): Promise<Content> {
+  const isInUse = await hasOtherUser(name)
+  const unreadable = { isInUse, signatures: undefined, hasUnknownData: false, label: undefined }
+  try {
+    const output = await run('wipefs', '--json', '--no-act', pathOf(name))
+    const found = JSON.parse(output) as { signatures?: readonly { type: string }[] }
+    const signatures = (found.signatures ?? []).map(({ type }) => type)
+    return await withDevice(pathOf(name), constants.O_RDONLY, async (disk) => {
+      const isMarked = (await readBytes(disk, markAt, mark.length)).equals(mark)
+      const label = isMarked
+        ? await readUnfinishedLabel(name, disk, bytes, signatures)
+        : await readLabel(name)
+      const hasUnknownData = signatures.length === 0 && (await hasData(disk, bytes))
+      return { isInUse, signatures, hasUnknownData, label }
+    })
+  } catch {
+    // The disk is defective or has no medium. It is reported as a disk that cannot be read.
+    return unreadable
+  }
+}
+
+/**
+ * The kernel opens a disk exclusively only if neither the disk nor one of its partitions is mounted, is used
+ * for swap, or belongs to a volume group or a RAID.
+ */
+async function hasOtherUser(name: string): Promise<boolean> {
+  try {
+    await withDevice(pathOf(name), constants.O_RDONLY | constants.O_EXCL, async () => undefined)
+    return false
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EBUSY'
+  }
+}
+
+async function withDevice<T>(
+  device: string,
+  flags: number,
+  work: (disk: FileHandle) => Promise<T>,
+): Promise<T> {
+  const disk = await open(device, flags)
+  try {
+    return await work(disk)
+  } finally {
+    await disk.close()
+  }
+}
+
+async function readBytes(disk: FileHandle, at: number, length: number): Promise<Buffer> {
+  const { buffer, bytesRead } = await disk.read(Buffer.alloc(length), 0, length, at)
+  return buffer.subarray(0, bytesRead)
+}
+
+async function hasData(disk: FileHandle, bytes: number): Promise<boolean> {
+  const places = [
+    [0, endBytes],
+    [bytes - endBytes, endBytes],
+    ...copiesAt.map((at) => [at, copyBytes] as const),
+  ] as const
+  for (const [at, length] of places) {
+    if (at < 0 || at + length > bytes) continue
+    if (!(await isZero(disk, at, length))) return true
+  }
+  return false
+}
+
+const isZero = async (disk: FileHandle, at: number, length: number): Promise<boolean> =>
+  (await readBytes(disk, at, length)).equals(Buffer.alloc(length))
+
+/**
+ * Undefined when the disk has the mark, but also something that did not come from its preparation. Somebody may
+ * have installed another system since then: partitioning tools do not overwrite the mark.
+ */
+async function readUnfinishedLabel(
+  name: string,
+  disk: FileHandle,
+  bytes: number,
+  signatures: readonly string[],
+): Promise<DiskLabel | undefined> {
+  if (!signatures.every((type) => type === 'gpt' || type === 'PMBR')) return undefined
+  const hasTable = signatures.includes('gpt') && signatures.includes('PMBR')
+  const isOurs = hasTable
+    ? await hasOnlyOwnPartitions(name)
+    : await hasOnlyPartsOfOwnTable(disk, bytes)
+  return isOurs ? { kind: 'unfinished' } : undefined
+}
+
+/** Whether both ends of the disk are blank, except for the sectors that `sgdisk` wrote before a power cut. */
+async function hasOnlyPartsOfOwnTable(disk: FileHandle, bytes: number): Promise<boolean> {
+  const blank = Buffer.alloc(sectorBytes)
+  for (const [at, length] of erasedRanges(bytes)) {
+    const range = await readBytes(disk, at, length)
+    for (let offset = 0; offset < length; offset += sectorBytes) {
+      const sector = range.subarray(offset, offset + sectorBytes)
+      if (!sector.equals(blank) && !isSectorOfOwnTable(sector)) return false
+    }
+  }
+  return true
+}
+
+/** A protective MBR, a GPT header, or the entries of our partitions (UEFI specification, sections 5.2.3 and 5.3). */
+function isSectorOfOwnTable(sector: Buffer): boolean {
+  const isProtectiveMbr = isBootSector(sector) && sector[450] === 0xee
+  const nameOf = (entry: number): string =>
+    sector.toString('utf16le', entry * 128 + 56, (entry + 1) * 128).replaceAll('\0', '')
+  return (
+    isProtectiveMbr ||
+    sector.toString('latin1', 0, 8) === 'EFI PART' ||
+    [...partitionNames, ''].every((name, entry) => nameOf(entry) === name)
+  )
+}
+
+const isBootSector = (sector: Buffer): boolean => sector[510] === 0x55 && sector[511] === 0xaa
+
+/** Whether the disk has exactly the partitions of `prepare`, and nobody has put anything into them. */
+async function hasOnlyOwnPartitions(name: string): Promise<boolean> {
+  const partitions = await run('partx', '--noheadings', '--raw', '--output=NR,NAME', pathOf(name))
+  if (partitions.trim() !== partitionNames.map((each, index) => `${index + 1} ${each}`).join('\n'))
+    return false
+  for (const [index, expected] of partitionNames.entries()) {
+    const device = partitionPath(name, index + 1)
+    const found = await probe(device)
+    // If this field is missing, `blkid` has failed and the content is unknown.
+    if (found.get('PART_ENTRY_NAME') !== expected) return false
+    const isBlank = [...found.keys()].every((key) => /^(PART_ENTRY_.*|DEVNAME|)$/.test(key))
+    const isOwnFileSystem =
+      expected === fileSystemLabel &&
+      found.get('TYPE') === 'ext4' &&
+      found.get('LABEL') === fileSystemLabel
+    if (isOwnFileSystem) continue
+    // mkfs.ext4 writes the first block last. Encrypted data may have no signature, but it is not all zeros either.
+    const isZeroed = await withDevice(device, constants.O_RDONLY, (each) => isZero(each, 0, 4096))
+    if (!isBlank || !isZeroed) return false
+  }
+  return true
+}
+
+/** Undefined when the disk does not have the layout that `prepare` creates. */
+async function readLabel(name: string): Promise<DiskLabel | undefined> {
+  const table = await probe(pathOf(name))
+  if (table.get('PTTYPE') !== 'gpt') return undefined
+  const partition = await probe(partitionPath(name, dataPartition))
+  const names = [partition.get('LABEL'), partition.get('PART_ENTRY_NAME')]
+  if (names.some((each) => each !== fileSystemLabel)) return undefined
+  const first = await probe(partitionPath(name, 1))
+  const id = (text: string | undefined): string => text?.replaceAll('-', '') ?? ''
+  return {
+    kind: 'complete',
+    clusterId: id(table.get('PTUUID')),
+    machineId: id(partition.get('PART_ENTRY_UUID')),
+    diskId: id(partition.get('UUID')),
+    preparedMs: Number.parseInt(id(first.get('PART_ENTRY_UUID')), 16) || 0,
+  }
+}
+
+/** What `blkid` reads from the device itself, without its cache. Empty when it finds nothing. */
+async function probe(device: string): Promise<ReadonlyMap<string, string>> {
+  const output = await run('blkid', '--probe', '--output', 'export', device).catch(() => '')
+  const lines = output.split('\n').map((line) => line.split('='))
+  return new Map(lines.map(([key = '', ...value]) => [key, value.join('=')]))
+}
+
+const uuidText = (hex: string): string =>
+  hex.replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, '$1-$2-$3-$4-$5')
+
+async function prepare(
+  name: string,
+  { clusterId, machineId, preparedMs }: Parameters<BlockDevices['prepare']>[1],
+): Promise<void> {
+  const [bios, efi, data] = partitionNames
+  const bytes = await sizeOf(name)
+  const flags = constants.O_RDWR | constants.O_EXCL
+  await withDevice(pathOf(name), flags, (disk) => eraseEnds(disk, bytes))
+  await runLocked(
+    name,
+    'sgdisk',
+    ...['--set-alignment=2048', `--disk-guid=${uuidText(clusterId)}`],
+    ...['--new=1:2048:+1M', '--typecode=1:ef02', `--change-name=1:${bios}`],
+    `--partition-guid=1:${uuidText(preparedMs.toString(16).padStart(32, '0'))}`,
+    ...['--new=2:0:+64M', '--typecode=2:ef00', `--change-name=2:${efi}`],
+    ...['--new=3:0:0', '--typecode=3:8300', `--change-name=3:${data}`],
+    `--partition-guid=3:${uuidText(machineId)}`,
+    pathOf(name),
+  )
+  const escaped = [...fallbackBootCode].map((byte) => `\\${byte.toString(8)}`).join('')
+  const writeBootCode = `printf '${escaped}' | dd of="$1" conv=notrunc,fsync status=none`
+  await runLocked(name, 'sh', '-c', writeBootCode, 'sh', pathOf(name))
+  // The kernel may have kept the old partitions if a program such as udev had the disk open.
+  await runLocked(name, 'partx', '--update', pathOf(name))
+  // Without this check, mkfs.ext4 would create a file if the partition were missing.
+  await runLocked(name, 'test', '-b', partitionPath(name, dataPartition))
+  await runLocked(
+    name,
+    'mkfs.ext4',
+    ...['-q', '-F', '-L', fileSystemLabel, '-m', '1', '-e', 'remount-ro'],
+    // GRUB 2.06 cannot read a file system with these two features.
+    ...['-O', '^metadata_csum_seed,^orphan_file'],
+    partitionPath(name, dataPartition),
+  )
+}
+
+/** Covers partition 1 and the beginning of partition 2. */
+const loadersRange = [markAt + mark.length, endBytes - markAt - mark.length] as const
+
+/**
+ * The ranges that `prepare` zeroes: both ends of the disk, except for the mark. The partition table comes last, so
+ * that a power failure at any point leaves the disk either with our partitions or blank.
+ */
+const erasedRanges = (bytes: number): readonly (readonly [at: number, length: number])[] => [
+  loadersRange,
+  [bytes - endBytes, endBytes],
+  [0, markAt],
+]
+
+/**
+ * Writes the mark, and then zeros over all old signatures. A disk that was used before first loses its GRUB: with the
+ * mark, GRUB would count as somebody else's data, and the disk could be neither used nor erased after a power cut.
+ */
+async function eraseEnds(disk: FileHandle, bytes: number): Promise<void> {
+  const write = async (at: number, content: Buffer): Promise<void> => {
+    await disk.write(content, 0, content.length, at)
+    await disk.sync()
+  }
+  const erase = (at: number, length: number): Promise<void> => write(at, Buffer.alloc(length))
+  if (isBootSector(await readBytes(disk, 0, sectorBytes))) {
+    await write(0, fallbackBootCode)
+    await erase(...loadersRange)
+  }
+  await write(markAt, mark)
+  for (const range of erasedRanges(bytes)) await erase(...range)
+}
+
+async function removeMark(disk: FileHandle): Promise<void> {
+  await disk.write(Buffer.alloc(mark.length), 0, mark.length, markAt)
+  await disk.sync()
+}
+
+async function mount(name: string, directory: string): Promise<void> {
+  const device = partitionPath(name, dataPartition)
+  // With -p, e2fsck repairs only what needs no decision. Its exit code 1 means that it repaired something.
+  await runLocked(name, 'sh', '-c', 'e2fsck -p "$1" || [ $? = 1 ]', 'sh', device)
+  await makeDirectories(directory, 0o700)
+  await runLocked(name, 'mount', '-t', 'ext4', device, directory)
+}

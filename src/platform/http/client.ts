@@ -1,0 +1,147 @@
+/** Implements `ports/HttpClient` with node:http, over the unix socket or over TLS with a pinned CA. */
+import { type ClientRequest as RawRequest, type IncomingMessage, request as send } from 'node:http'
+import { connect as connectSocket, type Socket } from 'node:net'
+import { pipeline, Readable } from 'node:stream'
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import type {
+  ClientRequest,
+  ClientResponse,
+  HttpClient,
+  NodeTarget,
+} from '../../ports/network/http-client.ts'
+import type { PinnedTarget } from '../../ports/network/pinned-https.ts'
+
+/** The limit for connecting only. The response may take longer. */
+const connectTimeoutMs = 10_000
+const keepAliveMs = 15_000
+
+/**
+ * Opens a connection for each request, because a command makes only a few requests and then ends. TLS and
+ * certificates are loaded only for a target that needs them: loading them takes a fifth of a command's run time.
+ */
+export function openHttpClient(given: NodeTarget): HttpClient {
+  return {
+    request: async (request) => {
+      const target = await withCertificates(given)
+      const socket = await connectTo(target, request.signal)
+      // TCP keepalive detects a machine that has lost power. A read timeout would not do, because a command such as
+      // `run` may get no data for a long time.
+      if (target.kind !== 'socket') socket.setKeepAlive(true, keepAliveMs)
+      return sendRequest(socket, target, request)
+    },
+  }
+}
+
+/** A target whose certificates have been read. */
+type Target =
+  Exclude<NodeTarget, { kind: 'certificate' }> | (PinnedTarget & { kind: 'certificate' })
+
+/** Rejects with JGD_USAGE if the file does not contain a user's certificates and key. */
+async function withCertificates(target: NodeTarget): Promise<Target> {
+  if (target.kind !== 'certificate') return target
+  const { readUserFile } = await import('../crypto/user-file.ts')
+  return { ...target, ...readUserFile(target.pem) }
+}
+
+async function connectTo(target: Target, signal: AbortSignal | undefined): Promise<Socket> {
+  if (target.kind !== 'socket') {
+    const { connectPinned } = await import('./pinned-https.ts')
+    if (signal?.aborted === true) throw unreachableError(target, signal.reason)
+    const timeout = AbortSignal.timeout(connectTimeoutMs)
+    return connectPinned(
+      target,
+      signal === undefined ? timeout : AbortSignal.any([timeout, signal]),
+    )
+  }
+  return new Promise((resolve, reject) => {
+    const socket = connectSocket({ path: target.path })
+    socket.once('error', (error) => reject(unreachableError(target, error)))
+    socket.once('connect', () => resolve(socket))
+  })
+}
+
+function sendRequest(
+  socket: Socket,
+  target: Target,
+  { method, path, body, signal }: ClientRequest,
+): Promise<ClientResponse> {
+  return new Promise((resolve, reject) => {
+    const raw: RawRequest = send({
+      method,
+      path,
+      host: target.kind === 'socket' ? 'localhost' : target.host,
+      headers: {
+        accept: 'application/json',
+        ...('bearer' in target && { authorization: `Bearer ${target.bearer}` }),
+        ...(body === undefined ? {} : { 'content-type': contentTypes[body.kind] }),
+      },
+      // Without an `http.Agent`, the request uses exactly this connection.
+      createConnection: () => socket,
+      ...(signal === undefined ? {} : { signal }),
+    })
+    let answered = false
+    raw.once('error', (error) => {
+      if (!answered) reject(unreachableError(target, error))
+    })
+    raw.once('response', (response) => {
+      answered = true
+      resolve({ status: response.statusCode ?? 0, chunks: chunksOf(response, socket, target) })
+    })
+    sendBody(raw, body, (error) => {
+      // A JangadaError comes from the source of the upload. The `error` event of the request reports all
+      // other errors. Errors after the response are ignored: a server may refuse an upload before it has read all
+      // of it.
+      if (!answered && isJangadaError(error)) reject(error)
+    })
+  })
+}
+
+const contentTypes = { json: 'application/json', stream: 'application/octet-stream' } as const
+
+function sendBody(
+  raw: RawRequest,
+  body: ClientRequest['body'],
+  onFailure: (error: unknown) => void,
+): void {
+  if (body === undefined) raw.end()
+  else if (body.kind === 'json') raw.end(JSON.stringify(body.value))
+  else {
+    pipeline(Readable.from(body.chunks, { objectMode: false }), raw, (error) => {
+      if (error !== null && error !== undefined) onFailure(error)
+    })
+  }
+}
+
+async function* chunksOf(
+  response: IncomingMessage,
+  socket: Socket,
+  target: Target,
+): AsyncGenerator<Uint8Array> {
+  try {
+    yield* response as AsyncIterable<Uint8Array>
+  } catch (error) {
+    throw unreachableError(target, error)
+  } finally {
+    socket.destroy()
+  }
+}
+
+function unreachableError(target: Target, error: unknown): JangadaError {
+  const addressText = target.kind === 'socket' ? target.path : `${target.host}:${target.port}`
+  const code = error instanceof Error && 'code' in error ? error.code : undefined
+  const hint =
+    target.kind !== 'socket'
+      ? 'check the address, and that a node runs there'
+      : code === 'EACCES'
+        ? 'only root may use the socket: use sudo'
+        : 'start the node: "systemctl start jangada" or "jangada up"; a new machine needs "jangada init" or ' +
+          '"jangada join" first. To use the node of another machine: --endpoint'
+  return new JangadaError(
+    'JGD_UNREACHABLE',
+    `cannot reach ${addressText}: ${describeError(error)}`,
+    {
+      hint,
+      cause: error,
+    },
+  )
+}

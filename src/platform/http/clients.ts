@@ -1,0 +1,110 @@
+/** The clients of one listener: who they are, and when they are gone. */
+import type { ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
+import { TLSSocket } from 'node:tls'
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
+import { JangadaError } from '../../base/errors.ts'
+import type { ApiClient, ApiListener } from '../../node/api/route.ts'
+import { keyHashOf, userNameOf } from '../crypto/certificates.ts'
+import { plainAddress } from '../limits/limited-server.ts'
+import { checkPeer, type TlsIdentity } from '../tls/identity.ts'
+
+/**
+ * The reason with which `disconnectSignal` aborts, when the client disconnects and when this listener closes.
+ * All requests share one error, because creating an error per request would cost a stack trace.
+ */
+const disconnectedError = new JangadaError('JGD_SHUTTING_DOWN', 'the connection is closed')
+
+export class HttpClients {
+  readonly #listener: ApiListener
+  readonly #identity: () => TlsIdentity | undefined
+  /** For the requests whose handlers want to know when the client is gone. */
+  readonly #disconnectControllers = new Map<ServerResponse, AbortController>()
+  readonly #onVerified: (socket: Socket) => void
+  #closing = false
+
+  /** `onVerified`: see `ApiClient`. */
+  constructor(
+    listener: ApiListener,
+    identity: () => TlsIdentity | undefined,
+    onVerified: (socket: Socket) => void,
+  ) {
+    this.#listener = listener
+    this.#identity = identity
+    this.#onVerified = onVerified
+  }
+
+  /** Adds the hook that ends all streams when the app closes. */
+  addHooks(app: FastifyInstance): void {
+    app.addHook('preClose', (done) => {
+      this.#closing = true
+      for (const controller of this.#disconnectControllers.values())
+        controller.abort(disconnectedError)
+      done()
+    })
+  }
+
+  readonly clientOf = ({ raw }: FastifyRequest, reply: FastifyReply): ApiClient => {
+    const { socket, headers } = raw
+    const signalOf = (): AbortSignal => this.#signalOf(reply.raw)
+    const bearer = tokenOf(headers.authorization ?? '')
+    return {
+      listener: this.#listener,
+      address: plainAddress(socket.remoteAddress),
+      localAddress: plainAddress(socket.localAddress),
+      ...(bearer === undefined ? {} : { bearer }),
+      ...peerOf(socket, this.#identity()),
+      get disconnectSignal() {
+        return signalOf()
+      },
+      resetConnection: () => socket.resetAndDestroy(),
+      onVerified: () => this.#onVerified(socket),
+    }
+  }
+
+  /**
+   * fastify's own `request.signal` is unsuitable, because it aborts as soon as the body has been read. Each request
+   * has its own signal:
+   * a signal that `AbortSignal.any` combines with the listener's own signal would stay in memory until the
+   * listener closes.
+   */
+  #signalOf(raw: ServerResponse): AbortSignal {
+    const known = this.#disconnectControllers.get(raw)
+    if (known !== undefined) return known.signal
+    const controller = new AbortController()
+    if (this.#closing || raw.closed) controller.abort(disconnectedError)
+    this.#disconnectControllers.set(raw, controller)
+    raw.once('close', () => {
+      this.#disconnectControllers.delete(raw)
+      controller.abort(disconnectedError)
+    })
+    return controller.signal
+  }
+}
+
+/** A browser sends the token as the password of basic authentication (RFC 7617), with any user name. */
+function tokenOf(authorization: string): string | undefined {
+  const [, scheme, credentials] = /^(Bearer|Basic) +(\S+) *$/i.exec(authorization) ?? []
+  if (scheme?.toLowerCase() !== 'basic') return credentials
+  const text = Buffer.from(credentials ?? '', 'base64').toString()
+  const colon = text.indexOf(':')
+  // People also paste the token into the first field.
+  return text.slice(colon + 1).trim() || text.slice(0, colon).trim() || undefined
+}
+
+/** A client may connect without a certificate. If it sends one, it must be that of a user or of a machine. */
+function peerOf(
+  socket: unknown,
+  identity: TlsIdentity | undefined,
+): Pick<ApiClient, 'user' | 'peer' | 'peerRefusal'> {
+  if (identity === undefined || !(socket instanceof TLSSocket)) return {}
+  const certificate = socket.getPeerX509Certificate()
+  if (certificate === undefined) return {}
+  const name = userNameOf(certificate)
+  if (name !== undefined) return { user: { name, keyHash: keyHashOf(certificate) } }
+  // The API checks whether the records list the key (`node/api/auth.ts`). If they do not, the machine has no
+  // permissions.
+  const check = checkPeer(socket, identity, () => 'listed')
+  if (check.kind === 'accepted') return { peer: check.peer }
+  return { peerRefusal: { code: check.code, message: check.message } }
+}

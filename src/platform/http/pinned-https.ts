@@ -1,0 +1,143 @@
+/** Implements `ports/PinnedHttps`: HTTPS to a server whose CA has a known key, the pin. */
+import { request as httpRequest, type IncomingMessage } from 'node:http'
+import { connect as tlsConnect, type TLSSocket } from 'node:tls'
+import { concat } from '../../base/encoding/bytes.ts'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import type {
+  PinnedHttps,
+  PinnedRequest,
+  PinnedResponse,
+  PinnedTarget,
+} from '../../ports/network/pinned-https.ts'
+import {
+  hashPublicKey,
+  isServerCertificate,
+  issuerKeys,
+  issuersSentWith,
+} from '../crypto/certificates.ts'
+
+export function nodePinnedHttps(): PinnedHttps {
+  return {
+    request: async (target, request) => {
+      const deadline = AbortSignal.timeout(request.timeoutMs)
+      const socket = await connectPinned(target, deadline)
+      try {
+        return await exchange(socket, target, request, deadline)
+      } finally {
+        socket.destroy()
+      }
+    },
+  }
+}
+
+/**
+ * Opens a TLS connection. It resolves only after the server has proven that it matches the pin, before
+ * anything is sent.
+ */
+export function connectPinned(target: PinnedTarget, deadline: AbortSignal): Promise<TLSSocket> {
+  return new Promise((resolve, reject) => {
+    const { identity } = target
+    const socket = tlsConnect({
+      host: target.host,
+      port: target.port,
+      minVersion: 'TLSv1.3',
+      rejectUnauthorized: false,
+      checkServerIdentity: () => undefined,
+      ALPNProtocols: ['http/1.1'],
+      ...(identity === undefined
+        ? {}
+        : { key: identity.privateKeyPem, cert: identity.certificatePem }),
+    })
+    const fail = (error: JangadaError): void => {
+      socket.destroy()
+      reject(error)
+    }
+    const onDeadline = (): void => fail(unreachableError(target, 'there was no response in time'))
+    deadline.addEventListener('abort', onDeadline, { once: true })
+    socket.on('error', (error) => fail(unreachableError(target, error)))
+    socket.on('close', () => fail(unreachableError(target, 'the connection was closed')))
+    socket.once('secureConnect', () => {
+      deadline.removeEventListener('abort', onDeadline)
+      if (hasPin(socket, target.pin)) resolve(socket)
+      else fail(pinMismatchError(target))
+    })
+  })
+}
+
+/**
+ * The handshake proves that the server holds the leaf certificate's key. The leaf must be signed by a CA in
+ * the chain that the server sent, and the key of that CA must match the pin. After a rotation, the pin may be
+ * that of an earlier CA, which has signed the key of the next CA. An attacker who has the CA's certificate
+ * but not its key can send the right chain, but has no leaf certificate of its own that the CA has signed.
+ */
+function hasPin(socket: TLSSocket, pin: string): boolean {
+  const leaf = socket.getPeerX509Certificate()
+  if (leaf === undefined || leaf.ca || !isServerCertificate(leaf)) return false
+  return issuerKeys(leaf, issuersSentWith(leaf)).some((key) => hashPublicKey(key) === pin)
+}
+
+function exchange(
+  socket: TLSSocket,
+  target: PinnedTarget,
+  request: PinnedRequest,
+  deadline: AbortSignal,
+): Promise<PinnedResponse> {
+  return new Promise((resolve, reject) => {
+    // Plain HTTP over the TLS socket that was checked above: https would open another connection.
+    const outgoing = httpRequest({
+      method: request.method,
+      path: request.path,
+      host: target.host,
+      port: target.port,
+      headers: { ...request.headers, 'content-length': request.body?.length ?? 0 },
+      createConnection: () => socket,
+      signal: deadline,
+    })
+    outgoing.on('error', (error) => reject(unreachableError(target, error)))
+    outgoing.on('response', (response) => {
+      readBody(response, request.responseBytesMax).then((body) => {
+        resolve({ status: response.statusCode ?? 0, headers: headersOf(response), body })
+      }, reject)
+    })
+    outgoing.end(request.body)
+  })
+}
+
+/** Rejects with JGD_TOO_LARGE. */
+export async function readBody(response: IncomingMessage, bytesMax: number): Promise<Uint8Array> {
+  const parts: Uint8Array[] = []
+  let bytes = 0
+  for await (const part of response as AsyncIterable<Uint8Array>) {
+    bytes += part.length
+    if (bytes > bytesMax) {
+      throw new JangadaError('JGD_TOO_LARGE', `the response has more than ${bytesMax} bytes`)
+    }
+    parts.push(part)
+  }
+  return concat(parts)
+}
+
+function headersOf(response: IncomingMessage): Record<string, string> {
+  const headers: Record<string, string> = {}
+  for (const [name, value] of Object.entries(response.headers)) {
+    if (value !== undefined) headers[name] = Array.isArray(value) ? value.join(', ') : value
+  }
+  return headers
+}
+
+const unreachableError = ({ host, port }: PinnedTarget, why: unknown): JangadaError =>
+  new JangadaError('JGD_UNREACHABLE', `cannot reach ${host}:${port}: ${describeError(why)}`, {
+    hint: `check the address, that a node runs there, and that its firewall allows TCP port ${port}`,
+    ...(why instanceof Error ? { cause: why } : {}),
+  })
+
+const pinMismatchError = ({ host, port }: PinnedTarget): JangadaError =>
+  new JangadaError(
+    'JGD_PIN_MISMATCH',
+    `the node at ${host}:${port} does not belong to the expected cluster`,
+    {
+      hint:
+        'no secret was sent; check the address. If the CA has just been rotated, try again in a minute: the node may ' +
+        'not have its new certificate yet. Replace a token from before the last four rotations: jangada token',
+    },
+  )

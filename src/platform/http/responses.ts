@@ -1,0 +1,288 @@
+/**
+ * Limits the responses of one listener that their clients have not read yet. Long responses are passed to the
+ * socket in slices, as fast as the client reads them: this shows whether a client makes progress, and TLS
+ * encrypts only what is about to be sent.
+ */
+import type { ServerResponse } from 'node:http'
+import { Readable } from 'node:stream'
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import { utf8 } from '../../base/encoding/bytes.ts'
+import { JangadaError } from '../../base/errors.ts'
+import type { Caller } from '../../node/api/route.ts'
+import type { OnLimit } from '../limits/client-limits.ts'
+import { plainAddress } from '../limits/limited-server.ts'
+import { SharedBandwidth } from '../limits/shared-bandwidth.ts'
+
+export interface ResponseLimits {
+  /** A client that accepts no part of its response for this long is disconnected. */
+  readonly stalledMs: number
+  /** The same for endless streams, such as the output of a unit, which a user may read in a pager. */
+  readonly stalledStreamMs: number
+  /** The limit for the unread responses of all clients together. */
+  readonly unreadBytesMax: number
+  /** The limit for the unread responses of one remote address. */
+  readonly unreadBytesPerAddress: number
+  /**
+   * When there is no room for another response, clients that have read nothing for this long are disconnected.
+   */
+  readonly slowAfterMs: number
+  /** The interval at which the limits are checked while there are unread responses. */
+  readonly checkEveryMs: number
+  /**
+   * The limit for the long responses to all clients without authentication together. Files that machines boot
+   * are not limited.
+   */
+  readonly anonymousBytesPerSecond: number
+}
+
+/** A longer response, or piece of a stream, is passed to the socket in slices of this size. */
+const sliceBytes = 65_536
+/** The same for files. Each slice costs a system call and wakes the client. */
+const fileSliceBytes = 262_144
+
+interface PendingResponse {
+  readonly raw: ServerResponse
+  readonly address: string
+  readonly stalledMs: number
+  /**
+   * When a part was last passed to the socket. Each part renews it, so a watcher does not count as slow when
+   * it gets a value after a long wait.
+   */
+  progressMs: number
+  /** The part of the response that is in memory for this client alone, and not in its socket yet. */
+  heldBytes: number
+  readonly isFile: boolean
+}
+
+interface TrackOptions {
+  readonly stream?: Readable
+  readonly heldBytes?: number
+  readonly stalledMs?: number
+  readonly isFile?: boolean
+}
+
+export class HttpResponses {
+  readonly #limits: ResponseLimits
+  readonly #onLimit: OnLimit
+  readonly #anonymousBandwidth: SharedBandwidth
+  readonly #responses = new Set<PendingResponse>()
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(limits: ResponseLimits, onLimit: OnLimit) {
+    this.#limits = limits
+    this.#onLimit = onLimit
+    this.#anonymousBandwidth = new SharedBandwidth(limits.anonymousBytesPerSecond / sliceBytes)
+  }
+
+  /**
+   * A hook for fastify's `onSend`. It must be the last one, because it may replace the payload by a stream.
+   */
+  readonly onSend = (
+    request: FastifyRequest,
+    reply: FastifyReply,
+    payload: unknown,
+    done: (error: Error | null, payload?: unknown) => void,
+  ): void => {
+    const { raw } = reply
+    if (request.method === 'HEAD' || raw.closed) return done(null, payload)
+    const address = plainAddress(request.raw.socket.remoteAddress)
+    const { stalledMs, stalledStreamMs } = this.#limits
+    if (!(payload instanceof Readable) && !isLong(payload)) {
+      this.#track(raw, address)
+      return done(null, payload)
+    }
+    const heldBytes = heldBytesOf(request, payload)
+    // A response to a write is sent in any case, because the write has happened.
+    if (heldBytes > 0 && request.method === 'GET' && !this.#hasRoom(address, heldBytes)) {
+      this.#onLimit('unread-bytes', address)
+      if (payload instanceof Readable) payload.destroy()
+      return done(overloadedError(address))
+    }
+    if (payload instanceof Readable) {
+      // Routes declare `heldBytes` only for a stream that has an end (`ApiReply.stream`).
+      const hasEnd = request.heldBytes !== undefined
+      const options = {
+        stream: payload,
+        heldBytes,
+        stalledMs: hasEnd ? stalledMs : stalledStreamMs,
+        isFile: isFileRequest(request),
+      }
+      this.#track(raw, address, options)
+      return done(null, payload)
+    }
+    reply.header('content-length', Buffer.byteLength(payload))
+    const slices = slicesOf(payload)
+    const { caller }: { readonly caller?: Caller } = request
+    const isAnonymous = caller?.kind === 'anonymous'
+    const paced = isAnonymous ? sendInTurns(slices, this.#anonymousBandwidth, raw) : slices
+    const stream = Readable.from(paced, { objectMode: true, highWaterMark: 1 })
+    this.#track(raw, address, { stream, heldBytes })
+    return done(null, stream)
+  }
+
+  #track(
+    raw: ServerResponse,
+    address: string,
+    {
+      stream,
+      heldBytes = 0,
+      stalledMs = this.#limits.stalledMs,
+      isFile = false,
+    }: TrackOptions = {},
+  ): void {
+    const progressMs = performance.now()
+    const response: PendingResponse = { raw, address, stalledMs, progressMs, heldBytes, isFile }
+    stream?.on('data', ({ length }: { readonly length: number }) => {
+      response.progressMs = performance.now()
+      response.heldBytes = Math.max(0, response.heldBytes - length)
+    })
+    this.#responses.add(response)
+    raw.once('close', () => {
+      this.#responses.delete(response)
+      if (this.#responses.size > 0) return
+      clearInterval(this.#timer)
+      this.#timer = undefined
+    })
+    this.#timer ??= setInterval(() => this.#check(), this.#limits.checkEveryMs).unref()
+  }
+
+  #check(): void {
+    const nowMs = performance.now()
+    for (const response of this.#responses) {
+      const isStalled = nowMs - response.progressMs >= response.stalledMs
+      if (isStalled && unreadBytes(response) > 0) this.#disconnect(response, 'no-progress')
+    }
+    this.#makeRoom([...this.#responses], 0, this.#limits.unreadBytesMax)
+  }
+
+  #hasRoom(address: string, bytes: number): boolean {
+    const { unreadBytesMax, unreadBytesPerAddress } = this.#limits
+    const sameAddress = [...this.#responses].filter((response) => response.address === address)
+    return (
+      this.#makeRoom(sameAddress, bytes, unreadBytesPerAddress) &&
+      this.#makeRoom([...this.#responses], bytes, unreadBytesMax)
+    )
+  }
+
+  /**
+   * Disconnects slow clients, those with the longest responses first, until there is room for `bytes`. A single
+   * response may be longer than the limit.
+   */
+  #makeRoom(responses: readonly PendingResponse[], bytes: number, bytesMax: number): boolean {
+    let unread = responses.reduce((sum, response) => sum + unreadBytes(response), 0)
+    const hasRoom = (): boolean => unread === 0 || unread + bytes <= bytesMax
+    if (hasRoom()) return true
+    const slowSinceMs = performance.now() - this.#limits.slowAfterMs
+    const slowResponses = responses
+      .filter((response) => response.progressMs <= slowSinceMs && unreadBytes(response) > 0)
+      .toSorted((a, b) => unreadBytes(b) - unreadBytes(a))
+    for (const response of slowResponses) {
+      unread -= unreadBytes(response)
+      this.#disconnect(response, 'unread-bytes')
+      if (hasRoom()) return true
+    }
+    return false
+  }
+
+  #disconnect(response: PendingResponse, limit: Parameters<OnLimit>[0]): void {
+    this.#responses.delete(response)
+    response.raw.destroy()
+    this.#onLimit(limit, response.address)
+  }
+}
+
+const isFileRequest = ({ routeOptions }: FastifyRequest): boolean =>
+  routeOptions.config.sendsFiles === true
+
+/**
+ * A download counts as one small slice, because otherwise 64 booting machines would leave no room for other responses.
+ * So downloads can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
+ */
+function unreadBytes({ raw, heldBytes, isFile }: PendingResponse): number {
+  const queuedBytes = raw.socket?.writableLength ?? 0
+  return heldBytes + (isFile ? Math.min(queuedBytes, sliceBytes) : queuedBytes)
+}
+
+/**
+ * The bytes in memory for this response alone: its text, or what the handler declared for a stream. A
+ * `Uint8Array` may be shared by many responses.
+ */
+const heldBytesOf = (request: FastifyRequest, payload: Readable | string | Uint8Array): number =>
+  typeof payload === 'string' ? payload.length : (request.heldBytes ?? 0)
+
+const isLong = (payload: unknown): payload is string | Uint8Array =>
+  (typeof payload === 'string' || payload instanceof Uint8Array) && payload.length > sliceBytes
+
+/** A text is encoded slice by slice, so that it is not in memory twice. */
+function* slicesOf(payload: string | Uint8Array, bytes = sliceBytes): Generator<Uint8Array> {
+  for (let at = 0; at < payload.length;) {
+    let end = at + bytes
+    if (typeof payload === 'string') {
+      if (isHighSurrogate(payload.charCodeAt(end - 1))) end -= 1
+      yield utf8(payload.slice(at, end))
+    } else yield payload.subarray(at, end)
+    at = end
+  }
+}
+
+/**
+ * Yields the first slice immediately, and each later one as soon as `bandwidth` allows it. If the first slice
+ * waited too, a client could send request after request on the same connection, and all of them would wait
+ * here: Node stops reading requests from a connection only while a response in it is not sent completely.
+ */
+async function* sendInTurns(
+  slices: Iterable<Uint8Array>,
+  bandwidth: SharedBandwidth,
+  response: ServerResponse,
+): AsyncGenerator<Uint8Array> {
+  let isFirst = true
+  for (const slice of slices) {
+    if (!isFirst) await bandwidth.takeTurn(() => response.closed)
+    isFirst = false
+    if (response.closed) return
+    yield slice
+  }
+}
+
+/** The first half of a character that needs two UTF-16 units, which must be encoded together. */
+const isHighSurrogate = (unit: number): boolean => unit >= 0xd800 && unit <= 0xdbff
+
+/**
+ * Divides `chunks` into slices for the response to `request`. Calling `return` on the result also ends `chunks`,
+ * even during a read.
+ */
+export function toSlices(
+  chunks: AsyncIterable<Uint8Array | string>,
+  request: FastifyRequest,
+): AsyncIterableIterator<Uint8Array | string> {
+  const bytes = isFileRequest(request) ? fileSliceBytes : sliceBytes
+  const source = chunks[Symbol.asyncIterator]()
+  let slices: Iterator<Uint8Array> | undefined
+  return {
+    next: async () => {
+      const slice = slices?.next()
+      if (slice !== undefined && slice.done !== true) return slice
+      slices = undefined
+      const chunk = await source.next()
+      if (chunk.done === true || !isLong(chunk.value)) return chunk
+      slices = slicesOf(chunk.value, bytes)
+      return slices.next()
+    },
+    return: async () => {
+      await source.return?.()
+      return { done: true, value: undefined }
+    },
+    [Symbol.asyncIterator]() {
+      return this
+    },
+  }
+}
+
+const overloadedError = (address: string): JangadaError =>
+  new JangadaError(
+    'JGD_OVERLOADED',
+    `clients have not read their earlier responses, at ${address} or elsewhere`,
+    {
+      hint: 'read them first or try again in a moment, or request less: many lists have a "limit"',
+    },
+  )

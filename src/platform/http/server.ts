@@ -1,0 +1,327 @@
+/**
+ * Serves the API on its listeners: port 7380 plain, port 7381 with TLS 1.3, and a unix socket. `app.ts`
+ * registers the routes, and `clients.ts` identifies the clients.
+ */
+import { chmodSync } from 'node:fs'
+import { unlink } from 'node:fs/promises'
+import type { Server as HttpsServer } from 'node:https'
+import { connect, type Socket } from 'node:net'
+import { dirname } from 'node:path'
+import { assert, assertNever } from '../../base/assert.ts'
+import type { Log } from '../../ports/log.ts'
+import { makeDirectories } from '../files/file-tree.ts'
+import { type IdentityFiles, TlsIdentity } from '../tls/identity.ts'
+import type { Server } from 'node:http'
+import type { FastifyHttpOptions, FastifyInstance } from 'fastify'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import type { Api } from '../../node/api/api.ts'
+import type { ApiListener, Caller } from '../../node/api/route.ts'
+import { GrubResponse } from './grub-response.ts'
+import { createApp, registerApi } from './app.ts'
+import type { Metrics } from '../../ports/metrics.ts'
+import { reportLimits } from '../limits/client-limits.ts'
+import type { ConnectionLimits } from '../limits/connection-limits.ts'
+import { type ResponseLimits, HttpResponses } from './responses.ts'
+import { HttpClients } from './clients.ts'
+import { LimitedServer } from '../limits/limited-server.ts'
+
+export type ListenerAddress =
+  | { readonly kind: 'plain'; readonly host: string; readonly port: number }
+  | {
+      readonly kind: 'tls'
+      readonly host: string
+      readonly port: number
+      readonly identity: IdentityFiles
+    }
+  | { readonly kind: 'socket'; readonly path: string }
+
+export interface OpenListener {
+  readonly kind: ApiListener
+  /** Undefined for the socket. */
+  readonly port: number | undefined
+  /** The number of requests that have arrived so far. */
+  requestCount(): number
+  /** Uses a renewed certificate for new connections. Only for the TLS listener. */
+  replaceIdentity(files: IdentityFiles): void
+  /** Accepts no new requests, ends open streams, and cuts every connection after `graceMs`. Never rejects. */
+  close(): Promise<void>
+}
+
+export interface HttpLimits extends ResponseLimits {
+  /**
+   * The time limit for receiving a buffered body. A streamed upload only has to make progress within this time.
+   */
+  readonly bodyDeadlineMs: number
+  readonly connections: ConnectionLimits
+}
+
+export interface ListenerOptions {
+  readonly limits?: Partial<HttpLimits>
+  readonly metrics?: Metrics
+  /**
+   * True when a machine of the cluster has this address. A part of the connections is reserved for these
+   * machines.
+   */
+  readonly isMachineAddress?: (address: string) => boolean
+}
+
+const connectionsMax = 1024
+/** The limit from the first byte of a request to the end of its headers. */
+const headersTimeoutMs = 10_000
+const keepAliveTimeoutMs = 15_000
+const handshakeTimeoutMs = 10_000
+const mebibyte = 1_048_576
+const commonLimits = {
+  bodyDeadlineMs: 15_000,
+  stalledMs: 60_000,
+  stalledStreamMs: 600_000,
+  slowAfterMs: 5000,
+  checkEveryMs: 1000,
+  // A quarter of a 1 Gbit/s link.
+  anonymousBytesPerSecond: 32 * mebibyte,
+}
+
+/** `ConnectionLimits` and `ResponseLimits` explain these limits, and docs/operations.md lists them. */
+const limitsOf: Readonly<Record<ApiListener, HttpLimits>> = {
+  // No client of this port authenticates, so it has the smallest share of the memory.
+  plain: {
+    ...commonLimits,
+    unreadBytesMax: 16 * mebibyte,
+    unreadBytesPerAddress: 4 * mebibyte,
+    connections: {
+      total: connectionsMax,
+      outside: 768,
+      perAddress: 256,
+      unauthenticated: 768,
+      unauthenticatedPerAddress: 256,
+    },
+  },
+  tls: {
+    ...commonLimits,
+    unreadBytesMax: 64 * mebibyte,
+    unreadBytesPerAddress: 16 * mebibyte,
+    connections: {
+      total: connectionsMax,
+      outside: 768,
+      perAddress: 512,
+      unauthenticated: 384,
+      unauthenticatedPerAddress: 256,
+    },
+  },
+  // Only root can connect. All clients of the socket have the same address, so one client may use all
+  // connections.
+  socket: {
+    ...commonLimits,
+    unreadBytesMax: 128 * mebibyte,
+    unreadBytesPerAddress: 128 * mebibyte,
+    connections: {
+      total: connectionsMax,
+      outside: connectionsMax,
+      perAddress: connectionsMax,
+      unauthenticated: connectionsMax,
+      unauthenticatedPerAddress: connectionsMax,
+    },
+  },
+}
+/** The interval at which Node looks for requests whose headers exceed `headersTimeoutMs`. */
+const headersCheckEveryMs = 5000
+/** The time limit after `close` for responses in progress. A node must exit within one second. */
+const graceMs = 500
+
+/**
+ * Resolves once the listener accepts connections. Rejects with JGD_PORT_TAKEN, or JGD_STATE_DIR when the
+ * identity cannot be read.
+ */
+export async function openListener(
+  api: Api,
+  address: ListenerAddress,
+  log: Log,
+  { limits, metrics, isMachineAddress = () => false }: ListenerOptions = {},
+): Promise<OpenListener> {
+  let identity = address.kind === 'tls' ? new TlsIdentity(address.identity) : undefined
+  const { bodyDeadlineMs, connections, ...responseLimits } = {
+    ...limitsOf[address.kind],
+    ...limits,
+  }
+  const onLimit = reportLimits(address.kind, log, metrics)
+  const app = await createApp(api, serverOptions(address.kind, identity))
+  const { server } = app
+  const limitedServer = new LimitedServer(server, {
+    limits: connections,
+    isMachineAddress,
+    onLimit,
+  })
+  const clients = new HttpClients(
+    address.kind,
+    () => identity,
+    (socket) => limitedServer.setAuthenticated(socket),
+  )
+  clients.addHooks(app)
+  limitRequests(app, limitedServer, new HttpResponses(responseLimits, onLimit))
+  await registerApi(app, api, {
+    listener: address.kind,
+    clientOf: clients.clientOf,
+    bodyDeadlineMs,
+  })
+  const sockets = new Set<Socket>()
+  server.on('connection', (socket) => {
+    sockets.add(socket)
+    socket.once('close', () => sockets.delete(socket))
+  })
+  let requestCount = 0
+  server.on('request', () => (requestCount += 1))
+  try {
+    await listen(app, address)
+  } catch (error) {
+    await app.close()
+    throw toListenError(address, error)
+  }
+  const bound = server.address()
+  const port = typeof bound === 'object' ? bound?.port : undefined
+  log.info('listening', { listener: address.kind, port })
+  return {
+    kind: address.kind,
+    port,
+    requestCount: () => requestCount,
+    replaceIdentity: (files) => {
+      assert(address.kind === 'tls', 'only the TLS listener has an identity')
+      identity = new TlsIdentity(files)
+      ;(server as HttpsServer).setSecureContext(identity.contextOptions)
+    },
+    close: () => close(app, sockets),
+  }
+}
+
+/**
+ * Reports to `server` which connections have requests and which clients have authenticated, and applies the response
+ * limits of `responses`.
+ */
+function limitRequests(
+  app: FastifyInstance,
+  server: LimitedServer,
+  responses: HttpResponses,
+): void {
+  app.addHook('onRequest', ({ raw: { socket } }, { raw }, done) => {
+    raw.once('close', server.beginRequest(socket))
+    done()
+  })
+  // Runs after the `onRequest` hooks, the last of which authorizes the client.
+  app.addHook('preParsing', (request, _reply, _payload, done) => {
+    // A request without a route has no caller.
+    const { caller }: { readonly caller?: Caller } = request
+    if (caller !== undefined && caller.kind !== 'anonymous') {
+      server.setAuthenticated(request.raw.socket)
+    }
+    done()
+  })
+  app.addHook('onSend', responses.onSend)
+}
+
+function serverOptions(
+  kind: ApiListener,
+  identity: TlsIdentity | undefined,
+): FastifyHttpOptions<Server> {
+  // Whole requests have no time limit, because an image upload may take a long time. Only the headers have a limit.
+  const http = {
+    connectionsCheckingInterval: headersCheckEveryMs,
+    headersTimeout: headersTimeoutMs,
+  }
+  const keepAliveTimeout = keepAliveTimeoutMs
+  if (kind === 'plain') {
+    return { http: { ...http, ServerResponse: GrubResponse }, keepAliveTimeout }
+  }
+  if (identity === undefined) return { http, keepAliveTimeout }
+  const https = {
+    ...http,
+    ...identity.contextOptions,
+    handshakeTimeout: handshakeTimeoutMs,
+    requestCert: true,
+    rejectUnauthorized: false,
+  }
+  // fastify has a type of its own for apps with TLS, but the apps differ only in their server.
+  return { https, keepAliveTimeout } as FastifyHttpOptions<Server>
+}
+
+async function listen(app: FastifyInstance, address: ListenerAddress): Promise<void> {
+  switch (address.kind) {
+    case 'plain':
+    case 'tls':
+      await app.listen({ host: address.host, port: address.port })
+      return
+    case 'socket':
+      // Without systemd the directory may be missing, and libuv would report that as a missing permission.
+      await makeDirectories(dirname(address.path))
+      await removeStale(address.path)
+      await listenPrivately(app, address.path)
+      return
+    default:
+      assertNever(address)
+  }
+}
+
+/** Only root may connect, from the moment that the socket exists. */
+async function listenPrivately(app: FastifyInstance, path: string): Promise<void> {
+  await app.ready()
+  const previousMask = process.umask(0o177)
+  const listening = app.listen({ path })
+  try {
+    await listening
+    chmodSync(path, 0o600)
+  } finally {
+    process.umask(previousMask)
+  }
+}
+
+/** Removes a stale socket file that a killed process left behind. Throws if a process still listens there. */
+async function removeStale(path: string): Promise<void> {
+  const state = await probe(path)
+  if (state === 'stale') await unlink(path)
+  if (state === 'live') {
+    throw new JangadaError('JGD_PORT_TAKEN', `another node answers at ${path}`, {
+      hint: 'run one node on each machine, or use another --socket',
+    })
+  }
+}
+
+function probe(path: string): Promise<'live' | 'stale' | 'absent'> {
+  return new Promise((resolve) => {
+    const socket = connect({ path })
+    socket.once('connect', () => {
+      socket.destroy()
+      resolve('live')
+    })
+    socket.once('error', (error: NodeJS.ErrnoException) => {
+      resolve(error.code === 'ENOENT' ? 'absent' : 'stale')
+    })
+  })
+}
+
+function toListenError(address: ListenerAddress, error: unknown): unknown {
+  const code = error instanceof Error && 'code' in error ? error.code : undefined
+  if (code !== 'EADDRINUSE' && code !== 'EADDRNOTAVAIL' && code !== 'EACCES') return error
+  const addressText = address.kind === 'socket' ? address.path : `${address.host}:${address.port}`
+  return new JangadaError(
+    'JGD_PORT_TAKEN',
+    `cannot listen on ${addressText}: ${describeError(error)}`,
+    {
+      hint: 'another program or node may use it: see "ss -ltnp"',
+      cause: error,
+    },
+  )
+}
+
+async function close(app: FastifyInstance, sockets: ReadonlySet<Socket>): Promise<void> {
+  const { server } = app
+  const graceTimer = setTimeout(() => {
+    server.closeAllConnections()
+    // `closeAllConnections` leaves out clients that have not finished their TLS handshake.
+    for (const socket of sockets) socket.destroy()
+  }, graceMs)
+  const idleTimer = setInterval(() => server.closeIdleConnections(), 50)
+  try {
+    await app.close()
+  } finally {
+    clearTimeout(graceTimer)
+    clearInterval(idleTimer)
+  }
+}

@@ -1,0 +1,237 @@
+/**
+ * Implements `ports/OverlayDevice` with iproute2, nftables, `conntrack` and `wg`. The VXLAN device learns nothing by itself: each peer has
+ * a route, a neighbour entry and a forwarding entry, as in flannel.
+ */
+import { readdir, writeFile } from 'node:fs/promises'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
+import { formatIpv4, ipv4, type Subnet } from '../../base/network/ipv4.ts'
+import {
+  overlayLinkPrefix,
+  type OverlayMachine,
+  overlayMtu,
+  type OverlayTables,
+  vxlanDevice,
+  vxlanPort,
+  wireguardDevice,
+} from '../../base/network/overlay.ts'
+import type { OverlayDevice } from '../../ports/network/overlay.ts'
+import { runCommand } from '../commands.ts'
+import { readTextIfExists } from '../files/file-tree.ts'
+import { serveNames } from './name-server.ts'
+import {
+  forwardingTo,
+  macOf,
+  markOf,
+  nftScript,
+  nftTable,
+  routesTo,
+  rulePriority,
+  staleConnections,
+} from './rules.ts'
+import { connectWireguardPeers, isWireguardIntact, setUpWireguard } from './wireguard.ts'
+import { parseRoutes } from '../network/routes.ts'
+
+const timeoutMs = 30_000
+const settingsDirectory = '/proc/sys/net/ipv4/conf'
+
+const run = (program: string, args: string, input = ''): Promise<string> =>
+  runCommand(program, args.split(' '), { timeoutMs, input })
+
+const batch = async (program: string, lines: readonly string[]): Promise<void> => {
+  if (lines.length > 0) await run(program, '-batch -', `${lines.join('\n')}\n`)
+}
+
+const succeeds = (command: Promise<unknown>): Promise<boolean> =>
+  command.then(
+    () => true,
+    () => false,
+  )
+
+export class KernelOverlay implements OverlayDevice {
+  readonly serveNames = serveNames
+  readonly setUpEncryption = setUpWireguard
+  /**
+   * The nftables script and the list of machines that are applied to the kernel, as text. Undefined when that is not
+   * known.
+   */
+  #applied: { readonly script: string; readonly machines: string } | undefined
+  /** The tables of the last `apply` that has succeeded. */
+  #tables: OverlayTables | undefined
+  /**
+   * Pending `conntrack` deletions. Each makes the kernel list all its connections, so they run in the background and
+   * do not delay the next `apply`.
+   */
+  readonly #staleConnections = new Set<string>()
+  readonly #deleteTask = new CoalescedTask(async () => {
+    const lines = [...this.#staleConnections]
+    this.#staleConnections.clear()
+    if (lines.length === 0) return
+    // `cat` provides a pipe, because conntrack cannot open /dev/stdin when it is Node's socket. Failures are ignored,
+    // because the overlay works without conntrack.
+    const input = `${lines.join('\n')}\n`
+    await succeeds(runCommand('sh', ['-c', 'cat | conntrack --load-file -'], { timeoutMs, input }))
+  })
+
+  async apply(tables: OverlayTables): Promise<void> {
+    const { own, publicKey, peers } = tables
+    const wanted = { script: nftScript(tables), machines: JSON.stringify([own, publicKey, peers]) }
+    const applied = this.#applied
+    this.#applied = undefined
+    // The rules come first, because they guard the device.
+    if (applied?.script !== wanted.script) await run('nft', '-f -', wanted.script)
+    if (applied?.machines !== wanted.machines) {
+      await setUpDevice(own)
+      await connectPeers(tables)
+      if (publicKey !== undefined) {
+        await loosenPathFilter(wireguardDevice)
+        await connectWireguardPeers(tables)
+      }
+    }
+    for (const line of staleConnections(this.#tables ?? tables, tables))
+      this.#staleConnections.add(line)
+    this.#deleteTask.request()
+    this.#applied = wanted
+    this.#tables = tables
+  }
+
+  async isIntact(): Promise<boolean> {
+    const tables = this.#tables
+    if (tables === undefined) return true
+    const isIntact = await matchesKernel(tables).catch(() => false)
+    if (!isIntact) this.#applied = undefined
+    return isIntact
+  }
+
+  async listeningPorts(): Promise<ReadonlySet<string>> {
+    const lines = await run('ss', '--no-header --listening --numeric --tcp --udp')
+    // Ignore listeners on loopback addresses other than 127.0.0.1, such as systemd-resolved. Service ports do not
+    // answer there.
+    const found = lines.matchAll(/^(tcp|udp)(?:\s+\S+){3}\s+(?!127\.(?!0\.0\.1[:%]))\S+:(\d+)\s/gm)
+    return new Set(found.map(([, protocol, port]) => `${port}/${protocol}`))
+  }
+
+  async prepareBridge(name: string): Promise<void> {
+    await setInterfaceOption(name, 'route_localnet', '1')
+    // With br_netfilter, a bridge sends a translated packet back to its sender only in hairpin mode.
+    const directory = `/sys/class/net/${name}/brif`
+    for (const port of await readdir(directory)) {
+      if ((await readTextIfExists(`${directory}/${port}/hairpin_mode`))?.trim() === '0')
+        await succeeds(run('bridge', `link set dev ${port} hairpin on`))
+    }
+  }
+
+  async otherRoutes(): Promise<readonly Subnet[]> {
+    const routes = parseRoutes((await readTextIfExists('/proc/net/route')) ?? '')
+    // Prefixes shorter than /8 count as default routes, because a VPN replaces the default route with two /1 routes.
+    return routes.filter(
+      ({ device, prefixLength }) => !device.startsWith(overlayLinkPrefix) && prefixLength >= 8,
+    )
+  }
+}
+
+/** Rejects if the device or the nftables table is missing. */
+async function matchesKernel(tables: OverlayTables): Promise<boolean> {
+  const { peers, publicKey } = tables
+  // systemd-networkd removes the routes and rules of other programs when it restarts.
+  const [routes, { marks }] = await Promise.all([listRoutes(), listRules()])
+  return (
+    routes.length === peers.length &&
+    marks.length === peers.length &&
+    (await run('nft', `list chain ${nftTable} guard`)).includes('drop') &&
+    !(await hasStrictPathFilter(vxlanDevice)) &&
+    (publicKey === undefined || !(await hasStrictPathFilter(wireguardDevice))) &&
+    (await isWireguardIntact(tables))
+  )
+}
+
+const readInterfaceOption = async (name: string, option: string): Promise<string | undefined> =>
+  (await readTextIfExists(`${settingsDirectory}/${name}/${option}`))?.trim()
+
+async function setInterfaceOption(name: string, option: string, value: string): Promise<void> {
+  if ((await readInterfaceOption(name, option)) !== value)
+    await writeFile(`${settingsDirectory}/${name}/${option}`, value)
+}
+
+async function setUpDevice(own: OverlayMachine): Promise<void> {
+  const shown = await run('ip', `address show dev ${vxlanDevice}`).catch(() => undefined)
+  const isCurrent = shown?.includes(macOf(own)) === true
+  await batch('ip', [
+    ...(shown === undefined || isCurrent ? [] : [`link delete ${vxlanDevice}`]),
+    ...(isCurrent
+      ? []
+      : [
+          `link add ${vxlanDevice} address ${macOf(own)} mtu ${overlayMtu} type vxlan id 1 dstport ${vxlanPort} nolearning`,
+          // The rules are for IPv4. Without an address, the device accepts no IPv6 packet for this machine's services.
+          `link set ${vxlanDevice} addrgenmode none`,
+        ]),
+    `address replace ${own.overlayAddress}/32 dev ${vxlanDevice}`,
+    `link set ${vxlanDevice} up`,
+  ])
+  // A client on this machine may reach a service port from 127.0.0.1.
+  await setInterfaceOption(vxlanDevice, 'route_localnet', '1')
+  await loosenPathFilter(vxlanDevice)
+}
+
+/**
+ * A strict reverse path filter would drop the packets of outside clients on the VXLAN device, and all packets on the
+ * WireGuard device: the routes to their senders use other devices. The kernel applies the higher of the device's
+ * `rp_filter` and the value for `all`, and 2 means loose mode.
+ */
+async function loosenPathFilter(device: string): Promise<void> {
+  const isFiltered = (await readInterfaceOption('all', 'rp_filter')) !== '0'
+  await setInterfaceOption(device, 'rp_filter', isFiltered ? '2' : '0')
+}
+
+/** `sysctl --system` may set the filter of all devices at any time. */
+async function hasStrictPathFilter(device: string): Promise<boolean> {
+  const modes = await Promise.all(
+    ['all', device].map((each) => readInterfaceOption(each, 'rp_filter')),
+  )
+  return modes.includes('1') && !modes.includes('2')
+}
+
+/** The subnets to which the device has routes. */
+async function listRoutes(): Promise<readonly string[]> {
+  return (await run('ip', `-4 route show dev ${vxlanDevice}`)).match(/^\S+\/\d+/gm) ?? []
+}
+
+async function listRules(): Promise<{ marks: readonly number[]; priorities: ReadonlySet<number> }> {
+  const rules = await run('ip', '-4 rule show')
+  const marks = rules.matchAll(new RegExp(`^${rulePriority}:.* fwmark (0x\\w+)`, 'gm'))
+  return {
+    marks: [...marks].map(([, mark]) => Number(mark)),
+    priorities: new Set(rules.match(/^\d+/gm)?.map(Number)),
+  }
+}
+
+async function connectPeers({ own, peers }: OverlayTables): Promise<void> {
+  const [routes, { marks, priorities }] = await Promise.all([listRoutes(), listRules()])
+  const [wantedSubnets, wantedMarks] = [
+    new Set(peers.map(({ subnet }) => subnet)),
+    new Set(peers.map(markOf)),
+  ]
+  const staleMarks = marks.filter((mark) => !wantedMarks.has(mark))
+  const [before, after] = [rulePriority - 1, rulePriority + 1]
+  await batch('bridge', peers.map(forwardingTo))
+  await batch('ip', [
+    ...routes
+      .filter((each) => !wantedSubnets.has(each))
+      .map((each) => `route delete ${each} dev ${vxlanDevice}`),
+    ...staleMarks.map((mark) => `rule delete priority ${rulePriority} fwmark ${mark}`),
+    ...peers.flatMap((peer) => routesTo(peer, own)),
+    ...(priorities.has(after) ? [] : [`rule add priority ${after} nop`]),
+    ...(priorities.has(before)
+      ? []
+      : [`rule add priority ${before} fwmark 0/0xffffffff goto ${after}`]),
+    ...[...wantedMarks.difference(new Set(marks))].map(
+      (mark) => `rule add priority ${rulePriority} fwmark ${mark} lookup ${mark}`,
+    ),
+  ])
+  // Best effort, because the remaining entries of a machine that has left do no harm.
+  for (const mark of staleMarks) {
+    const overlayAddress = formatIpv4(ipv4(mark))
+    await succeeds(run('ip', `route flush table ${mark}`))
+    await succeeds(run('ip', `neighbour delete ${overlayAddress} dev ${vxlanDevice}`))
+    await succeeds(run('bridge', `fdb delete ${macOf({ overlayAddress })} dev ${vxlanDevice}`))
+  }
+}

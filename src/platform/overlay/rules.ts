@@ -1,0 +1,238 @@
+/** Writes the tables of the overlay as input for `nft`, `ip`, `bridge` and `wg`. */
+import { parseIpv4 } from '../../base/network/ipv4.ts'
+import {
+  internalLinkPrefix,
+  nameServerPort,
+  overlayLinkPrefix,
+  type OverlayMachine,
+  type OverlayPeer,
+  type OverlayTables,
+  type PortRoute,
+  vxlanDevice,
+  vxlanPort,
+  wireguardDevice,
+  wireguardPort,
+} from '../../base/network/overlay.ts'
+
+export const nftTable = 'ip jangada'
+
+/** The MAC address of a machine's VXLAN device is derived from its overlay address, so no record has to contain it. */
+export const macOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'>): string =>
+  [
+    '02',
+    '4a',
+    ...overlayAddress.split('.').map((part) => Number(part).toString(16).padStart(2, '0')),
+  ].join(':')
+
+/** The firewall mark of connections that entered through the given machine, and the routing table for their replies. */
+export const markOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'>): number =>
+  parseIpv4(overlayAddress) ?? 0
+
+const anyLink = `"${overlayLinkPrefix}*"`
+const vxlan = `"${vxlanDevice}"`
+const wireguard = `"${wireguardDevice}"`
+
+/** The script replaces the whole table in one transaction. Established connections continue. */
+export function nftScript(tables: OverlayTables): string {
+  const { own, peers, ports } = tables
+  const machines = [own, ...peers]
+  const plainPeers = peers.filter(({ transport }) => transport.kind === 'plain')
+  const portMap = (name: string, routes: readonly PortRoute[]): string =>
+    declare(
+      `map ${name}`,
+      'type inet_proto . inet_service : verdict',
+      routes.map((route) => `${route.protocol} . ${route.port} : goto ${chainOf(route)}`),
+    )
+  return [
+    // The first line creates the table, so that the second cannot fail.
+    `table ${nftTable}`,
+    `delete table ${nftTable}`,
+    `table ${nftTable} {`,
+    declare('set machines', 'type ipv4_addr', addressesOf(machines)),
+    declare('set plain-peers', 'type ipv4_addr', addressesOf(plainPeers)),
+    declare(
+      'set subnets',
+      'type ipv4_addr; flags interval',
+      machines.map(({ subnet }) => subnet),
+    ),
+    declare(
+      'map marks',
+      'type ether_addr : mark',
+      peers.map((each) => `${macOf(each)} : ${markOf(each)}`),
+    ),
+    declare(
+      'set entries',
+      'type mark',
+      peers.map((each) => String(markOf(each))),
+    ),
+    ...ports.map(portChain),
+    portMap(
+      'ports',
+      ports.filter(({ isLoopback }) => !isLoopback),
+    ),
+    portMap(
+      'loopback-ports',
+      ports.filter(({ isLoopback }) => isLoopback),
+    ),
+    guardChains(own),
+    natChains(own),
+    returnPathChains,
+    '}\n',
+  ].join('\n')
+}
+
+const declare = (name: string, type: string, elements: readonly string[]): string =>
+  `${name} { ${type}; ${elements.length === 0 ? '' : `elements = { ${elements.join(', ')} }; `}}`
+
+const addressesOf = (machines: readonly OverlayMachine[]): readonly string[] => [
+  ...new Set(machines.map(({ address }) => address)),
+]
+
+const chainOf = ({ protocol, port }: PortRoute): string => `${protocol}-${port}`
+
+function portChain(route: PortRoute): string {
+  const { protocol, backends } = route
+  const targets = backends.map(({ address, port }, at) => `${at} : ${address} . ${port}`)
+  const choice = `numgen random mod ${backends.length} map { ${targets.join(', ')} }`
+  return `chain ${chainOf(route)} { meta l4proto ${protocol} dnat ip addr . port to ${choice}; }`
+}
+
+/**
+ * Only containers of the overlay reach other containers directly, and only machines of the cluster send VXLAN packets.
+ * A peer that has a tunnel to this machine must use it.
+ */
+const guardChains = ({ subnet, address, overlayAddress }: OverlayMachine): string => `
+chain guard { type filter hook prerouting priority raw;
+  iifname ${wireguard} ip daddr ${overlayAddress} udp dport ${vxlanPort} accept
+  iifname ${wireguard} drop
+  iifname != ${anyLink} iifname != "lo" ip saddr @subnets drop comment "a loose rp_filter would let these in"
+  iifname ${anyLink} ip daddr 127.0.0.0/8 drop comment "route_localnet would let these in"
+  iifname ${anyLink} ip saddr 127.0.0.0/8 drop
+  iifname ${anyLink} iifname != ${vxlan} ip saddr != ${subnet} drop
+}
+chain guard-input { type filter hook input priority filter;
+  iifname ${wireguard} accept
+  udp dport ${vxlanPort} ip saddr != @plain-peers drop
+  udp dport ${vxlanPort} ip daddr != ${address} drop
+  udp dport ${vxlanPort} fib saddr . iif oif missing drop
+  udp dport ${nameServerPort} iifname ${vxlan} drop
+}
+chain guard-forward { type filter hook forward priority filter;
+  udp dport { ${vxlanPort}, ${wireguardPort} } ip daddr @machines drop comment "a container leaves with the address of its machine"
+  ct direction reply accept
+  iifname "${internalLinkPrefix}*" oifname != ${anyLink} drop comment "OverlayInternal=true"
+  ct status dnat accept
+  iifname != ${anyLink} ip daddr @subnets drop
+}
+chain guard-output { type filter hook postrouting priority filter;
+  oifname != ${anyLink} oifname != { "lo", ${wireguard} } ip daddr @subnets drop comment "a route is missing"
+}`
+
+/**
+ * Docker's chains have the priority `dstnat`. The name server comes before them, because a container may publish port
+ * 53. Service ports come after them.
+ */
+const natChains = ({ subnet, overlayAddress, address }: OverlayMachine): string => `
+chain names { type nat hook prerouting priority dstnat - 10;
+  iifname != ${vxlan} ip daddr ${overlayAddress} udp dport 53 dnat to ${overlayAddress}:${nameServerPort}
+}
+chain ports-from-network { type nat hook prerouting priority dstnat + 10;
+  iifname ${vxlan} accept comment "a connection is passed on only once"
+  fib daddr type local ip daddr != 127.0.0.0/8 meta l4proto . th dport vmap @ports
+}
+chain ports-from-machine { type nat hook output priority -90;
+  ip daddr 127.0.0.0/8 ip daddr != 127.0.0.1 accept
+  fib daddr type local meta l4proto . th dport vmap @ports
+  ip daddr 127.0.0.1 meta l4proto . th dport vmap @loopback-ports
+}
+chain source-addresses { type nat hook postrouting priority srcnat;
+  oifname ${wireguard} accept
+  udp dport ${vxlanPort} ip daddr @machines snat to ${address} comment "the machine may have other addresses"
+  oifname != ${anyLink} ip saddr ${subnet} masquerade
+  oifname != ${anyLink} accept
+  ct status dnat ip saddr { ${subnet}, 127.0.0.0/8 } masquerade comment "the reply would bypass this machine"
+  ct status dnat oifname ${vxlan} ip saddr @machines masquerade comment "the container may run on the client"
+}`
+
+/**
+ * A container sees the real address of its client, even when the client connected to another machine. The reply must go
+ * back through that machine, which undoes its translation. So the connection gets the mark of that machine.
+ */
+const returnPathChains = `
+chain remember-entry { type filter hook prerouting priority mangle;
+  iifname ${vxlan} ct state new ip saddr != @subnets ct mark set ether saddr map @marks
+  ct direction reply ct mark @entries meta mark set ct mark
+}
+chain remember-entry-locally { type route hook output priority mangle;
+  ct direction reply ct mark @entries meta mark set ct mark
+}
+chain forget-entry { type filter hook postrouting priority mangle;
+  oifname ${vxlan} meta mark set 0 comment "the outer packet would be routed by the mark too"
+}`
+
+/** The priority of the routing rules for marks. Rules at the two adjacent priorities let unmarked packets skip them. */
+export const rulePriority = 7380
+
+/** The `ip -batch` lines that add the neighbour entry and the routes for a peer. */
+export const routesTo = (peer: OverlayMachine, own: OverlayMachine): readonly string[] => {
+  const via = `via ${peer.overlayAddress} dev ${vxlanDevice} onlink`
+  return [
+    `neighbour replace ${peer.overlayAddress} lladdr ${macOf(peer)} dev ${vxlanDevice} nud permanent`,
+    `route replace ${peer.subnet} ${via} src ${own.overlayAddress}`,
+    `route replace default ${via} table ${markOf(peer)}`,
+  ]
+}
+
+/** The `bridge -batch` line that sets the VXLAN destination of a peer. WireGuard drops packets to a blocked peer. */
+export function forwardingTo(peer: OverlayPeer): string {
+  const target =
+    peer.transport.kind === 'plain' ? peer.address : `${peer.overlayAddress} via ${wireguardDevice}`
+  return `fdb replace ${macOf(peer)} dev ${vxlanDevice} dst ${target} self permanent`
+}
+
+/**
+ * The lines for `conntrack --load-file` that delete connections that the new tables would route elsewhere. The kernel
+ * chooses a backend only for the first packet. So a client would repeat its SYN to a dead machine until it gives up,
+ * and a UDP flow would never move. kube-proxy deletes UDP entries for the same reason. Open TCP connections stay.
+ */
+export function staleConnections(before: OverlayTables, after: OverlayTables): readonly string[] {
+  const backendsOf = ({ ports }: OverlayTables): ReadonlySet<string> =>
+    new Set(
+      ports.flatMap(({ protocol, backends }) => {
+        const filter = protocol === 'tcp' ? '-p tcp --state SYN_SENT' : '-p udp'
+        return backends.map(
+          ({ address, port }) => `-D ${filter} --reply-src ${address} --reply-port-src ${port}`,
+        )
+      }),
+    )
+  // A flow that began while its port had no backend is not translated.
+  const udpPortsOf = ({ ports, own }: OverlayTables): ReadonlySet<string> =>
+    new Set(
+      ports
+        .filter(({ protocol }) => protocol === 'udp')
+        .map(({ port }) => `-D -p udp --reply-src ${own.address} --reply-port-src ${port}`),
+    )
+  return [
+    ...backendsOf(before).difference(backendsOf(after)),
+    ...udpPortsOf(after).difference(udpPortsOf(before)),
+  ]
+}
+
+/** The arguments for `wg set`. `present` lists the public keys of the device's current peers. */
+export function wireguardChanges(
+  peers: readonly OverlayPeer[],
+  present: readonly string[],
+): readonly string[] {
+  const wanted = new Map(
+    peers.flatMap((peer) =>
+      peer.transport.kind === 'wireguard' ? [[peer.transport.publicKey, peer] as const] : [],
+    ),
+  )
+  return [
+    ...present.filter((key) => !wanted.has(key)).map((key) => `peer ${key} remove`),
+    ...[...wanted].map(
+      ([key, { address, overlayAddress }]) =>
+        `peer ${key} endpoint ${address}:${wireguardPort} allowed-ips ${overlayAddress}/32`,
+    ),
+  ]
+}

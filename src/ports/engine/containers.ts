@@ -1,0 +1,215 @@
+/** A container engine: Docker on a machine, a simulated engine in the simulation. */
+import type { ContainerSpec } from '../../base/units/container-spec.ts'
+import type { OutputLine } from '../../base/logs/output-lines.ts'
+import type { Images } from './images.ts'
+import type { TerminalSize } from '../terminal.ts'
+import type { ResourceUsage } from '../usage.ts'
+
+export interface Containers extends Images {
+  /**
+   * Rejects with `JGD_ENGINE_DOWN` when the engine does not respond. So do the other methods, except
+   * `findUnansweredCommand` and `usage`.
+   */
+  info(): Promise<EngineInfo>
+  /**
+   * Identifies this run of the engine. It changes when a restart of the engine ended all containers.
+   * Undefined when containers outlive the engine (live-restore), or when the run has no identifier.
+   */
+  instance(): Promise<string | undefined>
+  /**
+   * Sends cheap requests that need the engine's runtime and its list of containers, each with a deadline. An
+   * engine that hangs may still respond to a ping. Resolves with the first request that got no response,
+   * written as the command that an operator would run on the machine. Undefined when all requests got a response.
+   * Never rejects.
+   */
+  findUnansweredCommand(): Promise<string | undefined>
+  /**
+   * All containers whose `label` has `value`, running or not. Also rejects with `JGD_ENGINE_DOWN` while the
+   * engine is shutting down: containers may then have exited only because of the shutdown.
+   */
+  list(label: string, value: string): Promise<readonly ContainerFacts[]>
+  /**
+   * Changes of the containers that carry the label, as they happen. Ends without an error when the connection
+   * is lost. The caller then lists all containers again, because the engine does not report containers that
+   * died while it was down. The first item is `subscribed`. A caller that lists the containers after
+   * receiving this item cannot miss a change.
+   */
+  events(label: string, value: string, signal: AbortSignal): AsyncIterable<ContainerEvent>
+  /**
+   * Resolves with the container's id. Rejects with `JGD_IMAGE_MISSING`, with `JGD_CONFLICT` when the name is
+   * taken, or with `JGD_BAD_REQUEST` when the engine refuses the spec.
+   */
+  create(name: string, spec: ContainerSpec): Promise<string>
+  /**
+   * Rejects with `JGD_BAD_REQUEST` when the engine cannot start the container, for example because a port is
+   * taken or the program does not exist.
+   */
+  start(id: string): Promise<void>
+  /** Sends one signal and does not wait. Does nothing when the container is absent or not running. */
+  sendSignal(id: string, signal: string): Promise<void>
+  /**
+   * Sends `signal` (undefined: the container's own stop signal), then SIGKILL after `graceMs` (undefined:
+   * never). Resolves once the container is stopped, or if it is absent. Rejects when `abort` aborts: a
+   * container that is still running is then not killed, and the next agent stops it again with its whole
+   * grace period.
+   */
+  stop(
+    id: string,
+    signal: string | undefined,
+    graceMs: number | undefined,
+    abort?: AbortSignal,
+  ): Promise<void>
+  /**
+   * Removes the container and its anonymous volumes. Kills it first if it is running. Does nothing when it is
+   * absent.
+   */
+  remove(id: string): Promise<void>
+  /** As `remove`, but leaves a running container alone and resolves with false. */
+  removeStopped(id: string): Promise<boolean>
+  /** Rejects with `JGD_CONFLICT` when the name is taken. */
+  rename(id: string, name: string): Promise<void>
+  /** A volume of the engine's `local` driver. */
+  volume(name: string): Promise<VolumeFacts>
+  /** The resource usage of these containers. Containers that are not running are left out. Does not need the engine. */
+  usage(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>>
+  /**
+   * Runs a command in a running container. Rejects with `JGD_NOT_FOUND` when the container is absent, and
+   * with `JGD_CONFLICT` when it is not running. When `signal` aborts before the command has ended, the command
+   * gets SIGHUP, as when a terminal is closed.
+   */
+  exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess>
+  /**
+   * Connects to the standard streams of a container that has not started yet. `terminal` is defined if the container
+   * has a TTY. When `signal` aborts, the connection ends, and the container keeps running.
+   */
+  attach(id: string, terminal: TerminalSize | undefined, signal: AbortSignal): Promise<ExecProcess>
+  /**
+   * The lines of the output, oldest first, in batches that are not empty. With `follow`, it ends when the container
+   * exits, perhaps without the last lines. Otherwise it ends after the current output. Rejects with `JGD_NOT_FOUND`
+   * when the container is absent, and with `JGD_BAD_REQUEST` when its log driver cannot be read.
+   */
+  logs(id: string, options: LogOptions, signal: AbortSignal): AsyncIterable<readonly OutputLine[]>
+  /**
+   * Calls `listener` once, as soon as the container may have printed a line since this call resolved, unless `signal`
+   * aborts first. Waiting costs the engine nothing. May reject with `JGD_NOT_FOUND` when the container is absent.
+   */
+  watchLogs(id: string, listener: () => void, signal: AbortSignal): Promise<void>
+}
+
+export interface VolumeFacts {
+  readonly exists: boolean
+  /**
+   * Identifies the disk that the engine's volumes are on now. A different disk has a different set of volumes.
+   * Undefined if the disk cannot be determined.
+   */
+  readonly disk: string | undefined
+}
+
+export interface ExecOptions {
+  readonly command: readonly string[]
+  /** The size of the command's terminal. If undefined, the command gets pipes instead of a terminal. */
+  readonly terminal: TerminalSize | undefined
+  /** Each as `NAME=VALUE`. The command gets them in addition to the variables of the container. */
+  readonly variables?: readonly string[] | undefined
+  /** `USER[:GROUP]`. Undefined means the user of the container. */
+  readonly user?: string | undefined
+  /** An absolute path. Undefined means the working directory of the container. */
+  readonly directory?: string | undefined
+}
+
+export interface ExecProcess {
+  /** Ends with the command. The caller must read it: a command blocks when its output is not read. */
+  readonly output: AsyncIterable<ExecOutput>
+  /** Resolves when there is room for more bytes. */
+  write(bytes: Uint8Array): Promise<void>
+  /** Closes standard input. */
+  end(): void
+  resize(size: TerminalSize): Promise<void>
+  /**
+   * The exit code of a command that has ended, as Docker reports it: 126 or 127 when the command could not
+   * start.
+   */
+  exitCode(): Promise<number>
+}
+
+export interface ExecOutput {
+  readonly stream: 'stdout' | 'stderr'
+  readonly bytes: Uint8Array
+}
+
+/** At most one of `tail` and `sinceUs` may be given. Without both, all lines are read. */
+export interface LogOptions {
+  /** The number of lines from the end. */
+  readonly tail?: number
+  /** Leaves out the lines with an earlier `timeUs`. */
+  readonly sinceUs?: number
+  readonly follow: boolean
+}
+
+export interface EngineInfo {
+  readonly id: string
+  readonly name: string
+  readonly version: string
+  readonly liveRestore: boolean
+  readonly cpus: number
+  readonly memoryBytes: number
+  /** The directory in which the engine keeps images, containers and volumes. */
+  readonly dataPath: string
+  /**
+   * The engine is configured with name servers for all containers. Without them, containers use the
+   * machine's.
+   */
+  readonly hasNameServers: boolean
+}
+
+export interface ContainerFacts {
+  readonly id: string
+  readonly name: string
+  readonly image: string
+  /** The image's id: the digest of its configuration, which is the same on every machine. */
+  readonly imageDigest: string
+  readonly labels: Readonly<Record<string, string>>
+  readonly state: 'created' | 'running' | 'paused' | 'restarting' | 'removing' | 'exited' | 'dead'
+  /** Present once the container has exited. */
+  readonly exitCode: number | undefined
+  readonly startedAtMs: number | undefined
+  readonly finishedAtMs: number | undefined
+  /**
+   * The run of the engine that reported the exit, with the same identifier as in `instance`. An engine reports no
+   * exits while it is shutting down. So a shutdown of this run did not cause the exit, though the shutdown of an
+   * earlier run may have. Present once the container has exited, even with
+   * live-restore, which may have been off when the container was created.
+   */
+  readonly reportedBy?: string
+  /** Present when the container is running and has a health check. */
+  readonly health?: ContainerHealth
+  /** The kernel killed a process of the container for lack of memory during the run that has ended. */
+  readonly isOutOfMemory?: true
+  /** In bytes. Undefined without a limit. */
+  readonly memoryLimitBytes?: number
+  /** Names of the container's volumes. Absent when it has none. */
+  readonly volumes?: readonly string[]
+  /** Paths of the machine that are mounted in the container. Absent when there are none. */
+  readonly hostPaths?: readonly string[]
+  /**
+   * Paths in the container that have anonymous volumes, including those of `KeepAnonymousVolumes=`. Absent when
+   * there are none.
+   */
+  readonly anonymousVolumePaths?: readonly string[]
+  /** The TCP ports that the image or the container exposes, in ascending order. Absent when there are none. */
+  readonly exposedPorts?: readonly number[]
+  /** The container has name servers of its own (`--dns`). */
+  readonly hasNameServers?: true
+}
+
+export interface ContainerHealth {
+  readonly status: 'starting' | 'healthy' | 'unhealthy'
+  /** The output of the health check when `status` changed, at most 4,096 characters. */
+  readonly output: string
+}
+
+export interface ContainerEvent {
+  /** Empty for `subscribed`. */
+  readonly id: string
+  readonly kind: 'subscribed' | 'create' | 'start' | 'die' | 'destroy' | 'out-of-memory' | 'other'
+}

@@ -1,0 +1,60 @@
+/** The ports that pack and unpack blobs (`base/units/blobs.ts`). Archives are plain tar. */
+import type { BlobSource } from '../../base/units/blobs.ts'
+import type { LocalComputer } from '../../base/units/projects.ts'
+
+/** The unpacked blobs that the containers of this machine mount. They survive a reboot. */
+export interface BlobDirectories {
+  /** The digests of all unpacked blobs. */
+  list(): Promise<readonly string[]>
+  /** The path of the blob's file or directory, as the container engine sees it. */
+  pathOf(digest: string): string
+  /**
+   * Unpacks the archive. The blob is listed only when it is complete and durable. Rejects with JGD_BAD_REQUEST if the
+   * archive contains devices, or paths outside its directory. Also rejects with the errors of `archive`.
+   */
+  unpack(digest: string, archive: AsyncIterable<Uint8Array>): Promise<void>
+  /** Removes the blob, unless a container has written a file there. Resolves with true when it was removed. */
+  removeUnchanged(digest: string): Promise<boolean>
+}
+
+/** Builds images on a container engine, and moves them into and out of archives. */
+export interface ImageArchives {
+  /**
+   * Builds an image without a name, with BuildKit. Yields lines of output, and returns the image's id. The base images
+   * must be present. Throws JGD_BUILD_FAILED.
+   */
+  build(
+    context: AsyncIterable<Uint8Array>,
+    options: BuildOptions,
+    signal: AbortSignal,
+  ): AsyncGenerator<string, string>
+  /** The archive of `docker save`. */
+  save(id: string, signal: AbortSignal): AsyncIterable<Uint8Array>
+  /** Loads an archive of `save`, and gives the image this name. */
+  load(archive: AsyncIterable<Uint8Array>, name: string, signal: AbortSignal): Promise<void>
+}
+
+export interface BuildOptions {
+  readonly args: Readonly<Record<string, string>>
+  readonly labels: Readonly<Record<string, string>>
+  /** The stage to build. Empty means the last stage. */
+  readonly target: string
+  readonly usesCache: boolean
+}
+
+export interface ProjectFiles extends LocalComputer {
+  /** Finds all files of a blob, without reading them. Rejects with JGD_USAGE and JGD_TOO_LARGE. */
+  pack(source: BlobSource): Promise<PackedBlob>
+}
+
+export interface PackedBlob {
+  /** The total size of the files. */
+  readonly bytes: number
+  /**
+   * The same files give the same archive, regardless of their timestamps. Throws JGD_USAGE when a file cannot be
+   * read.
+   */
+  archive(): AsyncIterable<Uint8Array>
+  /** The SHA-256 of `archive`. */
+  digest(): Promise<string>
+}

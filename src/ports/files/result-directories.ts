@@ -1,0 +1,23 @@
+import type { ResultFile } from '../../base/units/jobs.ts'
+
+/**
+ * The directories that the instances of jobs mount to write their results. Each has a name of hex digits. They survive
+ * a restart of this process. Methods reject with the errors of the file system.
+ */
+export interface ResultDirectories {
+  list(): Promise<readonly string[]>
+  /** Creates an empty directory in which every user may write. Resolves with its path as the engine sees it. */
+  create(name: string): Promise<string>
+  /**
+   * Whether the content exceeds `jobLimits`, or has a path that is too long or not UTF-8. Reads no file, so the
+   * container may still be running.
+   */
+  isTooLarge(name: string): Promise<boolean>
+  /**
+   * The regular files, sorted by name. Symbolic links and special files are left out. Undefined if `isTooLarge` is
+   * true. The container must have exited.
+   */
+  read(name: string): Promise<readonly ResultFile[] | undefined>
+  /** Does nothing when the directory is absent. */
+  remove(name: string): Promise<void>
+}

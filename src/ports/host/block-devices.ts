@@ -1,0 +1,31 @@
+/** Access to the machine's disks, including the one that holds the node's state. */
+import type { BlockDevice } from '../../base/machines/block-device.ts'
+
+export interface BlockDevices {
+  /** All disks, without partitions and virtual devices. Never writes to a disk. */
+  list(): Promise<readonly BlockDevice[]>
+  /**
+   * Deletes everything on the disk, and creates the partitions and an empty file system. The label is
+   * `unfinished` until `finish`. Rejects when the disk is in use, or when a write fails.
+   */
+  prepare(
+    name: string,
+    label: { readonly clusterId: string; readonly machineId: string; readonly preparedMs: number },
+  ): Promise<void>
+  /** Completes the label. Everything on the file system must be durable by then. */
+  finish(name: string): Promise<void>
+  /**
+   * Makes any repairs that cannot lose data, then mounts the file system. Rejects when it is still damaged.
+   * Creates `directory`.
+   */
+  mount(name: string, directory: string): Promise<void>
+  /**
+   * Mounts the file system without any write, so that a machine that is currently using it is not disturbed.
+   * The last changes before a power cut may be missing. Creates `directory`.
+   */
+  mountReadOnly(name: string, directory: string): Promise<void>
+  /** Bind-mounts the directory `from` at `to`. Creates both. */
+  bind(from: string, to: string): Promise<void>
+  /** Flushes all pending writes before unmounting. */
+  unmount(directory: string): Promise<void>
+}

@@ -1,0 +1,80 @@
+import type { MachineUsage } from '../usage.ts'
+
+/** The machine that this process runs on. */
+export interface Host {
+  hostname(): string
+  facts(): Promise<HostFacts>
+  /** How much memory is available now. Undefined if the system does not report it. */
+  memory(): Promise<HostMemory | undefined>
+  /** Undefined if the system does not report it. */
+  usage(): Promise<MachineUsage | undefined>
+  /**
+   * The mount points of file systems whose data survives a restart of the machine. Undefined if the system
+   * does not report them.
+   */
+  mountPoints(): Promise<readonly string[] | undefined>
+  /**
+   * The system's error name, such as `EROFS` or `EIO`, when the file system of `directory` has failed and
+   * accepts no writes. Otherwise undefined, even when a write fails for another reason, such as missing permissions.
+   * With `triesWrite`, the check writes to the disk: this finds more faults and costs a little disk
+   * time.
+   */
+  whyNotWritable(directory: string, triesWrite: boolean): Promise<string | undefined>
+  /** The kernel tables that a machine can run out of, with their usage. */
+  kernelTables(): Promise<readonly KernelTable[]>
+  /**
+   * Whether the container engine's firewall rules are in place. Undefined if the engine creates no rules, or
+   * where this cannot be determined.
+   */
+  hasEngineFirewallRules(): Promise<boolean | undefined>
+  /**
+   * Stops the kernel from giving these ports to outgoing connections. Resolves with false when some ports
+   * were left out because too few would remain for outgoing connections. Rejects when the kernel refuses.
+   */
+  reservePorts(ports: readonly number[]): Promise<boolean>
+  /** The containers among `ids` that have a process. Asks the kernel, because the engine may be unresponsive. */
+  containersWithProcesses(ids: readonly string[]): Promise<ReadonlySet<string>>
+  /**
+   * Reads a file that a unit names, by its absolute path. Null when the file is absent. Rejects with
+   * `JGD_TOO_LARGE`, or with `JGD_NOT_FOUND` when the file exists and cannot be read.
+   */
+  readTextFile(path: string, bytesMax: number): Promise<string | null>
+  /** Ends the process immediately. In the simulation it crashes the simulated node. */
+  exit(code: number, reason: string): never
+}
+
+export interface KernelTable {
+  /** `socket-pages`: the memory of all TCP sockets. `own-descriptors`: the files and sockets of this process. */
+  readonly kind: 'processes' | 'open-files' | 'connections' | 'socket-pages' | 'own-descriptors'
+  readonly used: number
+  /** Above 0. */
+  readonly max: number
+}
+
+export interface HostMemory {
+  /**
+   * The memory of the machine. If the machine is itself a container, this may be the limit of the container.
+   */
+  readonly totalBytes: number
+  /** The memory that programs can get without swapping. Invariant: at most `totalBytes`. */
+  readonly availableBytes: number
+  /**
+   * The percentage of the last minute in which all non-idle processes were stalled waiting for memory.
+   * Undefined if the kernel has no pressure stall information.
+   */
+  readonly stalledPercent: number | undefined
+}
+
+export interface HostFacts {
+  /** The SMBIOS UUID that the firmware reports. Undefined when there is none. */
+  readonly smbiosUuid: string | undefined
+  /** The SMBIOS serial number. Absent when there is none. */
+  readonly serial?: string
+  /** Permanent MAC addresses, lower-case with colons, sorted. */
+  readonly macs: readonly string[]
+  readonly bootId: string
+  readonly cpus: number
+  readonly memoryBytes: number
+  readonly kernel: string
+  readonly cgroupVersion: 1 | 2
+}

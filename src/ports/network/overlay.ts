@@ -1,0 +1,38 @@
+/** The parts of the kernel's network configuration that belong to the overlay, and the socket of its name server. */
+import type { Subnet } from '../../base/network/ipv4.ts'
+import type { OverlayTables, PlainReason } from '../../base/network/overlay.ts'
+
+export type EncryptionSetup =
+  | { readonly publicKey: string }
+  /** `cause` is the text of the error, for the log. */
+  | { readonly reason: PlainReason; readonly cause: string }
+
+export interface OverlayDevice {
+  /**
+   * Creates the WireGuard device with a new private key, unless it exists. Only the kernel has that key, so it lasts
+   * until the machine restarts. A device whose public key is in `takenKeys` gets a new key. Resolves without a key
+   * only if the machine lacks WireGuard. Rejects after any other failure, so that a failure never turns encryption off.
+   */
+  setUpEncryption(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup>
+  /**
+   * Makes the devices, routes and firewall rules match `tables`. The rules change in one step. Everything stays in
+   * place when the process ends. Calls must not overlap. Rejects with JGD_COMMAND_FAILED.
+   */
+  apply(tables: OverlayTables): Promise<void>
+  /** False when another program has removed something that `apply` has made. The next `apply` then restores it. */
+  isIntact(): Promise<boolean>
+  /** The ports on which programs of this machine listen, as `portKey` writes them. Rejects with JGD_COMMAND_FAILED. */
+  listeningPorts(): Promise<ReadonlySet<string>>
+  /** The networks to which the machine has routes, apart from the overlay and the default route. */
+  otherRoutes(): Promise<readonly Subnet[]>
+  /** Lets service ports route to this bridge from 127.0.0.1, and from a container back to itself (hairpin mode). */
+  prepareBridge(name: string): Promise<void>
+  /** Answers DNS queries on `address` until `signal` aborts. Resolves when it listens. Rejects if it cannot. */
+  serveNames(address: string, resolve: ResolveName, signal: AbortSignal): Promise<void>
+}
+
+/**
+ * Returns the IPv4 addresses of `name` for the container at the address `from`, in the order of the response. Undefined
+ * for a name that is not the cluster's: the engine then asks the machine's name servers.
+ */
+export type ResolveName = (name: string, from: string) => readonly string[] | undefined

@@ -1,0 +1,18 @@
+/** Connections to syslog servers. */
+import type { SyslogServer } from '../../base/logs/syslog.ts'
+
+export interface Syslog {
+  /**
+   * Rejects when the server cannot be reached in time, or when its certificate is not trusted. The connection closes
+   * when `signal` aborts.
+   */
+  connect(server: SyslogServer, signal: AbortSignal): Promise<SyslogConnection>
+}
+
+export interface SyslogConnection {
+  /**
+   * Sends messages without framing, and resolves when the kernel has accepted them. The protocol has no
+   * acknowledgements, so they may still be lost. Rejects when the connection has broken.
+   */
+  send(messages: readonly string[]): Promise<void>
+}

@@ -1,0 +1,144 @@
+/** Controls the services of a host with `systemctl`, and reads their logs with `journalctl`. */
+import { existsSync } from 'node:fs'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { JangadaError } from '../../../base/errors.ts'
+import { runOrThrow } from '../processes/processes.ts'
+import { ProgramFailed, rackError } from '../until.ts'
+
+/** The parts of a running host that this module needs. */
+export interface RunningHost {
+  /** The host's directory, as seen from outside. `disk.ts` describes it. */
+  readonly directory: string
+  /** Runs a program on the host and resolves with its output. Throws `ProgramFailed`. */
+  readonly sh: (argv: readonly string[]) => Promise<string>
+}
+
+export type ServiceSignal = 'TERM' | 'KILL' | 'INT' | 'HUP' | 'STOP' | 'CONT' | 'USR1' | 'USR2'
+
+const servicePattern = /^[a-z][a-z0-9-]{0,31}$/
+
+/** Settings that restart a service however often a test ends it. The text ends in the section `[Service]`. */
+export const restartAlways = `[Unit]
+StartLimitIntervalSec=0
+[Service]
+Restart=always
+RestartSec=500ms
+`
+
+/** The unit file of a service that no package provides. A drop-in adds the command. */
+const plainService = `${restartAlways}Type=exec
+TimeoutStopSec=10
+[Install]
+WantedBy=multi-user.target
+`
+
+function unitOf(service: string): string {
+  if (servicePattern.test(service)) return `${service}.service`
+  throw new JangadaError('JGD_USAGE', `"${service}" is not a valid name for a service`, {
+    hint: 'Use lower-case letters, digits and hyphens, a letter first.',
+  })
+}
+
+/** Quotes a word of `ExecStart=`, so that systemd expands nothing in it. Source: systemd.service(5). */
+export const execQuote = (word: string): string =>
+  `"${word.replaceAll(/["\\]/g, '\\$&').replaceAll('\n', '\\n').replaceAll(/[$%]/g, '$&$&')}"`
+
+/** The variable keeps `enable` and `disable` from running the slow tools for /etc/init.d. */
+const systemctl = (host: RunningHost, ...words: string[]): Promise<string> =>
+  host.sh(['env', 'SYSTEMCTL_SKIP_SYSV=1', 'systemctl', ...words])
+
+/** The path from outside of a file in the host's /etc/systemd/system. */
+const configFile = (host: RunningHost, name: string): string =>
+  path.join(host.directory, 'etc-systemd/system', name)
+
+async function writeConfig(host: RunningHost, name: string, text: string): Promise<void> {
+  await mkdir(path.dirname(configFile(host, name)), { recursive: true })
+  await writeFile(configFile(host, name), text)
+}
+
+const isPackaged = (directory: string, unit: string): boolean =>
+  existsSync(path.join(directory, 'units', unit))
+
+/**
+ * Enables and starts a service. systemd restarts it whenever it ends, until `stopService`. `jangada`, `docker` and
+ * `containerd` have the unit files that users run, and `argv` replaces only their command. A running service keeps
+ * its process.
+ */
+export async function startService(
+  host: RunningHost,
+  service: string,
+  argv?: readonly string[],
+): Promise<void> {
+  const unit = unitOf(service)
+  if (!isPackaged(host.directory, unit)) await writeConfig(host, unit, plainService)
+  if (argv !== undefined) {
+    const command = `[Service]\nExecStart=\nExecStart=${argv.map(execQuote).join(' ')}\n`
+    await writeConfig(host, `${unit}.d/command.conf`, command)
+  }
+  await rm(configFile(host, `${unit}.d/stop.conf`), { force: true })
+  await systemctl(host, 'enable', '--now', unit)
+}
+
+/**
+ * Disables and stops a service: systemd sends `signal`, and SIGKILL after the unit's `TimeoutStopSec=`. The engine
+ * starts again at the next boot.
+ */
+export async function stopService(
+  host: RunningHost,
+  service: string,
+  { signal = 'TERM' }: { readonly signal?: ServiceSignal } = {},
+): Promise<void> {
+  const unit = unitOf(service)
+  await writeConfig(host, `${unit}.d/stop.conf`, `[Service]\nKillSignal=SIG${signal}\n`)
+  // The next client of its socket would start the service again.
+  const sockets = [`${service}.socket`].filter((socket) => isPackaged(host.directory, socket))
+  await systemctl(host, 'disable', '--now', ...sockets, unit)
+}
+
+/** Sends a signal to the main process of a service, if it has one. If the process ends, systemd restarts it. */
+export async function signalService(
+  host: RunningHost,
+  service: string,
+  signal: ServiceSignal,
+): Promise<void> {
+  try {
+    await systemctl(host, 'kill', '--kill-whom=main', `--signal=${signal}`, unitOf(service))
+  } catch (error) {
+    if (!(error instanceof ProgramFailed && error.message.includes('No main process'))) throw error
+  }
+}
+
+/** The pid of the service's main process in the host's pid namespace. Undefined while it has none. */
+export async function servicePid(host: RunningHost, service: string): Promise<number | undefined> {
+  const pid = Number(
+    await systemctl(host, 'show', '--property=MainPID', '--value', unitOf(service)),
+  )
+  return pid > 0 ? pid : undefined
+}
+
+/** Reads the journal from outside, so the host may be frozen or off. */
+async function journalctl(directory: string, ...words: string[]): Promise<string> {
+  const journal = `--directory=${path.join(directory, 'journal')}`
+  return (await runOrThrow(['journalctl', journal, '--quiet', '--all', ...words])).trimEnd()
+}
+
+/** The last `lines` messages in the journal of the host in `directory`, each with the name of its program. */
+export const readJournal = (directory: string, lines: number): Promise<string> =>
+  journalctl(directory, '--output=short', `--lines=${lines}`)
+
+/**
+ * The last `lines` messages of a unit, and of systemd about it, from all boots. `lines` may be `Infinity`. A name
+ * without a suffix means a service. Throws `JGD_RACK` if the unit has no messages and is not packaged.
+ */
+export async function readUnitLog(directory: string, name: string, lines: number): Promise<string> {
+  const count = Number.isFinite(lines) ? lines : 'all'
+  const log = await journalctl(directory, '--output=cat', `--unit=${name}`, `--lines=${count}`)
+  if (log !== '' || lines === 0 || isPackaged(directory, `${name}.service`)) return log
+  const units = (await journalctl(directory, '--field=UNIT')).split('\n')
+  const services = units.filter((unit) => unit.endsWith('.service')).toSorted()
+  throw rackError(
+    `${path.basename(directory)} has no log of ${name}`,
+    `It has logs of ${services.join(', ')}.`,
+  )
+}

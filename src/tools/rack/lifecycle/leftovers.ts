@@ -1,0 +1,154 @@
+/**
+ * Finds what a rack has left behind on this computer: the difference between a snapshot from before the rack
+ * and one from after it.
+ */
+import { readFile, readdir, readlink } from 'node:fs/promises'
+import path from 'node:path'
+import { cgroupRoots, readCgroupLayout } from '../processes/cgroups.ts'
+import { checkRackName, defaultRackName, defaultStateDir } from '../names.ts'
+import { processRef } from '../processes/processes.ts'
+import type { RackLocation } from './lifecycle.ts'
+import { orUndefined } from '../until.ts'
+
+export interface SystemResource {
+  readonly kind: 'namespace' | 'process' | 'mount' | 'interface' | 'cgroup'
+  /** Distinguishes the item from all others of its kind, now and later. */
+  readonly id: string
+  /** A readable description. */
+  readonly label: string
+  /** The item has the rack's name, or a process in the rack's cgroups holds it. */
+  readonly belongsToRack: boolean
+}
+
+export type SystemSnapshot = readonly SystemResource[]
+
+/**
+ * Records everything that a rack could leave behind: the namespaces that this process is not in, with their
+ * processes; the mounts and interfaces that it sees; and all cgroups. It only reads /proc and /sys.
+ */
+export async function snapshotSystem(options: RackLocation = {}): Promise<SystemSnapshot> {
+  const name = checkRackName(options.name ?? defaultRackName)
+  const stateDir = path.resolve(options.stateDir ?? defaultStateDir(name))
+  const rack = { name, stateDir }
+  const parts = await Promise.all([
+    processItems(rack),
+    mountItems(rack),
+    interfaceItems(rack),
+    cgroupItems(rack),
+  ])
+  return parts.flat()
+}
+
+/**
+ * The items of `after` that are not in `before`. Other programs start and end in the meantime, so by default
+ * only items of the rack count. `all` returns the rest too.
+ */
+export function findLeftovers(
+  before: SystemSnapshot,
+  after: SystemSnapshot,
+  scope: 'rack' | 'all' = 'rack',
+): readonly SystemResource[] {
+  const key = (item: SystemResource): string => `${item.kind} ${item.id}`
+  const known = new Set(before.map(key))
+  return after.filter((item) => !known.has(key(item)) && (scope === 'all' || item.belongsToRack))
+}
+
+interface ResolvedRack {
+  readonly name: string
+  readonly stateDir: string
+}
+
+const namespaceKinds = ['net', 'mnt', 'pid', 'uts', 'ipc', 'cgroup'] as const
+
+/**
+ * The processes in the rack's cgroups, the processes in namespaces that this process is not in, and those namespaces
+ * themselves.
+ */
+async function processItems(rack: ResolvedRack): Promise<SystemResource[]> {
+  const pids = (await readdir('/proc')).filter((entry) => /^\d+$/.test(entry))
+  const ownNamespaces = new Set(await namespacesOf('self'))
+  const namespaces = new Map<string, boolean>()
+  const processes: SystemResource[] = []
+  for (const pid of pids) {
+    // A dead process keeps its pid namespace until its parent collects it, which may be the computer's init.
+    const reference = await processRef(Number(pid))
+    if (reference === undefined) continue
+    const cgroup = (await orUndefined(readFile(`/proc/${pid}/cgroup`, 'utf8'))) ?? ''
+    const belongsToRack =
+      inRackCgroup(cgroup, rack.name) || (await hasWorkingDirectoryIn(pid, rack.stateDir))
+    const foreign = (await namespacesOf(pid)).filter((namespace) => !ownNamespaces.has(namespace))
+    for (const namespace of foreign) {
+      namespaces.set(namespace, belongsToRack || namespaces.get(namespace) === true)
+    }
+    if (foreign.length === 0 && !belongsToRack) continue
+    const command = (await orUndefined(readFile(`/proc/${pid}/comm`, 'utf8')))?.trim() ?? '?'
+    const id = `${pid} since ${reference.startTicks}`
+    processes.push({ kind: 'process', id, label: `${command} (${pid})`, belongsToRack })
+  }
+  const namespaceItems = [...namespaces].map(([id, belongsToRack]): SystemResource => ({
+    kind: 'namespace',
+    id,
+    label: id,
+    belongsToRack,
+  }))
+  return [...processes, ...namespaceItems]
+}
+
+async function namespacesOf(pid: string): Promise<string[]> {
+  const links = await Promise.all(
+    namespaceKinds.map((kind) => orUndefined(readlink(`/proc/${pid}/ns/${kind}`))),
+  )
+  return links.filter((link) => link !== undefined)
+}
+
+/**
+ * Whether a path has a component `RACK-MACHINE`. The component may be anywhere, because a rack may itself run
+ * in a cgroup.
+ */
+export const inRackCgroup = (cgroup: string, rack: string): boolean =>
+  cgroup.split(/[/\n]/).some((component) => component.startsWith(`${rack}-`))
+
+/**
+ * Whether the process has its working directory in the state directory. This finds processes that have left
+ * the cgroups.
+ */
+async function hasWorkingDirectoryIn(pid: string, stateDir: string): Promise<boolean> {
+  const directory = await orUndefined(readlink(`/proc/${pid}/cwd`))
+  return directory === stateDir || directory?.startsWith(`${stateDir}/`) === true
+}
+
+async function mountItems(rack: ResolvedRack): Promise<SystemResource[]> {
+  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).trimEnd().split('\n')
+  return lines.map((line) => {
+    const [id = '', , , root = '', point = ''] = line.split(' ')
+    const belongsToRack =
+      line.includes(rack.stateDir) || path.basename(point).startsWith(`${rack.name}-`)
+    return { kind: 'mount', id: `${id} ${point}`, label: `${root} on ${point}`, belongsToRack }
+  })
+}
+
+/**
+ * Finds the network interfaces. The rack creates its switch ports (`p-MACHINE`) in the network namespace of
+ * the switch, so a port that is visible here was left behind.
+ */
+async function interfaceItems(rack: ResolvedRack): Promise<SystemResource[]> {
+  const names = (await orUndefined(readdir('/sys/class/net'))) ?? []
+  return names.map((id) => {
+    const belongsToRack = id.startsWith('p-') || id.startsWith(`${rack.name}-`)
+    return { kind: 'interface', id, label: id, belongsToRack }
+  })
+}
+
+async function cgroupItems(rack: ResolvedRack): Promise<SystemResource[]> {
+  const roots = cgroupRoots(await readCgroupLayout())
+  const found = await Promise.all(
+    roots.map(async (root) => {
+      const entries = (await orUndefined(readdir(root, { withFileTypes: true }))) ?? []
+      return entries.filter((entry) => entry.isDirectory()).map((entry) => [root, entry.name])
+    }),
+  )
+  return found.flat().map(([root = '', entry = '']) => {
+    const id = path.join(root, entry)
+    return { kind: 'cgroup', id, label: id, belongsToRack: entry.startsWith(`${rack.name}-`) }
+  })
+}

@@ -1,0 +1,64 @@
+import { randomBytes } from 'node:crypto'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { zstdDecompressSync } from 'node:zlib'
+import t from 'tap'
+import { silentLog } from '../../node/api/fixture.ts'
+import { compressedCopies, compressedCopy } from '../../../src/daemon/boot/binary.ts'
+
+const running = new AbortController().signal
+
+t.test('the binary is compressed once for each release in use', async (t) => {
+  const directory = t.testdir({ binary: 'the binary' })
+  const binary = path.join(directory, 'binary')
+  const copies = path.join(directory, 'copies')
+  const read = async (sha256: string, used: readonly string[] = []): Promise<string> => {
+    const { size, open } = await compressedCopy(binary, copies, sha256, used, running)
+    const parts: Uint8Array[] = []
+    for await (const part of open({ start: 0, end: size })) parts.push(part)
+    return zstdDecompressSync(Buffer.concat(parts)).toString()
+  }
+  t.equal(await read('aa'), 'the binary')
+  writeFileSync(binary, 'a newer binary')
+  t.equal(await read('aa'), 'the binary', 'the copy is reused')
+  t.equal(await read('bb'), 'a newer binary')
+  t.same(readdirSync(copies), ['bb.zst'], 'the copy of the old release is removed')
+  t.equal(await read('cc', ['bb']), 'a newer binary')
+  t.same(readdirSync(copies), ['bb.zst', 'cc.zst'], 'another node still runs the release bb')
+  t.equal(readFileSync(binary, 'utf8'), 'a newer binary')
+})
+
+t.test('a booting machine does not wait for the binary to be compressed', async (t) => {
+  const stateDirectory = t.testdir({ binary: Buffer.alloc(1e6, 'the binary') })
+  const binary = path.join(stateDirectory, 'binary')
+  const options = { stateDirectory, log: silentLog, signal: running }
+  const compressed = compressedCopies(() => binary, options)
+  t.equal(compressed('aa'), undefined)
+  while (compressed('aa') === undefined) await setImmediate()
+  t.ok((compressed('aa')?.size ?? 0) < 1e6)
+  t.same(readdirSync(path.join(stateDirectory, 'compressed-binary')), ['aa.zst'])
+})
+
+t.test('a node that stops leaves no incomplete copy', async (t) => {
+  const directory = t.testdir({ binary: Buffer.alloc(3e6) })
+  const node = new AbortController()
+  const copy = compressedCopy(
+    path.join(directory, 'binary'),
+    directory,
+    'aa',
+    ['binary'],
+    node.signal,
+  )
+  node.abort()
+  await t.rejects(copy, { name: 'AbortError' })
+  t.notOk(existsSync(path.join(directory, 'aa.zst')))
+})
+
+t.test('a part of the binary that repeats megabytes later is stored once', async (t) => {
+  const part = randomBytes(3_000_000)
+  const directory = t.testdir({ binary: Buffer.concat([part, part]) })
+  const copies = path.join(directory, 'copies')
+  const { size } = await compressedCopy(path.join(directory, 'binary'), copies, 'aa', [], running)
+  t.ok(size < 1.1 * part.length)
+})

@@ -1,0 +1,41 @@
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import t from 'tap'
+import { requestBootNonce } from '../../../src/daemon/boot/nonce.ts'
+import { mac, uuid } from '../../core/netboot/clients.ts'
+import { silent } from '../../node/enrol/fixture.ts'
+
+t.test('a running machine gets a new nonce from its boot node', async (t) => {
+  const nonceWith = (digit: string) =>
+    `N1.${mac.replaceAll(':', '')}.${uuid}.0a4d0096.1700000600.${digit.repeat(64)}`
+  const scripts = [`kernel http://n1/vmlinuz jangada.nonce=${nonceWith('b')} BOOTIF=01`, 'sleep 5']
+  const requests: URL[] = []
+  const server = createServer((request, response) => {
+    requests.push(new URL(request.url ?? '', 'http://n1'))
+    response.end(scripts.shift())
+  })
+  t.teardown(() => server.close())
+  server.listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  const { port } = server.address() as AddressInfo
+  const binaryUrl = `http://127.0.0.1:${port}/boot/${'0'.repeat(64)}/jangada`
+  const boot = { nonce: nonceWith('a'), binaryUrl, servers: [] }
+  t.equal(await requestBootNonce(boot, silent, '7XK2'), nonceWith('b'))
+  t.equal(requests[0]?.pathname, '/boot/script.ipxe')
+  t.same(Object.fromEntries(requests[0]?.searchParams ?? []), { mac, uuid, serial: '7XK2' })
+  t.equal(await requestBootNonce(boot, silent, '7XK2'), undefined, 'the script only waits')
+  scripts.push(`kernel http://n2/vmlinuz jangada.nonce=${nonceWith('c')} BOOTIF=01`)
+  const stoppedNode = { ...boot, binaryUrl: 'http://127.0.0.1:1/', servers: [`127.0.0.1:${port}`] }
+  t.equal(
+    await requestBootNonce(stoppedNode, silent, '7XK2'),
+    nonceWith('c'),
+    'another node answers',
+  )
+  const withoutNode = { ...boot, binaryUrl: '' }
+  t.equal(
+    await requestBootNonce(withoutNode, silent, '7XK2'),
+    undefined,
+    'the boot node is not known',
+  )
+})

@@ -1,0 +1,151 @@
+/**
+ * Runs the fencer as a process. It kills containers at their deadline, even if its agent exits or
+ * hangs.
+ */
+import t, { type Test } from 'tap'
+import { type ChildProcess, spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { mkdir, readFile, rmdir, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { FencerClient } from '../../../src/daemon/fencer/client.ts'
+import { pidFile } from '../../../src/daemon/fencer/messages.ts'
+import { systemClock } from '../../../src/platform/clock.ts'
+import type { Clock } from '../../../src/ports/clock.ts'
+import { until } from '../../../src/tools/rack/until.ts'
+
+t.setTimeout(300_000)
+const clock = systemClock()
+const program = path.join(import.meta.dirname, '../../../src/main.ts')
+// FencerClient starts the fencer from `process.argv[1]`. Without this line it would start this test.
+process.argv[1] = program
+
+const socket = (): string => path.join(t.testdir(), 'fencer.sock')
+const waitFor = (what: string, isTrue: () => Promise<boolean> | boolean): Promise<true> =>
+  until(clock, { what, timeoutMs: 60_000 }, async () => ((await isTrue()) ? true : undefined))
+
+/**
+ * The clock of an agent. While the clock is held, time stands still and long timers take a minute, which tolerates a
+ * fencer that starts or responds slowly on a busy computer. A deadline then counts from when the request is sent. The
+ * clock starts out held.
+ */
+function holdableClock(): Clock & { hold(): void; release(): void } {
+  let heldAtMs: number | undefined = clock.monotonicMs()
+  return {
+    ...clock,
+    monotonicMs: () => heldAtMs ?? clock.monotonicMs(),
+    after: (delayMs, fire) =>
+      clock.after(heldAtMs !== undefined && delayMs > 100 ? 60_000 : delayMs, fire),
+    hold: () => void (heldAtMs = clock.monotonicMs()),
+    release: () => void (heldAtMs = undefined),
+  }
+}
+
+/** Creates a container's cgroup where this kernel keeps it; cgroup versions 1 and 2 differ. */
+async function createCgroup(pid: number): Promise<{ id: string; remove: () => Promise<void> }> {
+  const id = randomBytes(32).toString('hex')
+  for (const mount of ['/sys/fs/cgroup/pids', '/sys/fs/cgroup']) {
+    const directory = path.join(mount, id)
+    try {
+      await mkdir(directory)
+      await writeFile(path.join(directory, 'cgroup.procs'), String(pid))
+      return { id, remove: () => rmdir(directory) }
+    } catch {
+      await rmdir(directory).catch(() => undefined)
+    }
+  }
+  throw new Error('cannot create a cgroup')
+}
+
+function sleeper(t: { readonly teardown: (end: () => void) => void }): ChildProcess {
+  const child = spawn('sleep', ['600'], { stdio: 'ignore' })
+  t.teardown(() => void child.kill('SIGKILL'))
+  return child
+}
+
+async function killFencer(socketPath: string): Promise<void> {
+  const pid = Number(await readFile(pidFile(socketPath), 'utf8').catch(() => '0'))
+  if (pid > 0) process.kill(pid, 'SIGKILL')
+}
+
+t.test(
+  'the fencer kills containers at its deadline, even if another agent has connected meanwhile',
+  async (t) => {
+    const socketFile = socket()
+    t.teardown(() => killFencer(socketFile).catch(() => undefined))
+    const child = sleeper(t)
+    const { id, remove } = await createCgroup(child.pid ?? 0)
+    t.teardown(() => remove().catch(() => undefined))
+    const agentClock = holdableClock()
+    const agent = new FencerClient(socketFile, agentClock)
+    // The first request starts the fencer. Send it early, so that the startup time does not count against the deadline.
+    await agent.send({ deadlineMs: undefined, guard: [], drop: [] })
+    const guard = [{ id, unit: 'db.service', graceMs: 0 }]
+    agentClock.hold()
+    const deadlineMs = agentClock.monotonicMs() + 3000
+    t.match(await agent.send({ deadlineMs, guard, drop: [] }), { guarded: 1, fenced: [] })
+    const secondAgent = new FencerClient(socketFile, agentClock)
+    const response = await secondAgent.send({ deadlineMs: undefined, guard: [], drop: [] })
+    t.match(response, { guarded: 1, fenced: [] }, 'another agent connects to the same fencer')
+    t.equal(child.exitCode ?? child.signalCode, null)
+    await waitFor('the process is killed', () => child.signalCode === 'SIGKILL')
+    t.ok(clock.monotonicMs() >= deadlineMs)
+    const { fenced } = await secondAgent.send({ deadlineMs: deadlineMs + 60_000, guard, drop: [] })
+    t.match(fenced, [{ id, unit: 'db.service' }], 'a later deadline does not undo the kill')
+    const drop = { deadlineMs: undefined, guard: [], drop: [id] }
+    t.match(
+      (await secondAgent.send(drop)).fenced,
+      [{ id }],
+      'the response to the drop request still reports the container',
+    )
+    t.match(await secondAgent.send(drop), { fenced: [] })
+  },
+)
+
+t.test('a fencer without a deadline kills containers immediately', async (t) => {
+  const socketFile = socket()
+  t.teardown(() => killFencer(socketFile).catch(() => undefined))
+  const child = sleeper(t)
+  const { id, remove } = await createCgroup(child.pid ?? 0)
+  t.teardown(() => remove().catch(() => undefined))
+  const agent = new FencerClient(socketFile, holdableClock())
+  const guard = [{ id, unit: 'db.service', graceMs: 0 }]
+  t.match(await agent.send({ deadlineMs: undefined, guard, drop: [] }), { guarded: 0 })
+  await waitFor('the process is killed', () => child.signalCode === 'SIGKILL')
+})
+
+/** A running fencer, its client, and a request that the fencer has answered once. */
+async function stoppableFencer(t: Test) {
+  const socketFile = socket()
+  t.teardown(() => killFencer(socketFile).catch(() => undefined))
+  const agentClock = holdableClock()
+  const agent = new FencerClient(socketFile, agentClock)
+  const request = { deadlineMs: clock.monotonicMs() + 60_000, guard: [], drop: [] }
+  await agent.send(request)
+  const readPid = async (): Promise<number> => Number(await readFile(pidFile(socketFile), 'utf8'))
+  return { agent, agentClock, request, readPid, pid: await readPid() }
+}
+
+t.test('a fencer that hangs is replaced', async (t) => {
+  const { agent, agentClock, request, readPid, pid } = await stoppableFencer(t)
+  process.kill(pid, 'SIGSTOP')
+  agentClock.release()
+  await t.rejects(agent.send(request), { code: 'JGD_FENCER_DOWN' })
+  agentClock.hold()
+  t.match(await agent.send(request), { fenced: [] }, 'the next fencer answers')
+  t.not(await readPid(), pid)
+})
+
+t.test('a fencer that was suspended together with its agent is kept', async (t) => {
+  const { agent, agentClock, request, readPid, pid } = await stoppableFencer(t)
+  process.kill(pid, 'SIGSTOP')
+  agentClock.release()
+  const response = agent.send(request)
+  // Wait until the client has written its request. Then block this process for longer than a fencer may take
+  // to answer.
+  await new Promise((resolve) => setTimeout(resolve, 100))
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500)
+  agentClock.hold()
+  process.kill(pid, 'SIGCONT')
+  t.match(await response, { fenced: [] })
+  t.equal(await readPid(), pid, 'it is the same process, and knows which containers it has fenced')
+})

@@ -1,0 +1,127 @@
+/**
+ * A netbooted machine gets a new system image with `jangada upgrade`, and the earlier one with `jangada upgrade back`.
+ * With `--disk`, the machine is a worker that starts the new image from its disk.
+ *
+ *     npm run test:long -- upgrade-image [--disk]      (as root)
+ */
+import { readFile, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { parseArgs } from 'node:util'
+import t from 'tap'
+import { assertPresent } from '../../../src/base/assert.ts'
+import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
+import { machines as machineRecords } from '../../../src/core/records/keyspace.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas.ts'
+import type { PendingMachine } from '../../../src/node/api/response-schemas.ts'
+import type { UpgradeResponse } from '../../../src/node/api/operation-response-schemas.ts'
+import { readImageManifest } from '../../../src/tools/image/read-manifest.ts'
+import { serialLog } from '../../../src/tools/rack/blank.ts'
+import { bringUpCluster } from '../../../src/tools/rack/cluster.ts'
+import { importImage, serveRegistry } from '../../../src/tools/rack/demo/blank-steps.ts'
+import { kernelArguments } from '../../../src/tools/rack/demo/cluster-steps.ts'
+import { jangada, retryJangada } from '../../../src/tools/rack/demo/expected-state.ts'
+import { runScript } from '../../../src/tools/rack/demo/scripts.ts'
+import { statusOf } from '../../../src/tools/rack/demo/view.ts'
+import { jangadaPath } from '../../../src/tools/rack/cluster.ts'
+import { until } from '../../../src/tools/rack/until.ts'
+import { startRack } from '../../scenarios/rack-fixture.ts'
+import { deriveImage } from '../machines/derived-image.ts'
+
+const { values: options } = parseArgs({ options: { disk: { type: 'boolean', default: false } } })
+t.setTimeout(1_800_000)
+const wait = { timeoutMs: 600_000, pollMs: 1000 }
+
+const image = path.join(import.meta.dirname, '../../../dist/jangada-image.tar.zst')
+await runScript('build-image.mjs')
+const manifest = assertPresent(await readImageManifest(image), 'the manifest of the image')
+
+const blanks = [{ memoryMb: 2048, ...(options.disk && { diskBytes: 8 * 2 ** 30 }) }]
+const rack = await startRack(t, { hosts: 1, blanks })
+const blank = assertPresent(rack.spec.blanks[0], 'the blank machine')
+const id = blank.uuid.replaceAll('-', '')
+await bringUpCluster(rack, {
+  bootLink: 'eth0',
+  bootHosts: ['n1'],
+  kernelArguments,
+  admission: 'sticky',
+})
+await importImage(rack, 'n1')
+if (options.disk)
+  await jangada(rack, 'n1', 'profiles', 'set', 'default', 'disk=yes', 'boot-from=disk')
+
+const startedMs = rack.clock.monotonicMs()
+const say = (what: string): void =>
+  t.comment(`${((rack.clock.monotonicMs() - startedMs) / 1000).toFixed(0)} s: ${what}`)
+
+const readMachine = async (): Promise<MachineRecord> =>
+  JSON.parse(await retryJangada(rack, 'n1', 'kv', 'get', machineRecords.key(id))) as MachineRecord
+
+const readConsole = (): Promise<string> => readFile(serialLog(rack.spec, blank.name), 'utf8')
+
+const isUnitActive = async (): Promise<boolean> =>
+  (await statusOf(rack, 'n1')).units.some(
+    ({ machine, active }) => machine === id && active === 'active',
+  )
+
+/** Prints the reason whenever the upgrade waits. Resolves with the final state of the upgrade. */
+function followUpgrade(): Promise<string> {
+  let lastReason = ''
+  return until(rack.clock, { what: 'the upgrade ends', ...wait }, async () => {
+    const { stdout } = await rack.exec('n1', [jangadaPath, 'upgrade', 'status', '--json'])
+    const { state = 'running', reason = '' } = (JSON.parse(stdout) as UpgradeResponse).upgrade ?? {}
+    if (reason !== lastReason && reason !== '') say(reason)
+    lastReason = reason
+    return state === 'running' ? undefined : state
+  })
+}
+
+await rack.blankUp(blank.name)
+const secondImage = path.join(rack.spec.stateDir, 'second.tar.zst')
+const secondRoot = await deriveImage(image, secondImage)
+
+await t.test('a blank machine joins, and runs a unit that cannot move', async (t) => {
+  const file = path.join(rack.spec.stateDir, 'pinned.service')
+  const run = `/usr/bin/docker run --init ${await serveRegistry(rack, 'n1')} sleep 1000000`
+  await writeFile(file, `[Service]\nExecStart=${run}\nRestart=always\n[X-Fleet]\nMachineID=${id}\n`)
+  await until(rack.clock, { what: 'the machine asks for admission', ...wait }, async () => {
+    const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
+    return (JSON.parse(response) as { machines: readonly PendingMachine[] }).machines[0]
+  })
+  await jangada(rack, 'n1', 'admit', id)
+  await retryJangada(rack, 'n1', 'start', '--no-block', file)
+  await until(
+    rack.clock,
+    { what: 'the unit runs', ...wait },
+    async () => (await isUnitActive()) || undefined,
+  )
+  say('the unit runs')
+  t.match(await readMachine(), {
+    rootImage: rootImageOf(manifest),
+    roleCeiling: 'worker',
+    durable: options.disk,
+  })
+})
+
+await t.test('the machine is drained, and reboots with the new image', async (t) => {
+  const plan = await jangada(rack, 'n1', 'upgrade', secondImage)
+  t.match(plan, /drain, reboot; cannot move: pinned\.service\n1 machine would reboot/)
+  say('the upgrade begins')
+  await jangada(rack, 'n1', 'upgrade', secondImage, '--yes', '--no-block', '--interval', '0s')
+  t.equal(await followUpgrade(), 'done')
+  say('the upgrade is complete')
+  t.match(await readMachine(), { rootImage: secondRoot, drain: undefined })
+  t.match(await jangada(rack, 'n1', 'image', 'ls'), /\njangada +second .*\njangada\.previous /)
+  if (options.disk) t.match(await readConsole(), /starting slot b of this machine's disk/)
+})
+
+await t.test('the machine goes back to the earlier image', async (t) => {
+  await jangada(rack, 'n1', 'upgrade', 'back', '--no-block')
+  t.equal(await followUpgrade(), 'done')
+  say('the machine runs the earlier image')
+  t.match(await readMachine(), { rootImage: rootImageOf(manifest), drain: undefined })
+  await until(
+    rack.clock,
+    { what: 'the unit runs', ...wait },
+    async () => (await isUnitActive()) || undefined,
+  )
+})

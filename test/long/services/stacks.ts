@@ -1,0 +1,14 @@
+/** `npm run test:long -- stacks [SEEDS [FIRST]]` runs the simulated updates of `test/sim/helpers/stack-story.ts` with many seeds. */
+import { describeError } from '../../../src/base/errors.ts'
+import { runStory } from '../../sim/helpers/stack-story.ts'
+
+const [count = 100, first = 1] = process.argv.slice(2).map(Number)
+let failures = 0
+for (let seed = first; seed < first + count; seed += 1) {
+  await runStory(seed).catch((error: unknown) => {
+    failures += 1
+    process.stdout.write(`seed ${seed}: ${describeError(error)}\n`)
+  })
+}
+process.stdout.write(`${count - failures} seeds passed, ${failures} failed\n`)
+process.exitCode = failures === 0 ? 0 : 1

@@ -1,0 +1,78 @@
+/**
+ * Runs a job over many rows in simulated time, while machines and leaders come and go. Every row must get exactly one
+ * result.
+ *
+ *     npm run test:long -- jobs-simulated nodes [--machines 50] [--rows 10000] [--seed N]
+ *     npm run test:long -- jobs-simulated controller [--machines 2000] [--rows 1000000] [--seed N]
+ *
+ * `nodes` runs whole nodes, with all invariants. `controller` runs only the leader's job controller and the store.
+ */
+import { parseArgs } from 'node:util'
+import { assert } from '../../../src/base/assert.ts'
+import { usedBytes } from '../../../src/core/store/quota.ts'
+import { verifyAndCountResults, Farm } from '../../node/jobs/farm.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { clusterInvariants } from '../../sim/invariants/all.ts'
+import { runJobWithFaults } from '../../sim/helpers/job-story.ts'
+
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    machines: { type: 'string' },
+    rows: { type: 'string' },
+    seed: { type: 'string', default: '1' },
+  },
+})
+const seed = Number(values.seed)
+const say = (line: string): void => void process.stdout.write(`${line}\n`)
+
+async function withWholeNodes(machines: number, rows: number): Promise<void> {
+  const memberSizes = { entriesBetweenSnapshots: 10_000, segmentBytes: 2 ** 22 }
+  const shape = { machines, voters: 5, workers: Math.floor(machines / 2), memberSizes } as const
+  const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
+  assert(await cluster.start(), 'the cluster starts')
+  for (const machine of cluster.machines) void machine.process?.blobs.run()
+  const options = { rows, parallel: 4 * machines, seed, say }
+  const { status, tookMs, starts, faults } = await runJobWithFaults(cluster, options)
+  assert(status.state === 'succeeded', 'the job has succeeded')
+  say(
+    `${rows} rows have one result each after ${Math.round(tookMs / 1000)} simulated seconds: ${faults} faults, ` +
+      `${starts} containers, ${status.retries} retries, ${status.interruptions} interruptions`,
+  )
+}
+
+async function withControllerAlone(machines: number, rows: number): Promise<void> {
+  const farm = new Farm(machines, seed)
+  const { store } = farm
+  await farm.start(rows)
+  let [losses, leaders, mostBytes, compactAt] = [0, 1, 0, store.store.revision]
+  while ((await farm.finish(2000))?.state === 'running') {
+    farm.loseMachine(farm.random.pick(farm.machines), 60_000)
+    losses += 1
+    mostBytes = Math.max(mostBytes, usedBytes(store.store))
+    if (losses % 5 === 0) {
+      await store.compact(compactAt)
+      compactAt = store.store.revision
+    }
+    if (losses % 50 !== 0) continue
+    farm.changeLeader()
+    leaders += 1
+    say(`${farm.status?.done} rows are done`)
+  }
+  const { state, interruptions, resultBytes } = farm.status!
+  assert(state === 'succeeded' && (await verifyAndCountResults(farm)) === rows, 'every row is done')
+  const megabytes = (bytes: number): string => `${(bytes / 1e6).toFixed(1)} MB`
+  say(
+    `${rows} rows have one result each after ${Math.round(farm.time.nowMs / 1000)} simulated seconds: ${losses} lost ` +
+      `machines, ${leaders} leaders, ${farm.starts.length} starts, ${interruptions} interruptions\n` +
+      `at most ${farm.peakUnitCount} units and ${megabytes(mostBytes)} in the store; ${store.store.size.liveKeys} keys at ` +
+      `the end; ${megabytes(resultBytes)} of results`,
+  )
+}
+
+const { machines, rows } = values
+if (positionals[0] === 'nodes') await withWholeNodes(Number(machines ?? 50), Number(rows ?? 10_000))
+else if (positionals[0] === 'controller') {
+  await withControllerAlone(Number(machines ?? 2000), Number(rows ?? 1_000_000))
+} else throw new Error('usage: npm run test:long -- jobs-simulated nodes|controller')
+say(`seed ${seed}; ${Math.round(process.cpuUsage().user / 1e6)} s of processor time`)

@@ -1,0 +1,64 @@
+/** Commands in the container of a unit, on its machine. */
+import t from 'tap'
+import type { ExecProcess } from '../../../../src/ports/engine/containers.ts'
+import { AgentFixture, sleeping } from '../fixture.ts'
+
+t.test('commands that are still starting count towards the limit', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.place('work.service', sleeping)
+  fixture.agent.start()
+  await fixture.untilState('work.service', 'active/running')
+  const { engine } = fixture
+  const pendingResponse = Promise.withResolvers<never>()
+  let execCalls = 0
+  engine.exec = (): Promise<never> => {
+    execCalls += 1
+    return pendingResponse.promise
+  }
+  const run = async (number: number): Promise<string> => {
+    const session = String(number).padStart(32, '0')
+    const body = { unit: 'work.service', session, command: ['true'] }
+    try {
+      let last = ''
+      for await (const { kind } of fixture.agent.exec.run(body, new AbortController().signal))
+        last = kind
+      return last
+    } catch (error) {
+      return (error as { code?: string }).code ?? String(error)
+    }
+  }
+  const runs = Array.from({ length: 65 }, (_, number) => run(number))
+  t.equal(await fixture.time.runUntilSettled(runs[64] ?? run(64), 60_000), 'JGD_OVERLOADED')
+  t.equal(execCalls, 64)
+  const finishedProcess: ExecProcess = {
+    output: (async function* () {})(),
+    write: () => Promise.resolve(),
+    end: () => undefined,
+    resize: () => Promise.resolve(),
+    exitCode: () => Promise.resolve(0),
+  }
+  pendingResponse.resolve(finishedProcess as never)
+  const codes = await fixture.time.runUntilSettled(Promise.all(runs.slice(0, 64)), 60_000)
+  t.same(new Set(codes), new Set(['exit']))
+  t.equal(
+    await fixture.time.runUntilSettled(run(65), 60_000),
+    'exit',
+    'the limit allows commands again',
+  )
+})
+
+/**
+ * After a unit file was replaced, the old container runs until the new one can start, for example until the
+ * new image can be pulled. The old container may be privileged, but the permissions of a token are checked against
+ * the new file. So the request names the hash of that file, and the agent compares it with the container's.
+ */
+t.test('a command does not run in the container of an earlier unit file', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.place('work.service', sleeping)
+  fixture.agent.start()
+  await fixture.untilState('work.service', 'active/running')
+  const session = '0'.repeat(32)
+  const body = { unit: 'work.service', hash: 'another', session, command: ['true'] }
+  const first = fixture.agent.exec.run(body, new AbortController().signal).next()
+  await t.rejects(fixture.time.runUntilSettled(first, 60_000), { code: 'JGD_CONFLICT' })
+})

@@ -1,0 +1,87 @@
+import t from 'tap'
+import { SeededRandom } from '../../../../src/base/random.ts'
+import type { ContainerUnitSpec } from '../../../../src/core/units/types.ts'
+import { UnitBlobs } from '../../../../src/node/agent/resources/blobs.ts'
+import type { ContainerFacts } from '../../../../src/ports/engine/containers.ts'
+import { settlePromises, SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
+import { noBlobs } from '../../../sim/ports/engine/networks.ts'
+import { silentLog } from '../../api/fixture.ts'
+
+const mountOf = (digest: string) => [{ digest, target: '/data', isReadOnly: true }]
+const { signal } = new AbortController()
+
+function setUp(...unpacked: string[]) {
+  const random = new SeededRandom(1)
+  const time = new SimulatedTime(random)
+  const machine = {
+    unpacked: new Set(unpacked),
+    specs: undefined as ContainerUnitSpec[] | undefined,
+    containers: undefined as ContainerFacts[] | undefined,
+    download: async (): Promise<void> => undefined,
+  }
+  const blobs = new UnitBlobs({
+    blobs: {
+      ...noBlobs,
+      read: (_, use) => machine.download().then(() => use(undefined as never)),
+      directories: {
+        list: async () => [...machine.unpacked],
+        pathOf: (digest) => `/files/${digest}`,
+        unpack: async (digest) => void machine.unpacked.add(digest),
+        removeUnchanged: async (digest) => digest !== 'written' && machine.unpacked.delete(digest),
+      },
+    },
+    specs: () => machine.specs,
+    listedContainers: () => machine.containers,
+    clock: new SimulatedClock(time, random),
+    log: silentLog,
+    signal,
+  })
+  return { blobs, machine, time }
+}
+
+t.test('a starting unit reports that it waits for its files, and then mounts them', async (t) => {
+  const { blobs, machine, time } = setUp()
+  machine.download = () => Promise.reject(new Error('no member answers'))
+  const reports: string[] = []
+  const adding = blobs.addToContainer(
+    { Image: 'a' },
+    mountOf('a'),
+    (text) => reports.push(text),
+    signal,
+  )
+  await time.runFor(500)
+  t.match(reports, [/waits for its files: .*no member answers/])
+  machine.download = async () => undefined
+  t.same((await time.runUntilSettled(adding, 5000)).HostConfig?.Mounts, [
+    { Type: 'bind', Source: '/files/a', Target: '/data', ReadOnly: true },
+  ])
+})
+
+t.test('downloads run one at a time, and delay no unit whose files are present', async (t) => {
+  const { blobs, machine } = setUp('present')
+  let downloadCount = 0
+  machine.download = () => new Promise(() => (downloadCount += 1))
+  const ready: string[] = []
+  for (const digest of ['slow', 'slow', 'next', 'present']) {
+    void blobs.unpack(mountOf(digest)).then(() => ready.push(digest))
+  }
+  await settlePromises()
+  t.same([ready, downloadCount], [['present'], 1])
+})
+
+t.test('files are removed only when no unit and no container needs them', async (t) => {
+  const { blobs, machine } = setUp('placed', 'mounted', 'written', 'unused')
+  const specs = [{ blobs: ['placed'] } as unknown as ContainerUnitSpec]
+  machine.specs = specs
+  t.notOk(await blobs.removeUnused(), 'the engine does not answer')
+  machine.specs = undefined
+  machine.containers = [{ hostPaths: ['/files/mounted'] } as unknown as ContainerFacts]
+  t.notOk(await blobs.removeUnused(), 'the units are not known')
+  t.equal(machine.unpacked.size, 4)
+  machine.specs = specs
+  t.notOk(await blobs.removeUnused())
+  t.same([...machine.unpacked], ['placed', 'mounted', 'written'])
+  machine.containers = []
+  t.ok(await blobs.removeUnused())
+  t.same([...machine.unpacked], ['placed', 'written'])
+})

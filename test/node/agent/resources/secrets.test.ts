@@ -1,0 +1,163 @@
+/** How an agent gives containers their secrets, with and without contact to the voters. */
+import t from 'tap'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import { unknownSecretError } from '../../../../src/core/trust/secret-access.ts'
+import { AgentFixture } from '../fixture.ts'
+
+const unit = 'db.service'
+const run = (flags: string, program = 'sleep 100000'): string =>
+  `ExecStart=/usr/bin/docker run --init ${flags} busybox:jangada ${program}`
+
+/** An agent in a cluster that has these secrets. The test may change `secrets` later. */
+function withSecrets(secrets: Map<string, string>): AgentFixture {
+  const fixture = new AgentFixture()
+  fixture.openSecret = async ({ name }) => {
+    const value = secrets.get(name)
+    if (value === undefined) throw unknownSecretError(name)
+    return utf8(value)
+  }
+  fixture.agent.start()
+  return fixture
+}
+
+const neverAnswers = (): Promise<never> => new Promise(() => undefined)
+
+/** The secret files and the variables of the unit's container. */
+function secretsAndVariables(
+  fixture: AgentFixture,
+  name = unit,
+): Readonly<Record<string, string | undefined>> {
+  const spec = fixture.engine.specOf(fixture.state(name)?.containerId ?? '')
+  const files = (spec?.HostConfig?.Mounts ?? []).map(({ Source = '', Target }) => {
+    return [Target, fixture.secretFiles.contentAt(Source)]
+  })
+  const variables = (spec?.Env ?? []).map((line) => line.split('='))
+  return Object.fromEntries([...files, ...variables])
+}
+
+t.test('a container gets its secrets as files, and as variables only on request', async (t) => {
+  const fixture = withSecrets(new Map([['password', 'hunter2']]))
+  fixture.place(unit, [
+    run('--secret password --secret password,type=env,target=PGPASSWORD -e PGPASSWORD=old'),
+  ])
+  await fixture.untilState(unit, 'active/running')
+  t.match(secretsAndVariables(fixture), {
+    '/run/secrets/password': 'hunter2',
+    PGPASSWORD: 'hunter2',
+  })
+  const spec = fixture.engine.specOf(fixture.state(unit)?.containerId ?? '')
+  t.same(
+    spec?.Env?.filter((line) => line.startsWith('PGPASSWORD')),
+    ['PGPASSWORD=hunter2'],
+    'the variable occurs once',
+  )
+  t.match(spec?.HostConfig?.Mounts, [{ Type: 'bind', ReadOnly: true }])
+})
+
+t.test('a unit waits for a secret that does not exist, and says how to create it', async (t) => {
+  const secrets = new Map<string, string>()
+  const fixture = withSecrets(secrets)
+  fixture.place(unit, [run('--secret password')])
+  await fixture.until('it waits', () => /waits/.test(fixture.state(unit)?.message ?? ''))
+  t.match(fixture.state(unit), {
+    active: 'activating',
+    message:
+      'waits for its secrets: the secret password does not exist. Next: jangada secret set password',
+  })
+  await fixture.time.runFor(300_000)
+  t.match(fixture.state(unit), { active: 'activating', restarts: 0 }, 'waiting is not a failure')
+  secrets.set('password', 'hunter2')
+  await fixture.untilState(unit, 'active/running')
+  t.match(secretsAndVariables(fixture), { '/run/secrets/password': 'hunter2' })
+})
+
+t.test('a running container keeps its secret until the unit starts again', async (t) => {
+  const secrets = new Map([['password', 'first']])
+  const fixture = withSecrets(secrets)
+  fixture.place(unit, [run('--secret password'), 'Restart=always'])
+  await fixture.untilState(unit, 'active/running')
+  const id = fixture.state(unit)?.containerId ?? ''
+  secrets.set('password', 'second')
+  await fixture.time.runFor(60_000)
+  t.equal(fixture.state(unit)?.containerId, id)
+  t.match(secretsAndVariables(fixture), { '/run/secrets/password': 'first' })
+  fixture.engine.killContainer(id)
+  await fixture.until('it runs again', () => {
+    return fixture.stateText(unit) === 'active/running' && fixture.state(unit)?.containerId !== id
+  })
+  t.match(secretsAndVariables(fixture), { '/run/secrets/password': 'second' })
+})
+
+t.test('a partitioned machine restarts a container with the last known secret', async (t) => {
+  const fixture = withSecrets(new Map([['password', 'hunter2']]))
+  fixture.place(unit, [run('--secret password'), 'Restart=always'])
+  await fixture.untilState(unit, 'active/running')
+  // A restarted agent must know the secret too, although it never opened it.
+  await fixture.restartAgent()
+  await fixture.untilState(unit, 'active/running')
+  fixture.openSecret = neverAnswers
+  const id = fixture.state(unit)?.containerId ?? ''
+  fixture.engine.killContainer(id)
+  await fixture.until('it runs again', () => {
+    return fixture.stateText(unit) === 'active/running' && fixture.state(unit)?.containerId !== id
+  })
+  t.match(secretsAndVariables(fixture), { '/run/secrets/password': 'hunter2' })
+})
+
+t.test('a secret that was removed is not used again, even by a partitioned machine', async (t) => {
+  const secrets = new Map([['password', 'hunter2']])
+  const fixture = withSecrets(secrets)
+  fixture.place(unit, [run('--secret password'), 'Restart=always'])
+  await fixture.untilState(unit, 'active/running')
+  secrets.clear()
+  await fixture.time.runFor(60_000)
+  t.equal(fixture.stateText(unit), 'active/running', 'a running container is not stopped')
+  fixture.engine.killContainer(fixture.state(unit)?.containerId ?? '')
+  await fixture.until('it waits', () => /does not exist/.test(fixture.state(unit)?.message ?? ''))
+  fixture.openSecret = () => Promise.reject(new JangadaError('JGD_NO_QUORUM', 'no leader'))
+  await fixture.time.runFor(60_000)
+  t.match(fixture.state(unit), { active: 'activating', message: /no leader/ })
+})
+
+t.test('a new unit file with a missing secret does not stop the running container', async (t) => {
+  const secrets = new Map<string, string>()
+  const fixture = withSecrets(secrets)
+  fixture.place(unit, [run('')])
+  await fixture.untilState(unit, 'active/running')
+  const { containerId } = fixture.state(unit) ?? {}
+  fixture.place(unit, [run('--secret password')], { hash: 'hash-2' })
+  await fixture.time.runFor(60_000)
+  t.match(fixture.state(unit), {
+    containerId,
+    message:
+      'its old container keeps running until the new one can start: the secret password does not exist. Next: jangada secret set password',
+  })
+  t.equal(fixture.engine.running.length, 1)
+  secrets.set('password', 'hunter2')
+  await fixture.until('it is replaced', () => {
+    return fixture.stateText(unit) === 'active/running' && fixture.state(unit)?.hash === 'hash-2'
+  })
+  t.match(secretsAndVariables(fixture), { '/run/secrets/password': 'hunter2' })
+})
+
+t.test('the secrets of a unit are removed from the machine with its container', async (t) => {
+  const fixture = withSecrets(new Map([['password', 'hunter2']]))
+  fixture.place(unit, [run('--secret password')])
+  await fixture.untilState(unit, 'active/running')
+  t.same(await fixture.secretFiles.units(), [unit])
+  fixture.unplace(unit)
+  await fixture.until('the container is gone', () => fixture.engine.all.length === 0)
+  await fixture.time.runFor(20_000)
+  t.same(await fixture.secretFiles.units(), [])
+})
+
+t.test('a secret in the output of a failed container is not reported', async (t) => {
+  const fixture = withSecrets(new Map([['password', 'hunter2\n']]))
+  fixture.place(unit, [run('--secret password', "sh -c 'echo login with hunter2 failed; exit 3'")])
+  await fixture.until('the output is reported', () =>
+    /login/.test(fixture.state(unit)?.message ?? ''),
+  )
+  t.equal(fixture.state(unit)?.message, 'exit code 3: "login with … failed"')
+  t.notMatch(JSON.stringify([fixture.heartbeats, await fixture.events()]), /hunter2/)
+})

@@ -1,0 +1,312 @@
+/** The heartbeats of a machine, which also report the states of its units. */
+import t from 'tap'
+import { assertPresent } from '../../../../src/base/assert.ts'
+import { machineId } from '../../../../src/base/ids.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import * as keyspace from '../../../../src/core/records/keyspace.ts'
+import { chooseTargets } from '../../../../src/node/agent/status/heartbeat.ts'
+import { runningState } from '../../../support/unit-state.ts'
+import { AgentFixture, ownId, sleeping } from '../fixture.ts'
+
+const ids = [1, 2, 3, 4, 5].map((digit) => machineId(String(digit).repeat(32)))
+const targets = ids.map((machine) => ({ machine }))
+
+t.test('each heartbeat goes to two voters, at least one of them on another machine', async (t) => {
+  const avoidsNone = (): boolean => false
+  for (const id of ids) {
+    const chosen = chooseTargets(targets, id, avoidsNone)
+    t.equal(chosen.length, 2)
+    t.equal(chosen[0]?.machine, id, 'the voter on its own machine')
+    t.not(chosen[1]?.machine, id)
+    t.same(
+      chooseTargets(targets.toReversed(), id, avoidsNone),
+      chosen,
+      'whatever the order of the voters',
+    )
+  }
+  const withDuplicate = [...targets, { machine: ids[0]! }]
+  t.same(
+    chooseTargets(withDuplicate, ids[0]!, avoidsNone),
+    chooseTargets(targets, ids[0]!, avoidsNone),
+  )
+  const worker = machineId('9'.repeat(32))
+  const [first, second] = chooseTargets(targets, worker, avoidsNone)
+  const withoutFirst = chooseTargets(targets, worker, (id) => id === first?.machine)
+  t.equal(withoutFirst[0]?.machine, second?.machine, 'a voter that does not answer is skipped')
+  t.equal(
+    chooseTargets(targets.slice(0, 2), worker, () => true).length,
+    2,
+    'voters that do not answer are still chosen if there are no others',
+  )
+  t.same(chooseTargets([], worker, avoidsNone), [])
+})
+
+t.test('the first heartbeat does not wait for the engine or the store', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.engine.crash()
+  fixture.store.isReachable = false
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  t.equal(fixture.heartbeats[0]?.atMs, 0)
+  t.match(fixture.heartbeats[0]?.heartbeat, { bootId: 'boot-1', memberId: 1, silentForMs: 0 })
+  t.equal(fixture.heartbeats.length, 2 * 4 + 2, 'every 250 ms, to two voters')
+})
+
+t.test('an agent sends its heartbeats to another voter if one does not answer', async (t) => {
+  const fixture = new AgentFixture()
+  const silent = new Set<string>()
+  fixture.respond = (to) =>
+    silent.has(to)
+      ? Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no response'))
+      : Promise.resolve({ term: 1, verdict: 'ok' })
+  fixture.agent.start()
+  await fixture.time.runFor(300)
+  const usualVoter = fixture.heartbeats.at(-1)?.to as string
+  silent.add(usualVoter)
+  await fixture.time.runFor(600)
+  const last = fixture.heartbeats.slice(-2).map(({ to }) => to)
+  t.notOk(last.includes(usualVoter as never))
+  t.ok(last.includes(ownId))
+})
+
+t.test('unit states are reported until they are acknowledged', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.respond = () => Promise.reject(new JangadaError('JGD_NOT_LEADER', 'there is no leader'))
+  fixture.place('web.service', sleeping)
+  fixture.agent.start()
+  await fixture.untilState('web.service', 'active/running')
+  await fixture.time.runFor(1_000)
+  const [report] = fixture.heartbeats.at(-1)?.heartbeat.reports ?? []
+  t.match(report, { kind: 'state', state: { unit: 'web.service', active: 'active' } })
+  let term = 1
+  fixture.respond = () => Promise.resolve({ term, verdict: 'ok' })
+  await fixture.time.runFor(600)
+  t.same(fixture.heartbeats.at(-1)?.heartbeat.reports, [])
+
+  term = 2
+  const countBeforeNewLeader = fixture.heartbeats.length
+  await fixture.time.runFor(1_000)
+  const sent = fixture.heartbeats
+    .slice(countBeforeNewLeader)
+    .filter(({ heartbeat }) => heartbeat.reports.length > 0)
+  t.ok(sent.length > 0, 'a new leader gets all states')
+  t.same(fixture.heartbeats.at(-1)?.heartbeat.reports, [])
+
+  const countAfterReports = fixture.heartbeats.length
+  await fixture.time.runFor(11_000)
+  const repeated = fixture.heartbeats
+    .slice(countAfterReports)
+    .filter(({ heartbeat }) => heartbeat.reports.length > 0)
+  t.ok(repeated.length > 0 && repeated.length <= 4, 'all states are repeated every ten seconds')
+})
+
+t.test('an agent sends no heartbeat after it has announced its stop', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  // The voters answer slowly, and more heartbeats would be due meanwhile.
+  fixture.respond = () => new Promise(() => undefined)
+  const stopped = fixture.agent.stop({ silentForMs: 15_000 })
+  const before = fixture.heartbeats.length
+  await fixture.time.runUntilSettled(stopped, 5_000)
+  await fixture.time.runFor(2_000)
+  const lastSilences = fixture.heartbeats
+    .slice(before - 2)
+    .map(({ heartbeat }) => heartbeat.silentForMs)
+  t.same(
+    lastSilences,
+    [15_000, 15_000],
+    'the announcement goes to two voters, and no later heartbeat revokes it',
+  )
+})
+
+t.test(
+  'when its machine shuts down, an agent announces its stop but no planned silence',
+  async (t) => {
+    const fixture = new AgentFixture()
+    fixture.agent.start()
+    await fixture.time.runFor(1_000)
+    await fixture.time.runUntilSettled(fixture.agent.stop(), 5_000)
+    t.match(fixture.heartbeats.at(-1)?.heartbeat, { silentForMs: 0, agentStops: true })
+  },
+)
+
+t.test(
+  'the announcement of a stop also goes to voters with many unanswered heartbeats',
+  async (t) => {
+    const fixture = new AgentFixture()
+    fixture.respond = () => new Promise(() => undefined)
+    fixture.agent.start()
+    await fixture.time.runFor(5_000)
+    const before = fixture.heartbeats.length
+    await fixture.time.runFor(2_000)
+    t.equal(
+      fixture.heartbeats.length,
+      before,
+      'each voter has four unanswered heartbeats, and gets no more',
+    )
+    await fixture.time.runUntilSettled(fixture.agent.stop({ silentForMs: 15_000 }), 5_000)
+    const lastHeartbeats = fixture.heartbeats.slice(before)
+    t.same(
+      lastHeartbeats.map(({ to, heartbeat }) => [to, heartbeat.silentForMs]),
+      fixture.voters.filter((voter) => voter !== ownId).map((voter) => [voter, 15_000]),
+    )
+  },
+)
+
+t.test('the announcement of a stop is repeated after a broken connection', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  let failuresLeft = 2
+  fixture.respond = () => {
+    failuresLeft -= 1
+    return failuresLeft < 0
+      ? Promise.resolve({ term: 5, verdict: 'ok' })
+      : Promise.reject(new Error('the connection broke'))
+  }
+  const before = fixture.heartbeats.length
+  await fixture.time.runUntilSettled(fixture.agent.stop({ silentForMs: 15_000 }), 1_000)
+  const sent = fixture.heartbeats.slice(before).map(({ to }) => to)
+  // One heartbeat to each voter, and a second one to the two whose first heartbeat failed.
+  t.equal(sent.length, new Set(sent).size + 2)
+})
+
+t.test('a member that does not answer does not delay the announcement to the others', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  const [silent, broken] = fixture.voters.filter((voter) => voter !== ownId)
+  let attempts = 0
+  fixture.respond = (to) => {
+    if (to === silent) return new Promise(() => undefined)
+    if (to !== broken) return Promise.resolve({ term: 5, verdict: 'ok' })
+    attempts += 1
+    return attempts === 1
+      ? Promise.reject(new Error('the connection broke'))
+      : Promise.resolve({ term: 5, verdict: 'ok' })
+  }
+  await fixture.time.runUntilSettled(fixture.agent.stop({ silentForMs: 15_000 }), 1_000)
+  t.equal(attempts, 2)
+})
+
+t.test('with a longer announcement timeout, the agent waits for slow members', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  fixture.respond = async () => {
+    await new Promise<void>((resolve) => void fixture.time.after(500, resolve))
+    return { term: 5, verdict: 'ok' }
+  }
+  const sinceMs = fixture.time.nowMs
+  const stopping = fixture.agent.stop({ silentForMs: 15_000, announceTimeoutMs: 700 })
+  await fixture.time.runUntilSettled(stopping, 1_000)
+  t.equal(fixture.time.nowMs - sinceMs, 500)
+})
+
+t.test(
+  'a changed unit state is sent immediately, not with the next regular heartbeat',
+  async (t) => {
+    const fixture = new AgentFixture()
+    fixture.agent.start()
+    await fixture.time.runFor(1_000)
+    fixture.place('web.service', sleeping)
+    await fixture.untilState('web.service', 'active/running')
+    const sinceMs = fixture.time.nowMs
+    await fixture.until('it is reported', () =>
+      fixture.heartbeats.some(
+        ({ heartbeat, atMs }) => atMs >= sinceMs && heartbeat.reports.length > 0,
+      ),
+    )
+    // The agent waits 20 ms for more changes, to send them together.
+    t.ok(fixture.time.nowMs - sinceMs <= 21)
+  },
+)
+
+t.test('responses from a deposed leader are ignored', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.respond = () => Promise.resolve({ term: 5, verdict: 'ok' })
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  const acknowledged = fixture.agent.lastAckedSentAtMs
+  t.ok(acknowledged !== undefined && acknowledged > 0)
+  fixture.respond = () => Promise.resolve({ term: 4, verdict: 'ok' })
+  await fixture.time.runFor(5_000)
+  t.ok((fixture.agent.lastAckedSentAtMs ?? Infinity) <= (acknowledged ?? 0) + 250)
+})
+
+t.test('a machine registers when it starts, and when the leader asks', async (t) => {
+  const fixture = new AgentFixture()
+  const machine = async () => {
+    const { items } = await fixture.store.range({ key: keyspace.machines.key(ownId) }, 'local')
+    return items[0] === undefined ? undefined : keyspace.machines.read(items[0])?.value
+  }
+  const ready = async (): Promise<number> =>
+    (await fixture.events()).filter(({ kind }) => kind === 'machine.ready').length
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  const record = assertPresent(await machine(), 'the record')
+  t.match(record, {
+    id: ownId,
+    name: 'n1',
+    status: 'ready',
+    bootId: 'boot-1',
+    cpus: 2,
+    memoryBytes: 2 ** 31,
+    liveRestore: true,
+    roleCeiling: 'worker',
+    metadata: { disk: 'ssd' },
+  })
+  t.equal(await ready(), 1)
+  fixture.store.put(keyspace.machines.put({ ...record, status: 'lost' }, ownId))
+  fixture.respond = () => Promise.resolve({ term: 1, verdict: 'register' })
+  await fixture.time.runFor(1_000)
+  t.equal((await machine())?.status, 'ready')
+  t.equal(await ready(), 2)
+  await fixture.time.runFor(1_000)
+  t.equal(await ready(), 2, 'a repeated registration writes no new event')
+  await fixture.restartAgent()
+  await fixture.time.runFor(1_000)
+  t.equal(await ready(), 2, 'nor does a new agent')
+  fixture.bootId = 'boot-2'
+  await fixture.restartAgent()
+  await fixture.time.runFor(1_000)
+  t.equal(await ready(), 3, 'a rebooted machine does')
+})
+
+t.test('an engine without live-restore causes one warning', async (t) => {
+  const fixture = new AgentFixture({ liveRestore: false })
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  fixture.engine.crash()
+  await fixture.time.runFor(1_000)
+  fixture.engine.restart()
+  await fixture.time.runFor(1_000)
+  const warnings = (await fixture.events()).filter(({ severity }) => severity === 'warning')
+  t.match(warnings, [{ code: 'JGD_ENGINE_NO_LIVE_RESTORE', machine: ownId }])
+  t.equal(warnings.length, 1)
+})
+
+t.test('the last heartbeat announces a planned silence, of one minute at most', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  await fixture.time.runUntilSettled(fixture.agent.stop({ silentForMs: 90_000 }), 1_000)
+  const { length } = fixture.heartbeats
+  t.equal(fixture.heartbeats.at(-1)?.heartbeat.silentForMs, 60_000)
+  await fixture.time.runFor(5_000)
+  t.equal(fixture.heartbeats.length, length)
+})
+
+t.test('unit states left in the store by a previous agent are reported as gone', async (t) => {
+  const fixture = new AgentFixture()
+  const state = runningState('old.service', ownId)
+  fixture.store.put(keyspace.states.put(state, ownId, 'old.service'))
+  fixture.agent.start()
+  await fixture.until('it is reported', () =>
+    fixture.heartbeats.some(({ heartbeat }) =>
+      heartbeat.reports.some((report) => report.kind === 'gone' && report.unit === 'old.service'),
+    ),
+  )
+  t.same(fixture.agent.unitStates(), [])
+})

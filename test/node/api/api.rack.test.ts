@@ -1,0 +1,390 @@
+/**
+ * Calls every operation of the API document on two hosts with real engines. `api.call` rejects when a response has a
+ * status, a media type or a field that the served document does not declare. The last test fails when an operation
+ * has no successful call. The tests share the cluster and run in order.
+ */
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import t from 'tap'
+import { concat, toBase64, utf8 } from '../../../src/base/encoding/bytes.ts'
+import { encodeExec, encodeExecJson } from '../../../src/base/protocols/exec-frames.ts'
+import type { OpenApiDocument } from '../../../src/node/api/openapi/document.ts'
+import { projectFiles } from '../../../src/platform/files/project-files.ts'
+import { requestNode } from '../../../src/tools/rack/demo/view.ts'
+import { crypto } from './fixture.ts'
+import { sha256Of, smallImage } from '../assets/small-image.ts'
+import { type Call, CheckedApi, type Value } from '../../openapi/checked-api.ts'
+import { overCurl, overSocket } from '../../openapi/rack-transports.ts'
+import { startRack, waitFor } from '../../scenarios/rack-fixture.ts'
+import { unitFile } from '../../scenarios/unit-client.ts'
+
+t.setTimeout(600_000)
+
+const directory = await mkdtemp(path.join(tmpdir(), 'jangada-api-'))
+t.teardown(() => rm(directory, { recursive: true }))
+// With two machines, n1 is the only voter. So no election can interrupt a request.
+const rack = await startRack(t, { hosts: 2, cluster: {} })
+const document = JSON.parse(
+  await requestNode(rack, 'n1', 'GET', '/openapi.json'),
+) as OpenApiDocument
+const api = new CheckedApi(document, overSocket(rack, 'n1'))
+const { address } = rack.host('n1')
+const tlsOrigin = `https://${address}:7381`
+const plain = overCurl(rack, 'n2', `http://${address}:7380`)
+const tls = overCurl(rack, 'n2', tlsOrigin)
+
+/** Repeats a call until `isExpected` accepts its response. A response that differs from the document ends the wait. */
+async function callUntil(
+  id: string,
+  call: Call,
+  isExpected: (response: Value) => boolean,
+): Promise<Value> {
+  const result = await waitFor(rack, `${id}: ${isExpected.toString()}`, () =>
+    api.call(id, call).then(
+      (response) => isExpected(response) && { response },
+      (error: unknown) => ({ error }),
+    ),
+  )
+  if ('error' in result) throw result.error
+  return result.response
+}
+
+const tokenOf = async (role: string): Promise<string> =>
+  (await api.call('createToken', { body: { role } })).token
+
+const web = { path: ['web.service'] }
+const webFile = unitFile('Conflicts=db*\nPrefer=disk=ssd', {
+  flags: '--pull never --memory 32m --publish 8080:80 --health-cmd true --health-interval 1s',
+  command: `sh -c 'echo hello; trap "exit 0" TERM; sleep 600 & wait'`,
+})
+
+await t.test('units', async (t) => {
+  await callUntil('listMachines', {}, ({ machines }) => machines.length === 2)
+  await api.call('planUnits', { body: { units: [{ name: 'web.service', file: webFile }] } })
+  await api.call('submitUnit', { ...web, body: { file: webFile }, status: 201 })
+  await api.call('submitUnit', { ...web, body: { desired: 'loaded' } })
+  await api.call('setUnitState', { ...web, body: { desired: 'launched' } })
+  const nowhere = { file: unitFile('MachineMetadata=no=such'), desired: 'launched' }
+  await api.call('submitUnit', { path: ['nowhere.service'], body: nowhere })
+  await callUntil('getUnit', web, ({ states }) => states[0]?.health === 'healthy')
+  t.equal((await api.call('listUnits')).units.length, 2)
+  await api.call('listUnitFiles')
+  await api.call('explainUnit', web)
+  await api.call('explainUnit', { path: ['nowhere.service'] })
+  t.equal((await api.call('getUsage')).units.length, 1)
+  t.match(await api.call('readLogs', { query: { unit: web.path } }), [
+    { kind: 'start' },
+    { text: /hello/ },
+  ])
+  await api.call('getClusterHistory', { query: { rangeSeconds: 600 } })
+  await api.call('getMachineHistory', { path: ['n1'] })
+  await api.call('getUnitHistory', web)
+  await api.call('listMachineLoads')
+  t.match(await api.call('getMachineMetrics', { path: ['n1'] }), 'jangada_raft_term')
+  const frames = [
+    ...encodeExecJson('open', { command: ['echo', 'hi'] }),
+    ...encodeExec('end', utf8('')),
+  ]
+  t.match(await api.call('execInUnit', { ...web, body: concat(frames) }), 'hi')
+  await api.call('planRebalance')
+  await api.call('moveUnit', web)
+  await api.call('getUnit', { path: ['absent.service'], status: 404 })
+})
+
+await t.test('volumes', async (t) => {
+  const db = { path: ['store.service'] }
+  const file = unitFile('', { flags: '--pull never --volume data:/data' })
+  await api.call('submitUnit', { ...db, body: { file, desired: 'loaded' } })
+  await callUntil('listVolumes', {}, ({ volumes }) => volumes.length === 1)
+  await api.call('destroyUnit', db)
+  await callUntil('listUnits', {}, ({ units }) =>
+    units.every(({ name }: Value) => name !== 'store.service'),
+  )
+  t.equal((await api.call('forgetVolume', { path: ['data'] })).volumes.length, 1)
+})
+
+await t.test('status, for each audience', async (t) => {
+  t.ok((await api.call('getHealth', { transport: plain })).ok)
+  t.same(await api.call('getOpenApiDocument', { transport: plain }), document)
+  await api.call('getPrometheusMetrics', { transport: plain })
+  await api.call('getPublicStatus', { transport: plain })
+  await api.call('getStatus')
+  const monitor = { token: await tokenOf('monitor'), transport: tls }
+  for (const id of ['getStatus', 'listUnits', 'listEvents']) await api.call(id, monitor)
+  await api.call('changeSettings', { body: { settings: { status: 'counts' } } })
+  t.ok((await api.call('getPublicStatus', { transport: plain })).counts)
+  for (const id of ['listSettings', 'getNode', 'getVersion', 'listEvents', 'getSnapshot']) {
+    await api.call(id)
+  }
+})
+
+await t.test('keys', async (t) => {
+  const lease = await api.call('grantKvLease', { body: { ttlMs: 600_000 } })
+  const { revision } = await api.call('putKey', {
+    query: { key: 'a' },
+    body: { value: '1', lease: lease.id },
+  })
+  await api.call('putKey', { query: { key: 'b' }, body: Uint8Array.of(255) })
+  await api.call('readKeys', { query: { key: 'a' } })
+  await api.call('readKeys', { query: { prefix: '', consistency: 'local' } })
+  await api.call('compareAndSwapKey', { body: { key: 'a', expected: '2', value: '3' } })
+  const then = [
+    { op: 'put', key: 'c', value: '' },
+    { op: 'get', key: 'a' },
+    { op: 'delete', key: 'b' },
+  ]
+  await api.call('runTransaction', { body: { then } })
+  const events = await api.call('watchKeys', { query: { prefix: '', revision }, until: /delete/ })
+  t.same(new Set(events.map(({ event }: Value) => event)), new Set(['progress', 'change']))
+  await api.call('listKvLeases')
+  await api.call('renewKvLease', { path: [lease.id] })
+  await api.call('revokeKvLease', { path: [lease.id] })
+  await api.call('deleteKeys', { query: { key: 'c' } })
+  await api.call('compactHistory', { body: { revision } })
+  const { quotaBytes } = await api.call('getQuota')
+  await api.call('setQuota', { body: { quotaBytes } })
+})
+
+await t.test('projects and builds', async (t) => {
+  const dockerfile = 'FROM busybox:jangada\nRUN echo built\n'
+  const files = await projectFiles().pack({
+    kind: 'build',
+    path: directory,
+    dockerfile,
+    ignore: '*',
+  })
+  const archive = await buffer(files.archive())
+  const context = sha256Of(archive)
+  await api.call('putBlob', { path: [context], body: archive })
+  await api.call('checkBlob', { path: [context] })
+  const build = {
+    context,
+    args: {},
+    labels: {},
+    target: '',
+    baseImages: [],
+    usesCache: true,
+    pullsAlways: false,
+  }
+  t.ok((await api.call('buildImage', { body: build })).at(-1).digest)
+  t.ok((await api.call('buildImage', { body: { ...build, target: 'absent' } })).at(-1).error)
+  const shop = { path: ['shop'] }
+  await api.call('addProjectSecret', { ...shop, body: { name: 'key', value: toBase64(utf8('x')) } })
+  const services = [{ name: 'app', file: unitFile(''), replicas: 1, ports: [] }]
+  await api.call('deployProject', { ...shop, body: { services, start: ['app'], basedOn: 0 } })
+  t.equal((await api.call('listProjects')).projects[0].units.length, 1)
+  await api.call('getProjectRevision', shop)
+  await api.call('pauseProjectAutoscalers', { ...shop, body: { services: ['app'] } })
+  await api.call('deleteProject', shop)
+})
+
+await t.test('jobs', async (t) => {
+  const job = { path: ['greet'] }
+  const table = await api.call('uploadJobTable', { body: utf8('["CODE"]\n["0"]\n["1"]\n') })
+  const file = unitFile('', { command: `sh -c 'echo hi > /results/word; exit \${CODE}'` })
+  await api.call('startJob', { ...job, body: { file, table }, status: 201 })
+  await callUntil('getJob', job, (response) => response.job.state === 'failed')
+  await api.call('listJobs')
+  t.match(await api.call('readJobResults', job), [
+    { result: { status: 'done', files: { word: { text: 'hi\n' } } } },
+    { result: { status: 'failed', exitCode: 1 } },
+    { count: 2 },
+  ])
+  for (const id of ['listJobInterruptions', 'rerunJob', 'stopJob', 'removeJob']) {
+    await api.call(id, job)
+  }
+})
+
+await t.test('schedules', async () => {
+  const schedule = { path: ['yearly'] }
+  const body = { cron: '@yearly', timeZone: 'Europe/Lisbon', job: { file: unitFile('') } }
+  await api.call('putSchedule', { ...schedule, body })
+  await api.call('listSchedules')
+  for (const id of ['pauseSchedule', 'resumeSchedule', 'removeSchedule'])
+    await api.call(id, schedule)
+})
+
+await t.test("fleet's API", async (t) => {
+  const unit = { path: ['fleet.service'] }
+  const options = [
+    { section: 'Service', name: 'ExecStart', value: '/usr/bin/docker run busybox:jangada true' },
+  ]
+  await api.call('fleetSetUnit', { ...unit, body: { options } })
+  await api.call('fleetSetUnit', { ...unit, body: { desiredState: 'loaded' }, status: 204 })
+  await api.call('fleetGetUnit', unit)
+  await api.call('fleetListUnits')
+  await api.call('fleetDestroyUnit', unit)
+  await api.call('fleetGetUnit', { ...unit, status: 404 })
+  t.ok((await api.call('fleetListUnitStates')).states)
+  await api.call('fleetGetUnitState', web)
+  const [{ id }] = (await api.call('fleetListMachines')).machines
+  await api.call('fleetChangeMachineLabels', {
+    body: [{ op: 'add', path: `/${id}/metadata/a`, value: 'b' }],
+  })
+  await api.call('fleetListMachines')
+  await api.call('fleetGetDiscovery')
+})
+
+await t.test('credentials', async (t) => {
+  const permissions = { privileged: true, units: ['web*'], machines: { disk: ['ssd'] } }
+  const { id } = await api.call('createToken', { body: { role: 'deploy', ...permissions } })
+  await api.call('listTokens')
+  await api.call('revokeToken', { path: [id] })
+  const csrPem = await crypto.createCsr(await crypto.generateKey(), 'alice')
+  await api.call('addUser', { body: { name: 'alice', scope: 'deploy', csrPem, ...permissions } })
+  await api.call('listUsers')
+  await api.call('deleteUser', { path: ['alice'] })
+  await api.call('setSecret', { path: ['password'], body: { value: 'x', allowed: ['web*'] } })
+  await api.call('listSecrets')
+  await api.call('deleteSecret', { path: ['password'] })
+  const registry = { path: ['registry.example.com:5000'] }
+  await api.call('setRegistry', { ...registry, body: { username: 'u', password: 'p' } })
+  await api.call('listRegistries')
+  await api.call('deleteRegistry', registry)
+  const autoscaler = { path: ['queue@.service'] }
+  await api.call('submitUnit', { ...autoscaler, body: { file: unitFile('') } })
+  const scaling = { min: 0, max: 1, url: { address: 'http://127.0.0.1:1/', perInstance: 1 } }
+  const preview = await api.call('previewAutoscaler', { ...autoscaler, body: scaling })
+  t.equal(preview.url.note, 'ECONNREFUSED')
+  await api.call('setAutoscaler', { ...autoscaler, body: scaling })
+  await api.call('listAutoscalers')
+  await api.call('deleteAutoscaler', autoscaler)
+  const receiver = { path: ['pager'] }
+  await api.call('setReceiver', {
+    ...receiver,
+    body: { kind: 'webhook', url: 'http://127.0.0.1:1/' },
+  })
+  t.equal((await api.call('testReceiver', receiver)).failure, 'ECONNREFUSED')
+  const mail = {
+    kind: 'email',
+    url: 'smtp://127.0.0.1:1',
+    from: 'a@example.com',
+    to: ['b@example.com'],
+  }
+  await api.call('setReceiver', { ...receiver, body: mail })
+  t.equal(
+    (await api.call('testReceiver', receiver)).failure,
+    'ECONNREFUSED',
+    'the binary has the mail library',
+  )
+  for (const list of ['listReceivers', 'listAlerts']) await api.call(list)
+  await api.call('deleteReceiver', receiver)
+  await api.call('watchEvents', { query: { after: 0 }, until: /pager was removed.*\n\n/ })
+  t.ok((await api.call('readAuditLog')).entries.length > 0)
+})
+
+await t.test('each operation refuses a client without the scope that it declares', async (t) => {
+  const insufficientTokenByScope: Readonly<Record<string, string>> = {
+    read: await tokenOf('monitor'),
+    deploy: await tokenOf('read'),
+    admin: await tokenOf('deploy'),
+  }
+  for (const { operationId, security } of api.operations) {
+    const scope = security[0]?.['token']?.[0]
+    if (scope === undefined) continue
+    const token = insufficientTokenByScope[scope]
+    const credential =
+      token === undefined ? { token: 'forged', status: 401 } : { token, status: 403 }
+    await api.call(operationId, { path: ['x'], ...credential })
+  }
+  t.match(await api.call('listUnits', { transport: tls, status: 401 }), {
+    error: { code: 'JGD_UNAUTHENTICATED' },
+  })
+})
+
+await t.test('a machine joins and renews its certificate', async (t) => {
+  const [id, secret] = (await tokenOf('machine')).split('.').slice(-2)
+  const key = await crypto.generateKey()
+  const csrPem = await crypto.createCsr(key, 'n9')
+  const facts = {
+    name: 'n9',
+    uuid: '',
+    macs: ['52:54:00:00:00:99'],
+    address: rack.host('n2').address,
+  }
+  const body = { proof: { kind: 'token', id, secret }, csrPem, facts }
+  const { machineId, certificatePem } = await api.call('enrolMachine', { body, transport: tls })
+  await writeFile(
+    `/proc/${await rack.initPid('n2')}/root/run/n9.pem`,
+    `${key.privateKeyPem}\n${certificatePem}`,
+  )
+  const transport = overCurl(rack, 'n2', tlsOrigin, '--cert', '/run/n9.pem')
+  await api.call('renewMachineCertificate', { body: { csrPem, addresses: [] }, transport })
+  await api.call('listPendingMachines')
+  t.equal((await api.call('admitMachine', { path: [machineId] })).name, 'n9')
+})
+
+await t.test('network boot', async (t) => {
+  await api.call('changeSubnet', {
+    body: { subnet: '10.99.0.0/24', settings: { router: '10.99.0.1' } },
+  })
+  t.equal((await api.call('listSubnets')).subnets.length, 1)
+  const card = { path: ['52:54:00:00:00:98'] }
+  await api.call('reserveDhcpLease', { ...card, body: { address: '10.99.0.7' } })
+  await api.call('listDhcpLeases')
+  await api.call('freeDhcpLease', card)
+  await api.call('changeProfile', { body: { name: 'rack', settings: { 'match-mac': '52:54:*' } } })
+  await api.call('listProfiles')
+  await api.call('getMachineProfile', card)
+  await api.call('listBoots')
+  await api.call('powerOnMachine', { path: ['n2'] })
+})
+
+await t.test('system images and their upgrades', async (t) => {
+  const upload = async (root: string): Promise<Call> => {
+    const contents = { vmlinuz: utf8('k'), 'initrd.img': utf8('i'), 'root.squashfs': utf8(root) }
+    const { file, sha256 } = await smallImage(directory, contents)
+    return { query: { sha256, name: 'jangada' }, body: await readFile(file) }
+  }
+  const untilDone = () => callUntil('getUpgrade', {}, ({ upgrade }) => upgrade.state === 'done')
+  await api.call('importImage', await upload('first'))
+  await callUntil('listImages', {}, ({ images }) => images[0]?.nodes.length > 0)
+  await api.call('planImageUpgrade', { query: { name: 'jangada', root: sha256Of(utf8('next')) } })
+  await api.call('startImageUpgrade', await upload('next'))
+  await untilDone()
+  await api.call('acceptUpgrade')
+  await api.call('revertUpgrade')
+  await untilDone()
+  t.same(await api.call('deleteImage', { path: ['jangada'] }), { name: 'jangada' })
+})
+
+await t.test('an upgrade of the binary', async (t) => {
+  const body = await readFile(path.join(import.meta.dirname, '../../../dist/jangada'))
+  // The upgrade cannot end during the test, because it waits for an hour after the first machine.
+  const query = { sha256: sha256Of(body), size: body.length, interval: 3_600_000 }
+  await api.call('startUpgrade', { query, body })
+  t.equal((await api.call('pauseUpgrade')).upgrade.state, 'paused')
+  t.equal((await api.call('resumeUpgrade')).upgrade.state, 'running')
+})
+
+await t.test('members and machines', async (t) => {
+  const n2 = { path: ['n2'] }
+  await api.call('listMembers')
+  await api.call('getQuorum')
+  await api.call('changeQuorum', { body: { voters: 1 } })
+  await api.call('setRolePreference', { path: ['n1'], body: { preference: 'as-is' } })
+  await api.call('transferLeadership', { body: { machine: 'n1' } })
+  await api.call('connectToMachine', { body: { address: rack.host('n2').address } })
+  await api.call('changeMachineLabels', { ...n2, body: { metadata: { disk: 'ssd', a: null } } })
+  await api.call('drainMachine', { ...n2, body: { deadlineMs: 60_000 } })
+  await api.call('listMachines')
+  await api.call('undrainMachine', n2)
+  await api.call('getCa')
+  await api.call('rotateCa')
+  await api.call('setRolePreference', { ...n2, body: { preference: 'worker' } })
+  await waitFor(
+    rack,
+    'n2 is not a member',
+    async () => (await api.call('listMembers')).members.length === 1,
+  )
+  await api.call('pauseUpgrade')
+  await api.call('powerOffMachine', { ...n2, body: {} })
+  t.equal((await api.call('removeMachine', { ...n2, body: { force: true } })).status, 'left')
+})
+
+await t.test('every operation has answered with success', async (t) => {
+  t.same(api.operationsWithoutSuccess, [], 'each operation needs a call in this file')
+  t.comment(`${api.operations.length} operations`)
+})

@@ -1,0 +1,241 @@
+/**
+ * Machines that still send heartbeats but have a problem: a hanging engine, no free inodes or memory, a clock that
+ * is a year ahead. Simulated clusters.
+ */
+import t from 'tap'
+import { readLabels } from '../../../../src/core/reconcile/labels.ts'
+import { startCluster, eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
+import type { SimulatedMachine } from '../../../sim/machine.ts'
+import {
+  requestFrom,
+  nonLeaders,
+  machinesRunning,
+  runningContainers,
+  waitUntilEachHasOneCopy,
+  startUnit,
+  unitFile,
+  explainPlacement,
+} from '../../../sim/helpers/unit-helpers.ts'
+import type { SimulatedCluster } from '../../../sim/cluster.ts'
+
+t.setTimeout(240_000)
+
+const plainUnit = unitFile('')
+const yearMs = 365 * 86_400_000
+/** The longest time until a condition is set or cleared for the first time. */
+const conditionMsMax = 240_000
+
+/** `alone.service` is the only unit here with `Fencing=stop`. */
+const usesFencing = (labels: Readonly<Record<string, string>>): boolean =>
+  readLabels(labels)?.unit === 'alone.service'
+
+const conditionsOf = (cluster: SimulatedCluster, machine: SimulatedMachine): string[] => {
+  const record = cluster.records.machines.values.find(({ id }) => id === machine.id)
+  return (record?.conditions ?? []).map(({ type, status }) => `${type}=${status}`)
+}
+
+async function waitForConditions(
+  cluster: SimulatedCluster,
+  machine: SimulatedMachine,
+  expected: readonly string[],
+): Promise<boolean> {
+  const hasConditions = (): boolean => conditionsOf(cluster, machine).join() === expected.join()
+  return cluster.runUntil(hasConditions, conditionMsMax)
+}
+
+t.test(
+  'while an engine hangs, its units keep running, and new units start elsewhere',
+  async (t) => {
+    const cluster = await startCluster(3)
+    const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
+    for (const name of names) await startUnit(cluster, name, plainUnit)
+    await startUnit(cluster, 'alone.service', unitFile('Fencing=stop'))
+    await waitUntilEachHasOneCopy(cluster, ...names, 'alone.service')
+    // Units that have just started might not have been reported yet.
+    await cluster.runFor(5000)
+    const [machine] = nonLeaders(cluster)
+    const before = runningContainers(cluster.machines)
+    machine!.engine.hang()
+    // The condition is not known yet, so some of these units are placed on the machine.
+    const earlyUnits = [1, 2, 3].map((number) => `early-${number}.service`)
+    for (const name of earlyUnits) await startUnit(cluster, name, plainUnit)
+    t.ok(await waitForConditions(cluster, machine!, ['EngineReady=false']))
+    await waitUntilEachHasOneCopy(cluster, ...earlyUnits)
+    const lateUnits = [1, 2, 3].map((number) => `late-${number}.service`)
+    for (const name of lateUnits) await startUnit(cluster, name, plainUnit)
+    await waitUntilEachHasOneCopy(cluster, ...lateUnits)
+    const placed = [...earlyUnits, ...lateUnits].flatMap((name) => machinesRunning(cluster, name))
+    t.notOk(placed.includes(machine!.name))
+    const { machines } = await explainPlacement(cluster, 'late-1.service')
+    const row = machines.find(({ name }) => name === machine!.name)
+    t.match(row?.reason, /container engine of the machine does not answer/)
+    await cluster.runFor(120_000)
+    const after = runningContainers(cluster.machines)
+    t.same(
+      before.filter((each) => !after.includes(each)),
+      [],
+      'no running container was stopped',
+    )
+    t.match(
+      (await eventMessages(cluster, 'machine.condition')).join('\n'),
+      /systemctl restart docker/,
+    )
+
+    const killed = machine!.engine.running.find(({ labels }) => !usesFencing(labels))
+    machine!.engine.killContainer(killed!.id)
+    const [stoppedUnit] = names.filter((name) => machinesRunning(cluster, name).length === 0)
+    t.ok(stoppedUnit !== undefined, 'a container ends while its engine cannot report it')
+    await waitUntilEachHasOneCopy(cluster, stoppedUnit!)
+    t.notSame(machinesRunning(cluster, stoppedUnit!), [machine!.name])
+
+    machine!.engine.resume()
+    t.ok(await waitForConditions(cluster, machine!, []), 'the condition ends')
+    await startUnit(cluster, 'back.service', unitFile(`MachineID=${machine!.id}`))
+    await waitUntilEachHasOneCopy(
+      cluster,
+      'back.service',
+      ...names,
+      ...earlyUnits,
+      ...lateUnits,
+      'alone.service',
+    )
+    t.equal(
+      (await eventMessages(cluster, 'machine.condition')).length,
+      2,
+      'one event when the condition begins, and one when it ends',
+    )
+  },
+)
+
+t.test('an agent that starts while its engine hangs keeps its running units', async (t) => {
+  const cluster = await startCluster(3)
+  const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
+  for (const name of names) await startUnit(cluster, name, plainUnit)
+  await waitUntilEachHasOneCopy(cluster, ...names)
+  // Units that have just started might not have been reported yet.
+  await cluster.runFor(5000)
+  const [machine] = nonLeaders(cluster)
+  const before = runningContainers(cluster.machines)
+  machine!.engine.hang()
+  t.ok(await waitForConditions(cluster, machine!, ['EngineReady=false']))
+  machine!.crash()
+  machine!.startIfStopped()
+  await cluster.runFor(120_000)
+  t.same(runningContainers(cluster.machines), before)
+  t.same(conditionsOf(cluster, machine!), ['EngineReady=false'])
+})
+
+t.test('a machine with a read-only disk keeps its units and gets no new ones', async (t) => {
+  const cluster = await startCluster(3)
+  const [machine, ...others] = cluster.machines
+  await startUnit(cluster, 'here.service', unitFile(`MachineID=${machine!.id}`))
+  await waitUntilEachHasOneCopy(cluster, 'here.service')
+  for (const number of [1, 2, 3, 4]) {
+    const other = others[number % 2]!
+    await startUnit(cluster, `old-${number}.service`, unitFile(`MachineID=${other.id}`))
+  }
+  await waitUntilEachHasOneCopy(
+    cluster,
+    'old-1.service',
+    'old-2.service',
+    'old-3.service',
+    'old-4.service',
+  )
+  machine!.engine.imageStore.isReadOnly = true
+  // The condition is not known yet, and this machine has the fewest units.
+  await startUnit(cluster, 'early.service', plainUnit)
+  t.ok(await waitForConditions(cluster, machine!, ['ReadonlyFilesystem=true']))
+  const lateUnits = [1, 2].map((number) => `late-${number}.service`)
+  for (const name of lateUnits) await startUnit(cluster, name, plainUnit)
+  await waitUntilEachHasOneCopy(cluster, 'early.service', ...lateUnits)
+  for (const name of ['early.service', ...lateUnits])
+    t.notSame(machinesRunning(cluster, name), [machine!.name])
+  const { machines } = await explainPlacement(cluster, 'late-1.service')
+  const row = machines.find(({ name }) => name === machine!.name)
+  t.match(row?.reason, /disk of the container engine is read-only/)
+  t.same(machinesRunning(cluster, 'here.service'), [machine!.name], 'its own unit keeps running')
+  machine!.engine.imageStore.isReadOnly = false
+  t.ok(await waitForConditions(cluster, machine!, []))
+  await startUnit(cluster, 'back.service', plainUnit)
+  await waitUntilEachHasOneCopy(cluster, 'back.service')
+  t.same(machinesRunning(cluster, 'back.service'), [machine!.name])
+})
+
+t.test('machines without firewall rules or conntrack space get new units last', async (t) => {
+  const cluster = await startCluster(3)
+  const [withoutRules, withoutConnections, healthy] = cluster.machines
+  withoutRules!.hasEngineRules = false
+  withoutConnections!.kernelTables = [{ kind: 'connections', used: 65_536, max: 65_536 }]
+  t.ok(await waitForConditions(cluster, withoutRules!, ['NetworkUnavailable=true']))
+  t.ok(await waitForConditions(cluster, withoutConnections!, ['ConntrackPressure=true']))
+  const names = [1, 2, 3].map((number) => `job-${number}.service`)
+  for (const name of names) await startUnit(cluster, name, plainUnit)
+  await waitUntilEachHasOneCopy(cluster, ...names)
+  t.same(new Set(names.flatMap((name) => machinesRunning(cluster, name))), new Set([healthy!.name]))
+  withoutRules!.hasEngineRules = true
+  withoutConnections!.kernelTables = []
+  t.ok(await waitForConditions(cluster, withoutRules!, []))
+  t.ok(await waitForConditions(cluster, withoutConnections!, []))
+})
+
+t.test('machines out of inodes or memory get new units last, but stay eligible', async (t) => {
+  const cluster = await startCluster(3)
+  const [withoutInodes, lowMemory, healthy] = cluster.machines
+  withoutInodes!.engine.imageStore.otherInodes = 970_000
+  lowMemory!.memory = { ...lowMemory!.memory, availableBytes: 2 ** 20 }
+  t.ok(await waitForConditions(cluster, withoutInodes!, ['InodePressure=true']))
+  t.ok(await waitForConditions(cluster, lowMemory!, ['MemoryPressure=true']))
+  const names = [1, 2, 3, 4].map((number) => `job-${number}.service`)
+  for (const name of names) await startUnit(cluster, name, plainUnit)
+  await waitUntilEachHasOneCopy(cluster, ...names)
+  t.same(new Set(names.flatMap((name) => machinesRunning(cluster, name))), new Set([healthy!.name]))
+  await startUnit(cluster, 'there.service', unitFile(`MachineID=${withoutInodes!.id}`))
+  await waitUntilEachHasOneCopy(cluster, 'there.service')
+  t.match(
+    (await eventMessages(cluster, 'machine.condition')).join('\n'),
+    /inodes at \/var\/lib\/docker/,
+  )
+  withoutInodes!.engine.imageStore.otherInodes = 0
+  lowMemory!.memory = { ...lowMemory!.memory, availableBytes: 2 ** 31 }
+  t.ok(await waitForConditions(cluster, withoutInodes!, []))
+  t.ok(await waitForConditions(cluster, lowMemory!, []))
+})
+
+t.test(
+  'a leader whose clock is a year ahead gets a condition, and no deadline passes early',
+  async (t) => {
+    const cluster = await startCluster(3)
+    const { machine } = cluster.leader!
+    const [other] = nonLeaders(cluster)
+    await startUnit(cluster, 'there.service', unitFile(`MachineID=${other!.id}`))
+    await waitUntilEachHasOneCopy(cluster, 'there.service')
+    const before = await eventMessages(cluster, 'machine.ready')
+    machine.stepWallClock(yearMs)
+    const drain = { deadlineMs: 100_000 }
+    const response = await requestFrom(
+      cluster,
+      other!,
+      'POST',
+      `/v1/machines/${other!.id}/drain`,
+      drain,
+    )
+    t.equal(response.status, 200)
+    t.ok(await waitForConditions(cluster, machine, ['ClockInSync=false']))
+    for (const each of cluster.machines)
+      if (each !== machine) t.same(conditionsOf(cluster, each), [])
+    t.match((await eventMessages(cluster, 'machine.condition')).join('\n'), /365 days ahead/)
+    t.same(
+      machinesRunning(cluster, 'there.service'),
+      [other!.name],
+      'the drain deadline has not passed',
+    )
+    t.ok(
+      await cluster.runUntil(() => machinesRunning(cluster, 'there.service').length === 0, 100_000),
+    )
+    // Old events are removed once a minute.
+    await cluster.runFor(65_000)
+    t.same((await eventMessages(cluster, 'machine.ready')).slice(0, before.length), before)
+    machine.stepWallClock(-yearMs)
+    t.ok(await waitForConditions(cluster, machine, []))
+  },
+)

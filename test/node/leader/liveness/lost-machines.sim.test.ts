@@ -1,0 +1,123 @@
+/** Machines with late heartbeats, and lost machines. The leader distinguishes them with probes. */
+import t from 'tap'
+import { startCluster, eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
+import {
+  nonLeaders,
+  machinesRunning,
+  waitUntilEachHasOneCopy,
+  startUnit,
+  unitFile,
+} from '../../../sim/helpers/unit-helpers.ts'
+
+t.setTimeout(240_000)
+
+const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
+
+/** Starts three machines with two units on each, and waits until nothing changes any more. */
+async function startSettledCluster() {
+  const cluster = await startCluster(3)
+  for (const name of names) await startUnit(cluster, name, unitFile(''))
+  await waitUntilEachHasOneCopy(cluster, ...names)
+  await cluster.runFor(5000)
+  const [target] = nonLeaders(cluster)
+  const lostEvents = async (): Promise<string> =>
+    (await eventMessages(cluster, 'machine.lost')).join('\n')
+  return { cluster, target: target!, lostEvents }
+}
+
+t.test('a machine whose agent is paused for three seconds is not declared lost', async (t) => {
+  const { cluster, target, lostEvents } = await startSettledCluster()
+  target.pause()
+  await cluster.runFor(3000)
+  target.resume()
+  await cluster.runFor(10_000)
+  t.equal(await lostEvents(), '')
+})
+
+t.test('a machine whose agent hangs is declared lost after four seconds', async (t) => {
+  const { cluster, target, lostEvents } = await startSettledCluster()
+  target.pause()
+  await cluster.runFor(3000)
+  t.equal(await lostEvents(), '')
+  await cluster.runFor(2000)
+  t.match(
+    await lostEvents(),
+    /no heartbeat for 4\d\d\d ms. Its operating system still answers.*systemctl status/,
+  )
+})
+
+t.test(
+  'a machine whose agent hangs for five seconds repeatedly is declared lost only once',
+  async (t) => {
+    const { cluster, target, lostEvents } = await startSettledCluster()
+    for (const _ of [1, 2, 3]) {
+      target.pause()
+      await cluster.runFor(5000)
+      target.resume()
+      await cluster.runFor(5000)
+    }
+    t.equal((await lostEvents()).split('\n').length, 1)
+  },
+)
+
+t.test('a machine without power is declared lost after one second', async (t) => {
+  const { cluster, target, lostEvents } = await startSettledCluster()
+  target.losePower()
+  await cluster.runFor(1200)
+  t.match(
+    await lostEvents(),
+    /no heartbeat for 1\d\d\d ms, and its operating system does not answer/,
+  )
+  t.notOk(names.some((name) => machinesRunning(cluster, name).includes(target.name)))
+})
+
+t.test('a machine that only the leader cannot reach is not declared lost', async (t) => {
+  const { cluster, target, lostEvents } = await startSettledCluster()
+  cluster.network.partition([cluster.leader!.machine.host], [target.host])
+  await cluster.runFor(10_000)
+  t.equal(await lostEvents(), '')
+})
+
+t.test(
+  'a virtual machine that was paused once gets more time before it is declared lost',
+  async (t) => {
+    const { cluster, target, lostEvents } = await startSettledCluster()
+    const others = cluster.machines.filter((machine) => machine !== target).map(({ host }) => host)
+    const pause = async (): Promise<void> => {
+      target.pause()
+      cluster.network.partition(others, [target.host])
+      await cluster.runFor(1500)
+      cluster.network.healAll()
+      target.resume()
+      await cluster.runFor(10_000)
+    }
+    await pause()
+    const afterFirstPause = await lostEvents()
+    t.match(afterFirstPause, /no heartbeat for 1\d\d\d ms/)
+    await pause()
+    t.equal(await lostEvents(), afterFirstPause, 'it is not declared lost again')
+  },
+)
+
+t.test(
+  'a machine whose firewall blocks probes is not declared lost after a pause of three seconds',
+  async (t) => {
+    const { cluster, target, lostEvents } = await startSettledCluster()
+    cluster.endpoints.firewalled.add(target.host)
+    // A new leader tries to connect to each machine, and so learns that it cannot reach this one.
+    const firstLeader = cluster.leader!.machine
+    do {
+      const { machine } = cluster.leader!
+      machine.crash()
+      await cluster.runUntil(() => cluster.leader !== undefined, 10_000)
+      machine.startIfStopped()
+      await cluster.runFor(30_000)
+    } while (cluster.leader!.machine === firstLeader || cluster.leader!.machine === target)
+    const eventsBeforePause = await lostEvents()
+    target.pause()
+    await cluster.runFor(3000)
+    target.resume()
+    await cluster.runFor(10_000)
+    t.equal(await lostEvents(), eventsBeforePause)
+  },
+)

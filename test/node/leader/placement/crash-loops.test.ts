@@ -1,0 +1,97 @@
+/** A unit in a crash loop: its placement and its reservations. */
+import t from 'tap'
+import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
+import {
+  clusterSettings,
+  crashes,
+  leavingUnits,
+  placements,
+  states,
+} from '../../../../src/core/records/keyspace.ts'
+import type { RecordKind } from '../../../../src/core/records/record.ts'
+import type {
+  ClusterSettingsRecord,
+  PlacementRecord,
+} from '../../../../src/core/records/schemas.ts'
+import type { ControllerContext } from '../../../../src/node/leader/context.ts'
+import { CrashLoops } from '../../../../src/node/leader/placement/crash-loops.ts'
+import type { UnitReport } from '../../../../src/node/replica/heartbeat-messages.ts'
+import { ids, makeNode, placement, state } from '../../api/fixture.ts'
+
+const loop = { active: 'activating', sub: 'auto-restart', crashLoop: 'run' } as const
+
+/** A leader that receives crash-loop reports for units on n1. */
+async function leaderOf(level: number = binaryFeatureLevel) {
+  const node = await makeNode()
+  const read = async <T, Parts extends readonly string[]>(
+    kind: RecordKind<T, Parts>,
+    ...parts: Parts
+  ): Promise<T | undefined> => {
+    const { items } = await node.store.range({ key: kind.key(...parts) }, 'local')
+    return items[0] && kind.read(items[0])?.value
+  }
+  const settings = (await read(clusterSettings, 'cluster')) as ClusterSettingsRecord
+  node.store.put(clusterSettings.put({ ...settings, featureLevel: level }, 'cluster'))
+  const { term } = node.store.leadership
+  const leaderTerm = { term, electedMs: 0, signal: new AbortController().signal }
+  const context = node.context as unknown as ControllerContext
+  const loops = new CrashLoops(context, leaderTerm)
+  const place = (unit: string, changes: Partial<PlacementRecord> = {}): void =>
+    node.store.put(placement(unit, ids.n1, changes))
+  /**
+   * Resolves when the leader has handled all reports. It handles them in order, so it is done when it has
+   * taken `last.service` off its machine.
+   */
+  const report = async (...units: readonly string[]): Promise<void> => {
+    place('last.service')
+    const reports: UnitReport[] = []
+    for (const unit of [...units, 'last.service']) {
+      node.store.put(state(node, unit, ids.n1, loop))
+      const record = await read(states, ids.n1, unit)
+      if (record !== undefined) reports.push({ kind: 'state', state: record })
+    }
+    loops.receive(ids.n1, reports)
+    while ((await read(placements, ids.n1, 'last.service')) !== undefined) {
+      await new Promise((resolve) => setImmediate(resolve))
+    }
+  }
+  return { read, place, report }
+}
+
+const needs = { memoryBytes: 1e9, nanoCpus: 0, ports: [{ port: '80/tcp', ip: '' }] }
+
+t.test('the capacity of a unit stays reserved until its container is gone', async (t) => {
+  const { read, place, report } = await leaderOf()
+  place('port.service', { needs })
+  place('bare.service')
+  await report('port.service', 'bare.service')
+  t.equal(await read(placements, ids.n1, 'port.service'), undefined)
+  t.match(await read(leavingUnits, ids.n1, 'port.service'), { needs })
+  t.equal(await read(placements, ids.n1, 'bare.service'), undefined)
+  const nothing = { memoryBytes: 0, nanoCpus: 0, ports: [] }
+  t.match(await read(leavingUnits, ids.n1, 'bare.service'), { needs: nothing })
+})
+
+t.test('feature level 3 has no leaving records, so none is written', async (t) => {
+  const { read, place, report } = await leaderOf(3)
+  place('port.service', { needs })
+  await report('port.service')
+  t.equal(await read(placements, ids.n1, 'port.service'), undefined)
+  t.equal(await read(leavingUnits, ids.n1, 'port.service'), undefined)
+})
+
+t.test('a failure of a unit with Fencing=stop counts once, even if reported again', async (t) => {
+  const { read, place, report } = await leaderOf()
+  const failures = async () => (await read(crashes, 'alone.service'))?.failures.length
+  place('alone.service', { needs, fence: { graceMs: 0 } })
+  await report('alone.service')
+  t.equal(await failures(), 1)
+  const record = await read(placements, ids.n1, 'alone.service')
+  t.match(
+    record,
+    { desired: 'loaded', fence: { leaving: true }, needs },
+    'it keeps its reservations until it has stopped',
+  )
+  await report('alone.service')
+  t.equal(await failures(), 1)
+})

@@ -1,0 +1,274 @@
+/**
+ * The placement controller computes large plans in time slices. Between slices, records may change, and the leader term
+ * may end.
+ */
+import t, { type Test } from 'tap'
+import { term } from '../../../../src/base/ids.ts'
+import { placements, units } from '../../../../src/core/records/keyspace.ts'
+import type { UnitRecord } from '../../../../src/core/records/schemas.ts'
+import { isEvent } from '../../../../src/core/records/worker-access.ts'
+import type { Operation } from '../../../../src/core/store/types.ts'
+import { readEvents } from '../../../../src/node/cluster-state/events.ts'
+import { unitOf } from '../../../../src/node/jobs/instance-units.ts'
+import type { ControllerContext } from '../../../../src/node/leader/context.ts'
+import type { MayMoveInstance } from '../../../../src/node/leader/placement/instance-moves.ts'
+import { eventBudget } from '../../../../src/node/leader/placement/events.ts'
+import { PlacementController } from '../../../../src/node/leader/placement/placement.ts'
+import type { MemberStore } from '../../../../src/node/replica/store/member-store.ts'
+import { LocalStore } from '../../../support/local-store.ts'
+import { clock, entropy, ids, machine, placement, silentLog, unitFile } from '../../api/fixture.ts'
+
+const file = unitFile('busybox sleep 60')
+const unit = (name: string, changes: Partial<UnitRecord> = {}): Operation =>
+  units.put({ v: 1, name, file, hash: 'h', desired: 'launched', submittedMs: 0, ...changes }, name)
+const newUnits = (count: number, changes: Partial<UnitRecord> = {}): Operation[] =>
+  Array.from({ length: count }, (_, n) => unit(`new-${n}.service`, changes))
+
+interface Leader {
+  readonly leaderTerm: AbortController
+  /** Called between two slices of work. */
+  onTurn: () => void
+  /** Called after the scheduler has made a plan. */
+  onPlan: () => void
+  /** Called with each transaction before it is committed. */
+  onCommit: (then: readonly Operation[]) => void
+}
+
+/** Starts the controller. With `tinySlices`, each time slice ends after a few steps. With `mayMove`, no time limit passes. */
+function startController(
+  t: Test,
+  store: LocalStore,
+  { tinySlices, mayMove }: { readonly tinySlices: boolean; readonly mayMove?: MayMoveInstance },
+): Leader {
+  const leader: Leader = {
+    leaderTerm: new AbortController(),
+    onTurn: () => undefined,
+    onPlan: () => undefined,
+    onCommit: () => undefined,
+  }
+  let nowMs = 0
+  const controllerClock = {
+    ...clock,
+    // The summary of a large plan need not wait for seconds.
+    after: (delayMs: number, fire: () => void) => clock.after(Math.min(delayMs, 250), fire),
+    ...(tinySlices && { monotonicMs: () => (nowMs += 1) }),
+    ...(mayMove && { monotonicMs: () => 0 }),
+    atEndOfLoopTurn: (fire: () => void) => {
+      leader.onTurn()
+      clock.atEndOfLoopTurn(fire)
+    },
+  }
+  const transact: LocalStore['transact'] = (request) => {
+    leader.onCommit(request.then)
+    return store.transact(request)
+  }
+  const context: ControllerContext = {
+    store: { range: store.range, watch: store.watch, transact } as unknown as MemberStore,
+    clock: controllerClock,
+    entropy,
+    log: silentLog,
+    metrics: { count: () => undefined, gauge: () => undefined, observe: () => leader.onPlan() },
+  }
+  const { signal } = leader.leaderTerm
+  t.teardown(() => leader.leaderTerm.abort())
+  const leaderTerm = { term: term(1), electedMs: 0, signal }
+  new PlacementController(context, leaderTerm, () => 0).start(undefined, mayMove)
+  return leader
+}
+
+async function keysOf(store: LocalStore): Promise<readonly string[]> {
+  return (await store.range(placements.range, 'local')).items.map(({ key }) => key)
+}
+
+async function until(condition: () => Promise<boolean> | boolean): Promise<void> {
+  while (!(await condition())) await new Promise((resolve) => setTimeout(resolve, 2))
+}
+
+t.test('the units of a lost machine do not wait for thousands of new units', async (t) => {
+  const store = new LocalStore()
+  const metadata = { new: 'yes' }
+  store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2', { metadata }))
+  store.put(unit('running.service'), placement('running.service', ids.n1))
+  // None of the new units goes to the machine that is lost, so their plan stays valid.
+  const onN2 = { file: unitFile('busybox true', '[X-Fleet]\nMachineMetadata=new=yes'), hash: 'n2' }
+  const count = 2500
+  const all = newUnits(count, onN2)
+  for (let at = 0; at < count; at += 500) store.put(...all.slice(at, at + 500))
+  const leader = startController(t, store, { tinySlices: false })
+  const placed: string[] = []
+  leader.onCommit = (then) => {
+    if (placed.length === 0) store.put(machine(ids.n1, 'n1', { status: 'lost' }))
+    for (const each of then) if (each.kind === 'put') placed.push(each.key)
+  }
+  await until(() => placed.length > count)
+  const position = placed.findIndex((key) => key.endsWith('/running.service'))
+  t.ok(position >= 0 && position < count / 2, `${position} units are placed before it`)
+})
+
+for (const [what, desired] of [
+  ['are stopped', 'inactive'],
+  ['have changed', 'loaded'],
+] as const) {
+  t.test(
+    `the units of a lost machine do not wait for thousands of units that ${what}`,
+    async (t) => {
+      const store = new LocalStore()
+      store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2'))
+      store.put(unit('running.service'), placement('running.service', ids.n1))
+      const count = 3000
+      for (let n = 0; n < count; n += 1) {
+        const name = `old-${n}.service`
+        store.put(unit(name, { desired }), placement(name, ids.n2))
+      }
+      const leader = startController(t, store, { tinySlices: false })
+      const written: string[] = []
+      leader.onCommit = (then) => {
+        if (written.length === 0) store.put(machine(ids.n1, 'n1', { status: 'lost' }))
+        for (const each of then) {
+          if (each.kind !== 'range' && each.key.startsWith(placements.prefix))
+            written.push(each.key)
+        }
+      }
+      await until(() => written.length > count)
+      const position = written.findIndex((key) => key.endsWith('/running.service'))
+      t.ok(position >= 0 && position < count / 2, `${position} placements are written before it`)
+    },
+  )
+}
+
+t.test('plans are smaller after records have changed during a plan', async (t) => {
+  const store = new LocalStore()
+  store.put(machine(ids.n1, 'n1'))
+  const count = 2000
+  const all = newUnits(count)
+  for (let at = 0; at < count; at += 500) store.put(...all.slice(at, at + 500))
+  const leader = startController(t, store, { tinySlices: false })
+  const changedPlans = 5
+  let plans = 0
+  let placed = 0
+  const placedByPlan = new Map<number, number>()
+  leader.onPlan = () => (plans += 1)
+  leader.onCommit = (then) => {
+    // The transaction fails, because its plan used the old record of the machine.
+    if (plans <= changedPlans) {
+      store.put(machine(ids.n1, 'n1'))
+      return
+    }
+    const { length } = then.filter((each) => !isEvent(each))
+    placed += length
+    placedByPlan.set(plans, (placedByPlan.get(plans) ?? 0) + length)
+  }
+  await until(() => placed === count)
+  t.same([...placedByPlan.values()], [1024, count - 1024], 'a small plan, then the rest')
+})
+
+t.test('a unit that is started again during a plan is not stopped', async (t) => {
+  let stopped = 0
+  // Each round starts the unit two time slices later than the previous round. In the last round, the plan is
+  // committed before the unit starts.
+  let sliceCount = Infinity
+  for (let startedAt = 2; startedAt < sliceCount; startedAt += 2) {
+    const store = new LocalStore()
+    store.put(machine(ids.n1, 'n1'), ...newUnits(20))
+    store.put(unit('web.service', { desired: 'inactive' }), placement('web.service', ids.n1))
+    const leader = startController(t, store, { tinySlices: true })
+    let turns = 0
+    leader.onTurn = () => {
+      turns += 1
+      if (turns === startedAt) store.put(unit('web.service'))
+    }
+    const key = placements.key(ids.n1, 'web.service')
+    leader.onCommit = (then) => {
+      if (turns < startedAt) sliceCount = turns
+      else if (then.some((each) => each.kind === 'delete' && each.key === key)) stopped += 1
+    }
+    await until(async () => (await keysOf(store)).length >= 20)
+    leader.leaderTerm.abort()
+  }
+  t.ok(sliceCount > 10, `the plan has ${sliceCount} slices`)
+  t.equal(stopped, 0)
+})
+
+t.test('planning stops when the leader term ends', async (t) => {
+  const store = new LocalStore()
+  store.put(machine(ids.n1, 'n1'), ...newUnits(500))
+  const leader = startController(t, store, { tinySlices: true })
+  let turns = 0
+  leader.onTurn = () => {
+    turns += 1
+    if (turns === 100) leader.leaderTerm.abort()
+  }
+  await until(() => leader.leaderTerm.signal.aborted)
+  await new Promise((resolve) => setTimeout(resolve, 100))
+  t.equal(turns, 100, 'no more work is done')
+  t.same(await keysOf(store), [])
+})
+
+t.test('a large plan lists some decisions as events, and counts the others', async (t) => {
+  const store = new LocalStore()
+  store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2', { status: 'lost' }))
+  store.put(unit('old.service'), placement('old.service', ids.n2))
+  for (const each of newUnits(2000)) store.put(each)
+  startController(t, store, { tinySlices: false })
+  const messages = async (kind: string): Promise<string[]> =>
+    (await readEvents(store, 10_000)).events.flatMap((each) =>
+      each.kind === kind ? [each.message] : [],
+    )
+  const counted = async (): Promise<number> =>
+    (await messages('placement.summary')).reduce(
+      (sum, text) => sum + Number(/(\d+) placed/.exec(text)?.[1] ?? 0),
+      0,
+    )
+  await until(async () => (await counted()) + (await messages('unit.placed')).length >= 2000)
+  const listed = (await messages('unit.placed')).length
+  t.equal(listed + (await counted()), 2000)
+  t.ok(listed < 2 * eventBudget.burst, `${listed} are listed`)
+  t.same(await messages('unit.moved'), ['old.service moves from n2, which is lost, to n1'])
+})
+
+const withRules = (name: string, rules: string): Operation =>
+  unit(name, { file: unitFile('busybox true', `[X-Fleet]\n${rules}`), hash: name })
+
+/** A job instance runs on n2, and `web.service` needs its place. */
+function storeWithInstance(): LocalStore {
+  const store = new LocalStore()
+  const rows = [{ row: 1, values: {} }]
+  const instance = {
+    job: 'load',
+    id: '1.1',
+    attempt: 1,
+    rows,
+    isBatch: false,
+    timeoutMs: undefined,
+  }
+  const state = { desired: 'launched', submittedMs: 0 } as const
+  const record = unitOf({ file, attempts: 1, retentionMs: 0 }, 'load@1.service', instance, state)
+  store.put(machine(ids.n1, 'n1', { status: 'lost' }), machine(ids.n3, 'n3'))
+  store.put(machine(ids.n2, 'n2', { metadata: { web: 'yes' } }))
+  store.put(units.put(record, record.name), placement(record.name, ids.n2, { hash: record.hash }))
+  store.put(withRules('web.service', 'MachineMetadata=web=yes\nReplaces=load@1.service'))
+  return store
+}
+
+t.test('only the units that depend on a postponed move wait for it', async (t) => {
+  const store = storeWithInstance()
+  store.put(withRules('sidecar.service', 'MachineOf=web.service'))
+  store.put(withRules('zone.service', `MachineID=${ids.n3}`))
+  let isAllowed = false
+  startController(t, store, { tinySlices: false, mayMove: () => isAllowed })
+  await until(async () => (await keysOf(store)).length > 1)
+  t.same(await keysOf(store), [
+    placements.key(ids.n2, 'load@1.service'),
+    placements.key(ids.n3, 'zone.service'),
+  ])
+  isAllowed = true
+  await until(async () => (await keysOf(store)).includes(placements.key(ids.n2, 'sidecar.service')))
+})
+
+t.test('a failover does not wait for the report of an instance whose place it needs', async (t) => {
+  const store = storeWithInstance()
+  store.put(placement('web.service', ids.n1, { hash: 'web.service' }))
+  startController(t, store, { tinySlices: false, mayMove: (_, { awaitsReport }) => !awaitsReport })
+  await until(async () => (await keysOf(store)).includes(placements.key(ids.n2, 'web.service')))
+  t.notOk((await keysOf(store)).includes(placements.key(ids.n2, 'load@1.service')))
+})

@@ -1,0 +1,56 @@
+/**
+ * The records that a plan writes for stuck units: units waiting to start on a machine whose engine is unresponsive.
+ */
+import t from 'tap'
+import { revision, unitName } from '../../../../src/base/ids.ts'
+import { runWithoutPause } from '../../../../src/base/concurrency/parts.ts'
+import { placements } from '../../../../src/core/records/keyspace.ts'
+import type { PlacementRecord } from '../../../../src/core/records/schemas.ts'
+import type { Decision } from '../../../../src/core/placement/decisions.ts'
+import type { ControllerContext } from '../../../../src/node/leader/context.ts'
+import type { Fences } from '../../../../src/node/leader/placement/fence.ts'
+import { PlanWrites } from '../../../../src/node/leader/placement/plan-writes.ts'
+import type { SchedulerRecords } from '../../../../src/node/leader/placement/scheduler-updater.ts'
+import { clock, entropy, ids } from '../../api/fixture.ts'
+
+t.test(
+  'the old placement of a unit that could not start is marked as moving, unless the plan removes it',
+  async (t) => {
+    const unit = unitName('slow.service')
+    const [from, to] = [ids.n1, ids.n2]
+    const at = { createRevision: revision(1), modRevision: revision(1) }
+    const known = { unit, machine: from, desired: 'launched', hash: '', placedMs: 1 } as const
+    const value: PlacementRecord = { v: 1, ...known }
+    const placementsElsewhere = () => [{ key: placements.key(from, unit), value, ...at }]
+    const updater = { placementsElsewhere, stuckElsewhere: placementsElsewhere }
+    const planWrites = new PlanWrites(
+      { clock, entropy } as unknown as ControllerContext,
+      { machines: { get: () => undefined } } as unknown as SchedulerRecords,
+      {} as Fences,
+      () => updater,
+    )
+    const place: Decision = { kind: 'place', unit, machine: to }
+    const marks = (...decisions: Decision[]) =>
+      runWithoutPause(planWrites.writesToMoveStuckUnits(decisions))
+    const [marked] = marks(place)
+    t.same(
+      marked?.then[0],
+      placements.put({ ...value, moving: { untilMs: Number.MAX_SAFE_INTEGER } }, from, unit),
+    )
+    const move: Decision = {
+      kind: 'move',
+      unit,
+      from: ids.n3,
+      machine: to,
+      keepsOldPlacement: true,
+    }
+    t.equal(marks(move).length, 1, 'even if the unit moves from a third machine, which is lost')
+    const unplace: Decision = {
+      kind: 'unplace',
+      unit,
+      machine: from,
+      reason: { kind: 'notWanted' },
+    }
+    t.same(marks(unplace, place), [])
+  },
+)

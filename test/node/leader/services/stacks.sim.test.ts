@@ -1,0 +1,79 @@
+/**
+ * A service with health checks and start-first updates in simulated clusters, under crashes, partitions, power cuts and
+ * drains. `npm run test:long -- stacks` runs the same story with many seeds.
+ */
+import t from 'tap'
+import { drain, Stack, runStory } from '../../../sim/helpers/stack-story.ts'
+import { unitRows } from '../../../sim/helpers/unit-helpers.ts'
+
+for (const seed of [1, 2]) {
+  t.test(
+    `updates and rollbacks under faults keep all instances healthy (seed ${seed})`,
+    async (t) => {
+      await t.resolves(runStory(seed))
+    },
+  )
+}
+
+t.test(
+  'no machine routes to a stopping container during an update, a drain or a scale-down',
+  async (t) => {
+    const stack = await Stack.start(3)
+    stack.checksTables = true
+    await stack.deploy('v2')
+    await stack.waitUntilRuns('v2')
+    await drain(stack.cluster, stack.cluster.machines[1]!)
+    await stack.deploy('v2', { replicas: 2 })
+    await t.resolves(stack.waitUntilRuns('v2'))
+  },
+)
+
+t.test(
+  'a stop-first update replaces one instance at a time, and pauses at a failure',
+  async (t) => {
+    const stack = await Stack.start(4, 'stop-first')
+    await stack.deploy('v2')
+    await stack.waitUntilRuns('v2')
+    await stack.deploy('unhealthy', { rollsBack: false })
+    await stack.cluster.runFor(15_000)
+    t.same(stack.healthyVersions(), ['v2', 'v2'])
+    const [row] = await unitRows(stack.cluster, 'shop-web@3.service')
+    t.match(row?.message, /keeps running until shop-web@1.service is ready/)
+  },
+)
+
+t.test('back-to-back updates still replace one instance at a time', async (t) => {
+  const stack = await Stack.start(3)
+  const firstHash = stack.cluster.records.units.values[0]?.hash
+  await stack.deploy('v2')
+  // The last instance has switched, and its agent is still removing the old container.
+  const hasSwitched = (): boolean =>
+    stack.cluster.machines
+      .flatMap(({ process }) => process?.agent?.unitStates() ?? [])
+      .every(({ active, hash }) => active === 'active' && hash !== firstHash)
+  await stack.cluster.runUntil(hasSwitched, 60_000)
+  await stack.deploy('unhealthy', { rollsBack: false })
+  await stack.cluster.runFor(6000)
+  const running = stack.cluster.machines.flatMap(({ engine }) => engine.running)
+  t.equal(running.filter(({ labels }) => labels['version'] === 'unhealthy').length, 1)
+})
+
+t.test('an update whose image cannot be pulled is rolled back', async (t) => {
+  const stack = await Stack.start(3)
+  await stack.deploy('unpullable')
+  await stack.cluster.runFor(20_000)
+  t.match(await stack.project(), {
+    history: [{}, {}, { rollbackCause: /shop-web@\d.service has failed/ }],
+  })
+})
+
+t.test(
+  'canaries run the new file, and the other instances keep the old file even when they move',
+  async (t) => {
+    const stack = await Stack.start(5)
+    await stack.deploy('v2', { canaryOf: 'v1' })
+    await stack.waitUntilRuns('v1', 'v1', 'v2')
+    stack.losePower(stack.machineOf('shop-web@3.service'))
+    await t.resolves(stack.waitUntilRuns('v1', 'v1', 'v2'))
+  },
+)

@@ -1,0 +1,40 @@
+import { execFileSync } from 'node:child_process'
+import path from 'node:path'
+import t from 'tap'
+import {
+  addAddress,
+  cannotMakeNamespaces,
+  connectClient,
+  makeNamespace,
+  runIn,
+} from '../../node/boot/namespaces.ts'
+
+t.test(
+  'an address is used while its host answers ARP, or while it has a permanent entry',
+  { skip: cannotMakeNamespaces },
+  async (t) => {
+    const node = makeNamespace(t)
+    const client = connectClient(t, node, 'eth0')
+    addAddress(node, 'eth0', '10.77.0.10/24')
+    addAddress(client, 'eth0', '10.77.0.150/24')
+    const script = path.join(import.meta.dirname, 'probe-address.ts')
+    const probe = async (): Promise<string> => {
+      const command = [process.execPath, script, t.testdirName, '10.77.0.150']
+      return (await runIn(node, ...command)).output.trim()
+    }
+    t.testdir()
+    // A new link may take a second to get carrier.
+    let user = await probe()
+    while (user === 'unused') user = await probe()
+    t.match(user, /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/)
+    t.equal(await probe(), user)
+    execFileSync('ip', ['-n', client, 'addr', 'flush', 'dev', 'eth0'])
+    t.equal(await probe(), 'unused', 'the host has left')
+    const mac = '52:54:00:00:00:02'
+    const entry = ['10.77.0.150', 'dev', 'eth0', 'lladdr', mac, 'nud', 'permanent']
+    execFileSync('ip', ['-n', node, 'neighbour', 'replace', ...entry])
+    t.equal(await probe(), mac)
+    execFileSync('ip', ['-n', node, 'link', 'delete', 'eth0'])
+    t.equal(await probe(), 'unused', 'a missing interface is not an error')
+  },
+)

@@ -1,0 +1,136 @@
+/** Real rules between a container, its host and another machine, each in a network namespace. */
+import t from 'tap'
+import type { Test } from 'tap'
+import { runCommand } from '../../../src/platform/commands.ts'
+import {
+  ContainerFirewall,
+  type ContainerFirewallConfig,
+  type RunProgram,
+} from '../../../src/platform/network/container-firewall.ts'
+import { cannotMakeNamespaces } from '../../node/boot/namespaces.ts'
+
+const timeoutMs = 60_000
+/** Another machine of the cluster. The container's own host has the address 10.77.0.1. */
+const machine = '10.77.0.2'
+/** A host that does not belong to the cluster. */
+const otherHost = '10.77.0.3'
+const config: ContainerFirewallConfig = {
+  bridges: ['docker0'],
+  peerPort: 7382,
+  machines: ['10.77.0.1', machine],
+  bootNodes: [machine],
+  servesBoot: false,
+  hasRelays: false,
+}
+
+const ip = (...args: string[]) => runCommand('ip', args, { timeoutMs })
+
+type Target = readonly [protocol: string, address: string, port: number]
+
+interface Machines {
+  readonly onHost: RunProgram
+  /**
+   * Sends a packet from the container to `target`. No program listens at that port, so a host that gets the
+   * packet refuses it.
+   */
+  readonly reaches: (target: Target) => Promise<boolean>
+  /** The opposite of `reaches`. It waits only briefly for a refusal, because it expects none. */
+  readonly isDropped: (target: Target) => Promise<boolean>
+}
+
+async function makeMachines(t: Test): Promise<Machines> {
+  const [host, container, others] = ['h', 'c', 'o'].map((side) => `jgd-${process.pid}${side}`) as [
+    string,
+    string,
+    string,
+  ]
+  for (const name of [host, container, others]) {
+    await ip('netns', 'add', name)
+    t.teardown(() => ip('netns', 'del', name))
+  }
+  const onHost: RunProgram = (program, args, input) =>
+    runCommand('ip', ['netns', 'exec', host, program, ...args], { timeoutMs, input })
+  await ip('-n', host, 'link', 'add', 'docker0', 'type', 'veth', 'peer', 'eth0', 'netns', container)
+  await ip('-n', host, 'link', 'add', 'eth0', 'type', 'veth', 'peer', 'eth0', 'netns', others)
+  for (const [name, link, address] of [
+    [host, 'docker0', '172.17.0.1/16'],
+    [container, 'eth0', '172.17.0.2/16'],
+    [host, 'eth0', '10.77.0.1/24'],
+    [others, 'eth0', `${machine}/24`],
+    [others, 'eth0', `${otherHost}/24`],
+  ] as const) {
+    await ip('-n', name, 'address', 'add', address, 'dev', link)
+    await ip('-n', name, 'link', 'set', link, 'up')
+  }
+  await ip('-n', container, 'route', 'add', 'default', 'via', '172.17.0.1')
+  await onHost('sysctl', ['-q', '-w', 'net.ipv4.ip_forward=1'], '')
+  await onHost('iptables', ['-t', 'nat', '-A', 'POSTROUTING', '-o', 'eth0', '-j', 'MASQUERADE'], '')
+  // By default, the kernel sends only one ICMP refusal per second for UDP packets.
+  for (const name of [host, others])
+    await ip('netns', 'exec', name, 'sysctl', '-q', '-w', 'net.ipv4.icmp_ratelimit=0')
+  // A refusal fails the write or ends the read. If the packet is dropped, the read times out.
+  const probe = `exec 3<>/dev/$1/$2/$3 && echo x >&3 && read -r -t $4 -u 3; [ $? -le 128 ]`
+  const isRefused = (target: Target, seconds: number): Promise<boolean> => {
+    const script = ['timeout', 2 * seconds, 'bash', '-c', probe, 'probe', ...target, seconds]
+    return ip('netns', 'exec', container, ...script.map(String)).then(
+      () => true,
+      () => false,
+    )
+  }
+  return {
+    onHost,
+    reaches: (target) => isRefused(target, 25),
+    isDropped: async (target) => !(await isRefused(target, 2)),
+  }
+}
+
+t.test(
+  'containers reach all hosts, but not the ports of the cluster',
+  {
+    skip: cannotMakeNamespaces,
+  },
+  async (t) => {
+    const { onHost, reaches, isDropped } = await makeMachines(t)
+    const closed = [
+      ['tcp', machine, 7382],
+      ['udp', machine, 7382],
+      ['udp', machine, 67],
+      ['udp', machine, 69],
+      ['tcp', '10.77.0.1', 7382],
+      ['tcp', '172.17.0.1', 7382],
+    ] as const
+    const open = [
+      ['tcp', machine, 7380],
+      ['tcp', otherHost, 7382],
+      ['udp', otherHost, 67],
+      ['udp', otherHost, 69],
+      ['tcp', '10.77.0.1', 7380],
+      ['udp', '10.77.0.1', 69],
+    ] as const
+    for (const target of [...closed, ...open])
+      t.ok(await reaches(target), `without the rules: ${target.join(' ')}`)
+
+    await onHost('iptables', ['-N', 'DOCKER-USER'], '')
+    await onHost('iptables', ['-I', 'FORWARD', '-j', 'DOCKER-USER'], '')
+    const firewall = new ContainerFirewall(onHost)
+    t.equal(await firewall.apply(config), true)
+    await Promise.all(
+      closed.map(async (target) => t.ok(await isDropped(target), `closed: ${target.join(' ')}`)),
+    )
+    for (const target of open) t.ok(await reaches(target), `open: ${target.join(' ')}`)
+    t.equal(await firewall.apply({ ...config, hasRelays: true }), true)
+    t.ok(await isDropped(['udp', otherHost, 67]), 'a relay could forward the packet')
+    t.equal(await firewall.apply(config), true)
+
+    const rules = await onHost('iptables', ['-S'], '')
+    t.equal(await firewall.apply(config), false, 'nothing to change')
+    t.equal(await new ContainerFirewall(onHost).apply(config), true)
+    t.equal(await onHost('iptables', ['-S'], ''), rules, 'a restarted node adds no rule twice')
+
+    await onHost('iptables', ['-F'], '')
+    t.equal(await firewall.apply(config), true, 'another program has removed the rules')
+    t.ok(await isDropped(['tcp', '10.77.0.1', 7382]))
+    t.equal(await firewall.apply({ ...config, servesBoot: true }), true)
+    t.ok(await isDropped(['udp', '10.77.0.1', 69]), 'this machine serves network boot now')
+  },
+)

@@ -1,0 +1,242 @@
+/**
+ * The overlay of two machines and a host outside the cluster, in network namespaces. To show that a packet is dropped,
+ * a test sends a second packet on the same path, and expects the second packet to arrive first.
+ */
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import path from 'node:path'
+import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
+import t from 'tap'
+import { type OverlayTables, wireguardPort } from '../../../src/base/network/overlay.ts'
+import {
+  addAddress,
+  connectClient,
+  makeNamespace,
+  untilLinkRuns,
+} from '../../node/boot/namespaces.ts'
+
+const outsideAddress = '10.77.0.100'
+const containerPort = 5000
+const servicePort = 8053
+
+const shell = (namespace: string, script: string): string =>
+  execFileSync('ip', ['netns', 'exec', namespace, 'sh', '-ec', script], { encoding: 'utf8' })
+
+/** Starts Node in a namespace. The process must end when its input is closed. */
+function startNode(namespace: string, args: readonly string[]) {
+  const child = spawn('ip', ['netns', 'exec', namespace, process.execPath, ...args], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+  })
+  const closed = once(child, 'close')
+  t.teardown(async () => {
+    child.stdin.end()
+    await closed
+  })
+  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()
+  return {
+    write: (line: string) => void child.stdin.write(`${line}\n`),
+    read: async (): Promise<unknown> => (await lines.next()).value,
+  }
+}
+
+/** Listens on the ports given as arguments. Each line of input is `FROM_ADDRESS FROM_PORT TO_ADDRESS TO_PORT TEXT`. */
+const udpProgram = `
+const sockets = new Map()
+const socketAt = async (address, port) => {
+  const key = address + port
+  if (sockets.has(key)) return sockets.get(key)
+  const socket = require('dgram').createSocket({ type: 'udp4', reuseAddr: true }).unref()
+  socket.on('message', (text, from) => console.log(text + ' from ' + from.address + ':' + from.port))
+  await new Promise((resolve) => socket.bind(Number(port), address, resolve))
+  return sockets.set(key, socket).get(key)
+}
+void (async () => {
+  const lines = require('readline').createInterface({ input: process.stdin })[Symbol.asyncIterator]()
+  for (const port of process.argv.slice(1)) await socketAt('0.0.0.0', port)
+  console.log('listening')
+  for await (const line of lines) {
+    const [address, port, toAddress, toPort, text] = line.split(' ')
+    const socket = await socketAt(address, port)
+    await new Promise((resolve) => socket.send(text, Number(toPort), toAddress, resolve))
+  }
+})()`
+
+async function startUdp(namespace: string, ...ports: readonly number[]) {
+  const { read, write } = startNode(namespace, ['-e', udpProgram, ...ports.map(String)])
+  await read()
+  const send = (text: string, from: string, to: string): void =>
+    write([...from.split(':'), ...to.split(':'), text].join(' '))
+  return { send, receive: read }
+}
+
+const lan = makeNamespace(t)
+shell(lan, 'ip link add switch up type bridge')
+async function plugIn(port: string): Promise<string> {
+  const namespace = connectClient(t, lan, port)
+  shell(lan, `ip link set ${port} master switch`)
+  await untilLinkRuns(lan, port)
+  return namespace
+}
+
+const machineOf = (number: number) => ({
+  subnet: `10.192.${number * 4}.0/22`,
+  overlayAddress: `10.192.${number * 4}.0`,
+  address: `10.77.0.${number}`,
+})
+const containerOf = (number: number): string => `10.192.${number * 4 + 2}.2`
+
+/** The container of the second machine is the only instance of the service. */
+async function startMachine(number: 1 | 2) {
+  const namespace = await plugIn(`n${number}`)
+  const own = machineOf(number)
+  // The kernel sends from the first address, which the cluster does not know.
+  addAddress(namespace, 'eth0', `10.77.0.20${number}/24`)
+  addAddress(namespace, 'eth0', `${own.address}/24`)
+  shell(namespace, `ip route add default via ${outsideAddress}`)
+  // Loose reverse path filtering is the default of most distributions.
+  shell(namespace, 'cd /proc/sys/net/ipv4; echo 1 >ip_forward; echo 2 >conf/all/rp_filter')
+  const container = connectClient(t, namespace, 'jgd-o1')
+  const gateway = `10.192.${number * 4 + 2}.1`
+  addAddress(namespace, 'jgd-o1', `${gateway}/23`)
+  addAddress(container, 'eth0', `${containerOf(number)}/23`)
+  shell(container, `ip route add default via ${gateway}`)
+  await untilLinkRuns(namespace, 'jgd-o1')
+  const backends = [{ address: containerOf(2), port: containerPort }]
+  const tables: OverlayTables = {
+    own,
+    publicKey: undefined,
+    peers: [{ ...machineOf(3 - number), transport: { kind: 'plain' } }],
+    ports: [{ protocol: 'udp', port: servicePort, backends }],
+  }
+  const program = path.join(import.meta.dirname, 'overlay-process.ts')
+  const node = startNode(namespace, [program, JSON.stringify(tables)])
+  await node.read()
+  const check = (changes: Partial<OverlayTables> = {}): Promise<unknown> => {
+    node.write(JSON.stringify(changes))
+    return node.read()
+  }
+  return {
+    namespace,
+    check,
+    containerNamespace: container,
+    container: await startUdp(container, containerPort),
+  }
+}
+
+const [first, second, outside] = await Promise.all([
+  startMachine(1),
+  startMachine(2),
+  plugIn('out'),
+])
+addAddress(outside, 'eth0', `${outsideAddress}/24`)
+const client = await startUdp(outside)
+const inContainer = `0.0.0.0:${containerPort}`
+
+await t.test(
+  'containers reach each other, although their machines have two addresses',
+  async (t) => {
+    first.container.send('hello', inContainer, `${containerOf(2)}:${containerPort}`)
+    t.equal(await second.container.receive(), `hello from ${containerOf(1)}:${containerPort}`)
+  },
+)
+
+await t.test('a UDP service port preserves the client address across machines', async (t) => {
+  client.send('question', `${outsideAddress}:4000`, `10.77.0.1:${servicePort}`)
+  t.equal(await second.container.receive(), `question from ${outsideAddress}:4000`)
+  second.container.send('answer', inContainer, `${outsideAddress}:4000`)
+  t.equal(await client.receive(), `answer from 10.77.0.1:${servicePort}`)
+})
+
+await t.test('a host outside the cluster cannot use the address of a container', async (t) => {
+  addAddress(outside, 'lo', `${containerOf(1)}/32`)
+  client.send('forged', `${containerOf(1)}:4001`, `10.77.0.2:${servicePort}`)
+  client.send('honest', `${outsideAddress}:4001`, `10.77.0.2:${servicePort}`)
+  t.equal(await second.container.receive(), `honest from ${outsideAddress}:4001`)
+})
+
+await t.test('a container cannot send to the WireGuard port of a machine', async (t) => {
+  const machine = await startUdp(second.namespace, wireguardPort, 4002)
+  first.container.send('tunnel', `0.0.0.0:${wireguardPort}`, `10.77.0.2:${wireguardPort}`)
+  first.container.send('other', inContainer, '10.77.0.2:4002')
+  t.match(await machine.receive(), /^other from/)
+})
+
+const routeTo = (
+  protocol: 'tcp' | 'udp',
+  address: string,
+  port = containerPort,
+): Partial<OverlayTables> => ({
+  ports: [{ protocol, port: servicePort, backends: [{ address, port }] }],
+})
+/** No bridge has this address. Its machine sends the packets on to its default route, where the rules drop them. */
+const deadContainer = '10.192.8.6'
+async function untilTracked(text: string, isTracked = true): Promise<void> {
+  while (shell(first.namespace, 'conntrack -L 2>&1').includes(text) !== isTracked) await sleep(20)
+}
+
+await t.test('an open connection survives when its container leaves the port', async (t) => {
+  const server = `require('net').createServer((socket) => socket.unref().pipe(socket)).listen(5003, () => console.log('listening')).unref(); process.stdin.resume()`
+  await startNode(second.containerNamespace, ['-e', server]).read()
+  const receiver = await startUdp(second.containerNamespace, 5003)
+  const ports = [routeTo('tcp', containerOf(2), 5003), routeTo('udp', containerOf(2), 5003)]
+  await first.check({ ports: ports.flatMap((each) => each.ports ?? []) })
+  const connect = `process.stdin.pipe(require('net').connect(${servicePort}, '10.77.0.1')).pipe(process.stdout)`
+  const connection = startNode(outside, ['-e', connect])
+  connection.write('before')
+  await connection.read()
+  // The UDP entry is deleted last, which shows that the node has finished.
+  client.send('flow', `${outsideAddress}:5003`, `10.77.0.1:${servicePort}`)
+  await receiver.receive()
+  await first.check({ ports: [] })
+  await untilTracked(`sport=5003 dport=${servicePort}`, false)
+  connection.write('after')
+  t.equal(await connection.read(), 'after')
+})
+
+await t.test(
+  'a client that is connecting to a dead container is redirected to another',
+  async (t) => {
+    const server = `require('net').createServer((socket) => socket.end('welcome\\n')).listen(${containerPort}, () => console.log('listening')).unref(); process.stdin.resume()`
+    await startNode(second.containerNamespace, ['-e', server]).read()
+    await first.check(routeTo('tcp', deadContainer))
+    const connect = `require('net').connect(${servicePort}, '10.77.0.1').on('error', (error) => console.log(error.code)).pipe(process.stdout)`
+    const waiting = startNode(outside, ['-e', connect])
+    await untilTracked('SYN_SENT')
+    await first.check(routeTo('tcp', containerOf(2)))
+    t.equal(await waiting.read(), 'welcome')
+  },
+)
+
+for (const [title, before, port] of [
+  ['whose container has gone', routeTo('udp', deadContainer), 5001],
+  ['that began before its port had a container', { ports: [] }, 5002],
+] as const) {
+  await t.test(`a UDP flow ${title} gets a container`, async (t) => {
+    const receiver = await startUdp(second.containerNamespace, port)
+    await first.check(before)
+    const from = `${outsideAddress}:${port}`
+    const ticks = setInterval(() => client.send('tick', from, `10.77.0.1:${servicePort}`), 50)
+    t.teardown(() => clearInterval(ticks))
+    await untilTracked(`sport=${port} dport=${servicePort}`)
+    await first.check(routeTo('udp', containerOf(2), port))
+    t.equal(await receiver.receive(), `tick from ${from}`)
+    clearInterval(ticks)
+    await first.check()
+  })
+}
+
+for (const change of [
+  'nft flush table ip jangada',
+  'nft flush ruleset',
+  'ip route flush dev jgd-overlay',
+  'for file in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 1 >$file; done',
+]) {
+  await t.test(`the node restores the overlay after: ${change}`, async (t) => {
+    t.equal(await second.check(), 'intact')
+    shell(second.namespace, change)
+    t.equal(await second.check(), 'restored')
+    client.send('again', `${outsideAddress}:0`, `10.77.0.1:${servicePort}`)
+    t.match(await second.container.receive(), /^again from/)
+  })
+}

@@ -1,0 +1,31 @@
+import { setTimeout as pause } from 'node:timers/promises'
+import t from 'tap'
+import { watchLoopDelay } from '../../../src/platform/runtime/loop-delay.ts'
+
+const blockMs = 200
+/**
+ * `endWindow` returns the sixth-longest delay, so six blocks are enough. On a busy machine two blocks may
+ * count as one, so each window has a few extra blocks.
+ */
+const blocksInWindow = 9
+const windowsMax = 8
+
+async function blockLoop(): Promise<void> {
+  for (let count = 0; count < blocksInWindow; count += 1) {
+    const untilMs = performance.now() + blockMs
+    while (performance.now() < untilMs);
+    await pause(30)
+  }
+}
+
+t.test('an event loop that is blocked repeatedly reports the delay', async (t) => {
+  const delay = watchLoopDelay()
+  await pause(50)
+  let reportedMs = 0
+  for (let window = 0; window < windowsMax && reportedMs < blockMs * 0.9; window += 1) {
+    await blockLoop()
+    reportedMs = delay.endWindow()
+  }
+  delay.stop()
+  t.ok(reportedMs >= blockMs * 0.9, `${reportedMs} ms`)
+})

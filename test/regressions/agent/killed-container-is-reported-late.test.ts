@@ -1,0 +1,49 @@
+import t from 'tap'
+import { machineId } from '../../../src/base/ids.ts'
+import { states } from '../../../src/core/records/keyspace.ts'
+import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import {
+  nonLeaders,
+  startUnit,
+  submitUnit,
+  unitFile,
+  waitUntilEachHasOneCopy,
+} from '../../sim/helpers/unit-helpers.ts'
+import { runningState } from '../../support/unit-state.ts'
+
+/** The agent, the voter and the leader each waited to batch further changes, which added up to 120 ms. */
+t.test('a single change of state does not wait for other changes', async (t) => {
+  const cluster = await startCluster(3)
+  const [machine] = nonLeaders(cluster)
+  await startUnit(cluster, 'web.service', unitFile(`MachineID=${machine!.id}`))
+  await waitUntilEachHasOneCopy(cluster, 'web.service')
+  await cluster.runFor(2000)
+  const stateOf = () => {
+    const item = cluster.leader!.store.member.store.get(states.key(machine!.id, 'web.service'))
+    return item && states.read(item)?.value
+  }
+  t.equal(stateOf()?.active, 'active')
+  machine!.engine.killContainer(machine!.engine.running[0]!.id)
+  t.ok(await cluster.runUntil(() => stateOf()?.active !== 'active', 45))
+})
+
+t.test('many changes of state share their log entries', async (t) => {
+  const cluster = await startCluster(3)
+  await submitUnit(cluster, 'web.service', unitFile(''))
+  const { machine, store } = cluster.leader!
+  // This machine has no agent, so only the test reports its units.
+  const reporter = machineId('e'.repeat(32))
+  for (let sequence = 1; sequence <= 200; sequence += 1) {
+    const state = { ...runningState('web.service', reporter), restarts: sequence }
+    void machine.process!.core!.relay.receive(reporter, {
+      ...{ position: { run: 'r', sequence }, bootId: 'b', memberId: 0, silentForMs: 0 },
+      reports: [{ kind: 'state', state }],
+    })
+    await cluster.runFor(5)
+  }
+  await cluster.runFor(200)
+  const reading = store.range({ key: states.key(reporter, 'web.service') }, 'local')
+  const [item] = (await cluster.time.runUntilSettled(reading, timeoutMs)).items
+  t.equal(states.read(item!)?.value.restarts, 200, 'the last state is stored')
+  t.ok(item!.version <= 22, `one second of changes took ${item!.version} writes`)
+})

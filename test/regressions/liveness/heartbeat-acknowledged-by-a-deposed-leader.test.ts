@@ -1,0 +1,63 @@
+import t from 'tap'
+import { isJangadaError } from '../../../src/base/errors.ts'
+import { stateMachineSafety } from '../../sim/invariants/state-machine-safety.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+
+const limitMs = 15_000
+const heartbeat = { bootId: 'b', memberId: 0, silentForMs: 0, reports: [] }
+
+async function startClusterWithSeed(seed: number): Promise<SimulatedCluster> {
+  const cluster = new SimulatedCluster({ seed, invariants: [stateMachineSafety] })
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  // Wait until every voter knows that all members vote.
+  await cluster.runFor(1000)
+  return cluster
+}
+
+/**
+ * Before a leader acknowledges a heartbeat, it waits until a quorum confirms its leadership. When it was
+ * deposed during this wait, the next leader answered, and the old leader mistook this for its own confirmation. So it
+ * acknowledged the heartbeat after its term had ended, based on stale records.
+ */
+t.test('a deposed leader does not acknowledge heartbeats after a partition', async (t) => {
+  const cluster = await startClusterWithSeed(4)
+  const oldLeader = cluster.leader!.machine
+  const others = cluster.machines.filter((machine) => machine !== oldLeader)
+  cluster.network.partition(
+    [oldLeader.host],
+    others.map(({ host }) => host),
+  )
+  const response = oldLeader.process!.core!.relay.receive(others[0]!.id, heartbeat).then(
+    ({ verdict }) => verdict,
+    (error: unknown) => isJangadaError(error, 'JGD_NOT_LEADER') && 'not the leader',
+  )
+  const hasNewLeader = (): boolean =>
+    cluster.leader !== undefined && cluster.leader.machine !== oldLeader
+  t.ok(await cluster.runUntil(hasNewLeader, limitMs), 'there is a new leader')
+  cluster.network.healAll()
+  t.equal(await cluster.time.runUntilSettled(response, limitMs), 'not the leader')
+})
+
+/**
+ * A member sends the heartbeats of many machines to the leader in one message. A single report whose unit name was
+ * not a valid key made every heartbeat in the message fail.
+ */
+t.test(
+  'an invalid unit name in one heartbeat does not affect the heartbeats of other machines',
+  async (t) => {
+    const cluster = await startClusterWithSeed(4)
+    const { relay } = cluster.leader!.machine.process!.core!
+    const [first, second] = cluster.machines
+    const heartbeatOf = ({ bootId }: { readonly bootId: string }) => ({ ...heartbeat, bootId })
+    const invalid = { ...heartbeatOf(first!), reports: [{ kind: 'gone', unit: 'a/b' } as const] }
+    const answered = Promise.all([
+      relay.receive(first!.id, invalid),
+      relay.receive(second!.id, heartbeatOf(second!)),
+    ])
+    const responses = await cluster.time.runUntilSettled(answered, limitMs)
+    t.same(
+      responses.map(({ verdict }) => verdict),
+      ['ok', 'ok'],
+    )
+  },
+)

@@ -1,0 +1,46 @@
+import t from 'tap'
+import { machineId } from '../../../src/base/ids.ts'
+import { states } from '../../../src/core/records/keyspace.ts'
+import type { UnitStateRecord } from '../../../src/core/records/schemas.ts'
+import type { Heartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
+import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import { submitUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
+import { runningState } from '../../support/unit-state.ts'
+
+/**
+ * Two voters forward each heartbeat of a machine to the leader. When one of the two was slow, its late
+ * reports replaced the newer reports that the other had forwarded.
+ */
+t.test('a unit state that arrives after a newer one is not written', async (t) => {
+  const cluster = await startCluster(3)
+  await cluster.runFor(2000)
+  await submitUnit(cluster, 'web.service', unitFile(''))
+  const { machine } = cluster.leader!
+  const { relay } = machine.process!.core!
+  // A fake machine without an agent, so only this test reports its units.
+  const reportingMachine = machineId('e'.repeat(32))
+  const running = runningState('web.service', reportingMachine)
+  const heartbeat = (sequence: number, active: UnitStateRecord['active']): Heartbeat => ({
+    position: { run: 'r', sequence },
+    bootId: 'b',
+    memberId: 0,
+    silentForMs: 0,
+    reports: [{ kind: 'state', state: { ...running, active } }],
+  })
+  await cluster.time.runUntilSettled(
+    relay.receive(reportingMachine, heartbeat(2, 'active')),
+    timeoutMs,
+  )
+  await cluster.runFor(200)
+  await cluster.time.runUntilSettled(
+    relay.receive(reportingMachine, heartbeat(1, 'activating')),
+    timeoutMs,
+  )
+  await cluster.runFor(200)
+  const { items } = await cluster.leader!.store.range(states.range, 'local')
+  const stored = items.flatMap((item) => states.read(item)?.value ?? [])
+  t.match(
+    stored.filter(({ unit }) => unit === running.unit),
+    [{ active: 'active' }],
+  )
+})

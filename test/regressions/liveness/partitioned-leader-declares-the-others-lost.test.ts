@@ -1,0 +1,45 @@
+/**
+ * A leader on a busy machine was cut off from all other machines, and stepped down late. Before that, it
+ * proposed to record the other machines as lost. No quorum could commit that, but when the network was back,
+ * the same member led again with these entries in its log, and units on healthy machines were moved.
+ */
+import t from 'tap'
+import { startCluster, eventMessages } from '../../sim/helpers/cluster-helpers.ts'
+import {
+  machinesRunning,
+  runningContainers,
+  waitUntilEachHasOneCopy,
+  startUnit,
+  unitFile,
+} from '../../sim/helpers/unit-helpers.ts'
+
+/**
+ * With the last pair of values, a new leader declared its own machine lost, because no heartbeat of that
+ * machine had arrived for a while.
+ */
+for (const [cutMs, loopDelayMs] of [
+  [4000, 120],
+  [8000, 120],
+  [2700, 60],
+] as const) {
+  t.test(
+    `no machine is declared lost after ${cutMs} ms of isolation with an event loop delay of ${loopDelayMs} ms`,
+    async (t) => {
+      const cluster = await startCluster(3)
+      const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
+      for (const name of names) await startUnit(cluster, name, unitFile(''))
+      await waitUntilEachHasOneCopy(cluster, ...names)
+      for (const machine of cluster.machines) machine.loopDelayMs = loopDelayMs
+      await cluster.runFor(5000)
+      const before = runningContainers(cluster.machines)
+      const hosts = cluster.machines.map(({ host }) => host)
+      cluster.network.partition(hosts, hosts)
+      await cluster.runFor(cutMs)
+      cluster.network.healAll()
+      await cluster.runFor(15_000)
+      t.same(await eventMessages(cluster, 'machine.lost'), [])
+      t.same(runningContainers(cluster.machines), before)
+      t.equal(names.flatMap((name) => machinesRunning(cluster, name)).length, names.length)
+    },
+  )
+}

@@ -1,0 +1,48 @@
+/**
+ * When a unit's file changed while the unit moved, the updated placement lost its `moving` marker.
+ * The unit stayed on two machines, or the move was undone.
+ */
+import t from 'tap'
+import type { SimulatedMachine } from '../../sim/machine.ts'
+import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import {
+  nonLeaders,
+  setMetadata,
+  machinesRunning,
+  waitUntilEachHasOneCopy,
+  startUnit,
+  request,
+  unitFile,
+} from '../../sim/helpers/unit-helpers.ts'
+
+const unit = 'rare.service'
+
+t.test('a unit whose file changes during a move still moves', async (t) => {
+  const cluster = await startCluster(3)
+  const [source] = nonLeaders(cluster) as [SimulatedMachine]
+  await setMetadata(cluster, source, { chosen: 'yes' })
+  source.engine.publish('rare:1')
+  const file = unitFile('Prefer=chosen=yes:50', { image: 'rare:1' })
+  await startUnit(cluster, unit, file)
+  await waitUntilEachHasOneCopy(cluster, unit)
+
+  await setMetadata(cluster, source, { chosen: null })
+  await request(cluster, 'POST', `/v1/units/${unit}/move`)
+  const placed = (): readonly { machine: string; hash: string }[] =>
+    cluster.records.placements.values.filter((each) => each.unit === unit)
+  t.ok(await cluster.runUntil(() => placed().length === 2, timeoutMs), 'its replacement is placed')
+  const [oldPlacement] = placed()
+  await request(cluster, 'PUT', `/v1/units/${unit}`, {
+    file: `[Unit]\nDescription=Changed\n${file}`,
+    replace: true,
+  })
+  const hasNewFile = (): boolean => placed().every(({ hash }) => hash !== oldPlacement!.hash)
+  t.ok(await cluster.runUntil(hasNewFile, timeoutMs), 'both placements have the new file')
+  await cluster.runFor(1000)
+  t.equal(placed().length, 2, 'the replacement still waits for its image')
+
+  for (const { engine } of cluster.machines) engine.publish('rare:1')
+  const isGone = (): boolean => !machinesRunning(cluster, unit).includes(source.name)
+  t.ok(await cluster.runUntil(isGone, 120_000), 'the old copy has stopped')
+  await waitUntilEachHasOneCopy(cluster, unit)
+})

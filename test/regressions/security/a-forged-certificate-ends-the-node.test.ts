@@ -1,0 +1,51 @@
+/**
+ * Anyone who could reach the peer port could end the node with one TLS handshake. Node's `X509Certificate` has no
+ * `subject` if that is empty, and its `publicKey` throws for an unknown algorithm.
+ */
+import { once } from 'node:events'
+import type { AddressInfo } from 'node:net'
+import { connect, createServer } from 'node:tls'
+import t from 'tap'
+import { checkPeer, TlsIdentity } from '../../../src/platform/tls/identity.ts'
+import { makeNode } from '../../node/api/fixture.ts'
+import { forgeCaWithUnknownKey, forgeCertificate } from '../../support/forged-certificates.ts'
+
+const identity = new TlsIdentity((await makeNode()).init.files)
+const machine = forgeCertificate({ CN: 'a'.repeat(32), O: identity.clusterId })
+const forgeries = {
+  'an empty subject': forgeCertificate({}),
+  'an issuer with an unknown type of key': {
+    ...machine,
+    cert: machine.cert + forgeCaWithUnknownKey(),
+  },
+}
+
+for (const [name, forgery] of Object.entries(forgeries)) {
+  t.test(`a certificate with ${name} is refused`, async (t) => {
+    const options = { ...identity.contextOptions, requestCert: true, rejectUnauthorized: false }
+    // Node may also report the forgery as an error of the socket.
+    const server = createServer(options, (socket) => socket.on('error', () => undefined))
+    server.listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    const { port } = server.address() as AddressInfo
+    // At its usual security level, OpenSSL does not send a key that it cannot read.
+    const ciphers = 'DEFAULT:@SECLEVEL=0'
+    const client = connect({
+      host: '127.0.0.1',
+      port,
+      ciphers,
+      ...forgery,
+      rejectUnauthorized: false,
+    })
+    client.on('error', () => undefined)
+    const [socket] = await once(server, 'secureConnection')
+    t.teardown(() => {
+      for (const each of [client, socket]) each.destroy()
+      server.close()
+    })
+    t.match(
+      checkPeer(socket, identity, () => 'unknown'),
+      { kind: 'refused' },
+    )
+  })
+}
