@@ -187,6 +187,8 @@ async function buildRelease(builder: Builder): Promise<string> {
     writeFileSync(path.join(root, 'usr/local/bin/mmdebstrap'), mmdebstrapWithFakeTime, {
       mode: 0o755,
     })
+    // The set-up downloads the boot loaders with apt.
+    writeFileSync(path.join(root, 'etc/apt/apt.conf.d/fake-date'), 'Acquire::Check-Date "false";\n')
     environment.push(`LD_PRELOAD=${fakeTime}/libfaketime.so.1`, `FAKETIME=+${days}d`)
     // Fake only the date. Timeouts and file timestamps are not affected.
     environment.push('DONT_FAKE_MONOTONIC=1', 'NO_FAKE_STAT=1')
