@@ -6,6 +6,7 @@
 import { Packr } from 'msgpackr'
 import { assert } from '../../base/assert.ts'
 import { describeError, type ErrorBody, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { InFlightMap } from '../../base/collections/in-flight-map.ts'
 import { type Clock, type Timer } from '../../ports/clock.ts'
 import type { PeerIdentity, Stream } from '../../ports/network/streams.ts'
 import { encodeFrame, FrameReader } from './frames.ts'
@@ -82,7 +83,7 @@ export class CallStream {
   readonly #idleTimeoutMs: number
   readonly #onClose: CallStreamOptions['onClose']
   readonly #reader = new FrameReader()
-  readonly #outgoing = new Map<number, OutgoingCall | OutgoingStreamingCall>()
+  readonly #outgoing = new InFlightMap<number, OutgoingCall | OutgoingStreamingCall>()
   readonly #incoming = new Map<number, IncomingStreamingCall | 'call'>()
   #nextId = 1
   #receivedAtMs: number

@@ -149,10 +149,9 @@ export class EtcdListener {
 
   #accept(socket: Socket, isHttp2: boolean): void {
     const client = this.#clientOf(socket)
-    const { remoteAddress, remotePort } = socket
     const connection: EtcdConnection = {
       client,
-      beginRequest: () => this.#limitedServer.beginRequest({ remoteAddress, remotePort }),
+      beginRequest: this.#limitedServer.requestCounterOf(socket),
       openRequest: (close) => this.#heldBytes.open(client.address, close),
     }
     // A local client needs no credentials, so a full port does not interrupt its requests either.

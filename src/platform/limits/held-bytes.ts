@@ -3,6 +3,7 @@
  * responses that the client has not read. When the limit is exceeded, the address that holds the most loses its
  * largest request. So a client that floods the port cannot end requests from other addresses.
  */
+import { InFlightMap } from '../../base/collections/in-flight-map.ts'
 
 /** The approximate memory of an open request without its data. It also limits the number of requests. */
 export const requestOverheadBytes = 8192
@@ -15,13 +16,14 @@ export interface HeldRequest {
 }
 
 interface Entry {
+  readonly id: number
   readonly close: () => void
   bytes: number
 }
 
 interface AddressShare {
   /** Oldest first. */
-  readonly entries: Set<Entry>
+  readonly entries: InFlightMap<number, Entry>
   bytes: number
 }
 
@@ -32,6 +34,7 @@ export class HeldBytes {
   readonly #shares = new Map<string, AddressShare>()
   /** Invariant: the sum of all shares, and at most `#bytesMax`. */
   #bytes = 0
+  #lastId = 0
 
   /** `onClosed` is called for each request that the limit has closed. */
   constructor(bytesMax: number, onClosed: (address: string) => void) {
@@ -41,12 +44,13 @@ export class HeldBytes {
 
   /** Counts a new request. `close` must end it, and may be called before this returns. */
   open(address: string, close: () => void): HeldRequest {
-    const entry: Entry = { close, bytes: 0 }
-    const share = this.#shares.get(address) ?? { entries: new Set(), bytes: 0 }
+    this.#lastId += 1
+    const entry: Entry = { id: this.#lastId, close, bytes: 0 }
+    const share = this.#shares.get(address) ?? { entries: new InFlightMap(), bytes: 0 }
     this.#shares.set(address, share)
-    share.entries.add(entry)
+    share.entries.set(entry.id, entry)
     const hold = (bytes: number): void => {
-      if (!share.entries.has(entry)) return
+      if (share.entries.get(entry.id) === undefined) return
       this.#resize(share, entry, requestOverheadBytes + bytes)
       while (this.#bytes > this.#bytesMax) this.#closeLargest()
     }
@@ -61,7 +65,7 @@ export class HeldBytes {
   }
 
   #remove(address: string, share: AddressShare, entry: Entry): void {
-    if (!share.entries.delete(entry)) return
+    if (!share.entries.delete(entry.id)) return
     this.#resize(share, entry, 0)
     if (share.entries.size === 0) this.#shares.delete(address)
   }

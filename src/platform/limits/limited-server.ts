@@ -43,10 +43,18 @@ export class LimitedServer {
 
   /** Returns the function that ends the request. */
   beginRequest(socket: ClientSocket): () => void {
+    return this.requestCounterOf(socket)()
+  }
+
+  /** Returns `beginRequest` for one socket, whose connection is then looked up only once. */
+  requestCounterOf(socket: ClientSocket): () => () => void {
     const connection = this.#byClient.get(clientKey(socket))
-    if (connection === undefined) return () => undefined
-    this.#connections.beginRequest(connection)
-    return () => this.#connections.endRequest(connection)
+    if (connection === undefined) return () => () => undefined
+    const endRequest = (): void => this.#connections.endRequest(connection)
+    return () => {
+      this.#connections.beginRequest(connection)
+      return endRequest
+    }
   }
 
   setAuthenticated(socket: ClientSocket): void {

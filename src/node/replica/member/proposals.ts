@@ -6,6 +6,7 @@
  */
 import type { JangadaError } from '../../../base/errors.ts'
 import type { Index, Term } from '../../../base/ids.ts'
+import { InFlightMap } from '../../../base/collections/in-flight-map.ts'
 import type { DropReason, Proposal, ProposalId } from '../../../core/raft/types.ts'
 import type { ApplyResult } from '../../../core/store/types.ts'
 import type { Clock, Timer } from '../../../ports/clock.ts'
@@ -41,8 +42,8 @@ export class Proposals {
   readonly #clock: Clock
   readonly #submit: (batch: readonly Proposal[]) => void
   /** Proposals without an index in the log, including those in `#queued`. */
-  readonly #submitted = new Map<ProposalId, Pending>()
-  readonly #appended = new Map<Index, AppendedProposal>()
+  readonly #submitted = new InFlightMap<ProposalId, Pending>()
+  readonly #appended = new InFlightMap<Index, AppendedProposal>()
   /** Proposals that the Raft core has not received yet. */
   #queued: Proposal[] = []
   #isCheckScheduled = false
