@@ -84,6 +84,7 @@ export class Raft {
         changeMembers(state, input.proposalId, input.change)
         break
       case 'readIndex':
+        if (input.nowMs !== undefined) state.advanceTo(input.nowMs)
         readIndex(state, input.readId)
         break
       case 'transfer':

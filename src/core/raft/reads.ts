@@ -7,7 +7,7 @@
 import { assert } from '../../base/assert.ts'
 import { noMember, type Index, type MemberId } from '../../base/ids.ts'
 import { voterIds, jointIndex } from './quorum.ts'
-import { broadcastHeartbeat } from './replication.ts'
+import { broadcastHeartbeat, sendAppend } from './replication.ts'
 import type { Read } from './reads-table.ts'
 import type { RaftState } from './state.ts'
 import type { HeartbeatResponse, ReadId, ReadRequest, ReadResponse } from './types.ts'
@@ -55,9 +55,31 @@ export function flushReads(state: RaftState): void {
     for (const read of reads.takeWaiting()) respond(state, read, log.committed)
     return
   }
+  answerReadsConfirmedByRequest(state)
+  if (!reads.hasWaiting) return
   const round = reads.beginRound(log.committed)
   assert(round === reads.round, 'the new round is the latest')
   broadcastHeartbeat(state)
+}
+
+/**
+ * A follower sends its request after its read has begun, and in the leader's term. So the request proves as much as that
+ * follower's response to a heartbeat. If the two members are a quorum, as they are among three voters, no round is needed.
+ */
+function answerReadsConfirmedByRequest(state: RaftState): void {
+  const { config, log, reads } = state
+  const isConfirmed = ({ from }: Read): boolean =>
+    jointIndex(config, (id) => (id === state.id || id === from ? 1 : 0)) === 1
+  for (const read of reads.takeWaiting()) {
+    if (!isConfirmed(read)) {
+      reads.add(read)
+      continue
+    }
+    // The follower serves the read only when it knows that the index is committed.
+    const progress = state.progressOf(read.from)
+    if (progress.canBumpCommit(log.committed)) sendAppend(state, progress)
+    respond(state, read, log.committed)
+  }
 }
 
 /**

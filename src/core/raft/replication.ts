@@ -31,11 +31,11 @@ export function appendToLog(state: RaftState, bodies: readonly EntryBody[]): rea
   const { log, term, id } = state
   assert(state.role === 'leader', 'only a leader adds to the log')
   assert(bodies.length > 0, 'there are entries to append')
-  const entries = bodies.map((body, i): Entry => ({
-    ...body,
-    term,
-    index: (log.lastIndex + 1 + i) as Index,
-  }))
+  const entries = bodies.map((body, i): Entry => {
+    const index = (log.lastIndex + 1 + i) as Index
+    if (body.kind === 'config') return { kind: 'config', index, term, change: body.change }
+    return { kind: 'normal', index, term, data: body.data }
+  })
   log.append(entries)
   state.uncommittedBytes += totalBytes(entries)
   const { session } = state.progressOf(id)

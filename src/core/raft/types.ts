@@ -311,7 +311,8 @@ export type Input =
       readonly proposalId: ProposalId
       readonly change: MemberChange
     }
-  | { readonly kind: 'readIndex'; readonly readId: ReadId }
+  /** With `nowMs`, the heartbeats of the read's round postpone the periodic ones from that time on. */
+  | { readonly kind: 'readIndex'; readonly readId: ReadId; readonly nowMs?: number }
   | { readonly kind: 'transfer'; readonly to: MemberId }
   /** Starts an election now, without waiting for the timeout. */
   | { readonly kind: 'campaign' }

@@ -812,7 +812,11 @@ export class Agent {
     return this.#retryUntilDone('cannot register this machine yet', async () => {
       const host = await this.#hostFacts
       const outcome = await register(this.#options, () => this.#machineFacts(host))
-      if (outcome === 'written') this.#options.log.info('this machine is registered as ready')
+      if (outcome === 'written') {
+        this.#options.log.info('this machine is registered as ready')
+        // Only heartbeats from now on are acknowledged, and the fencer's deadline may be near.
+        this.#heartbeatLoop.sendSoon()
+      }
       if (outcome === 'left') await this.#pauseAfterLeaving()
       return outcome !== 'conflict'
     })

@@ -179,3 +179,49 @@ t.test('a restarted follower ignores responses to its earlier reads', async (t) 
   isolated.receive({ kind: 'readResponse', ...leader, readId: readId(1), nonce, index: at(1) })
   t.same(answeredReads(isolated), [])
 })
+
+/** Returns the kinds of the messages with which the leader reacts to a read request. */
+function requestRead(leader: IsolatedMember, from: number, ofTerm = leader.status.term): string[] {
+  const sentBefore = leader.sent.length
+  leader.receive({ kind: 'readRequest', from: id(from), term: ofTerm, readId: readId(1), nonce: 7 })
+  return [...new Set(leader.sent.slice(sentBefore).map(({ kind }) => kind))]
+}
+
+t.test("among three voters, a follower's read needs no heartbeat round", async (t) => {
+  const leader = new IsolatedMember(undefined, { delayCommitIndex: true })
+  leader.campaign(2)
+  leader.accept(2, 2)
+  t.same(requestRead(leader, 2), ['append', 'readResponse'])
+  t.equal(leader.last('append', 2)?.commit, 2, 'the follower learns that the index is committed')
+  t.equal(leader.last('readResponse', 2)?.index, 2)
+  t.same(requestRead(leader, 2), ['readResponse'])
+  t.same(requestRead(leader, 2, term(1)), [], 'a request of an earlier term proves nothing')
+  t.same(requestRead(leader, 4), ['heartbeat'], 'nor does the request of a member without a vote')
+})
+
+t.test("a follower's request does not confirm the reads of other members", async (t) => {
+  const leader = new IsolatedMember()
+  leader.campaign(2)
+  leader.accept(2, 2)
+  // The request may have been sent long before the leader's own read began.
+  leader.member.raft.step({ kind: 'readIndex', readId: readId(1) })
+  t.same(requestRead(leader, 2), ['readResponse', 'heartbeat'])
+  t.same(answeredReads(leader), [])
+})
+
+t.test("a follower's read needs a round unless two members are a quorum", async (t) => {
+  for (const restored of [restoredWithVoters(1, 2, 3, 4, 5), joint([1, 4, 5], [1, 2, 3])]) {
+    const leader = new IsolatedMember(restored)
+    leader.campaign(2, 4)
+    for (const follower of [2, 4]) leader.accept(follower, 2)
+    for (const follower of [2, 4]) t.same(requestRead(leader, follower), ['heartbeat'])
+  }
+})
+
+t.test("a follower's read also waits for the leader's first commit", async (t) => {
+  const leader = new IsolatedMember()
+  leader.campaign(2)
+  t.same(requestRead(leader, 2), [])
+  leader.accept(2, 2)
+  t.equal(leader.last('readResponse', 2)?.index, 2)
+})

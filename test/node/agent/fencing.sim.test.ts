@@ -123,6 +123,19 @@ t.test('a short partition does not stop or move the unit', async (t) => {
   )
 })
 
+t.test('a lost machine that registers again just before its deadline keeps its unit', async (t) => {
+  // The partition begins at different times between two heartbeats.
+  for (const delayMs of [0, 60, 120, 180]) {
+    const { cluster, original } = await startWithUnits()
+    await cluster.runFor(delayMs)
+    cluster.network.partition([original.host], otherHosts(cluster, original))
+    await cluster.runFor(1550)
+    cluster.network.healAll()
+    await cluster.runFor(2000)
+    t.equal(original.fencer.kills, 0, `after a delay of ${delayMs} ms`)
+  }
+})
+
 t.test(
   'the unit is stopped even if a heartbeat is acknowledged just after the deadline',
   async (t) => {

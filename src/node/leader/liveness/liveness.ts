@@ -152,7 +152,8 @@ export class LivenessController {
       if (heartbeat.reports.length > 0) onReports(machine, heartbeat.reports)
       onHeartbeat(relayed)
     }
-    await context.store.member.barrier()
+    const isUrgent = heartbeats.some((relayed) => this.#isUrgent(relayed, nowMs))
+    await context.store.member.barrier(isUrgent ? 'now' : 'next-tick')
     assertStillLeading(leaderTerm)
     const verdicts = heartbeats.map(({ machine, heartbeat }, at) =>
       unacknowledged.has(at) ? 'register' : this.#verdict(machine, heartbeat.bootId),
@@ -207,6 +208,16 @@ export class LivenessController {
    * machine must register again. A record with another boot id was written before the machine restarted, or by a
    * clone of the machine that has since stopped.
    */
+  /**
+   * Whether a heartbeat is worth a round of Raft messages of its own. An agent repeats its reports until they are
+   * acknowledged. After a gap in the acknowledgements, the deadline of its fencer may be near.
+   */
+  #isUrgent({ machine, heartbeat }: RelayedHeartbeat, nowMs: number): boolean {
+    if (heartbeat.reports.length > 0 || !isMachineId(machine)) return true
+    const gapMs = nowMs - (this.#acknowledgedMs.get(machine) ?? -Infinity)
+    return gapMs > deadlines(this.#machines.items.size).probeMs
+  }
+
   #verdict(machine: string, bootId: string): Verdict {
     if (!isMachineId(machine) || this.#declaringLost.has(machine)) return 'register'
     const record = this.#machines.get(machine)?.value

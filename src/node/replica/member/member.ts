@@ -42,7 +42,7 @@ import {
   tickMs,
   timers,
 } from './raft-config.ts'
-import { Reads } from './reads.ts'
+import { Reads, type ReadStart } from './reads.ts'
 import { MessageDelays } from './message-delays.ts'
 import { lowestNeededIndex, Snapshots } from './snapshots.ts'
 import type { WatchRequest } from '../store-access.ts'
@@ -97,7 +97,7 @@ export class Member {
     )
     this.#reads = new Reads(
       clock,
-      (readId) => this.#step({ kind: 'readIndex', readId }),
+      (readId) => this.#step({ kind: 'readIndex', readId, nowMs: clock.monotonicMs() }),
       () => this.#store.appliedIndex,
       () => this.#leadership.leader !== noMember,
     )
@@ -227,13 +227,16 @@ export class Member {
     this.#step({ kind: 'transfer', to })
   }
 
-  /** Resolves when the store contains every write acknowledged before the call. */
-  barrier(): Promise<void> {
+  /**
+   * Resolves when the store contains every write acknowledged before the call. With `next-tick`, the read may wait for the
+   * leader's next periodic heartbeats, and then needs no messages of its own.
+   */
+  barrier(start: ReadStart = 'now'): Promise<void> {
     if (this.#stopped) return Promise.reject(shuttingDownError())
     if (this.#leadership.leader === noMember && this.staleForMs > longestElectionMs) {
       return Promise.reject(noQuorumError())
     }
-    return this.#reads.barrier()
+    return this.#reads.barrier(start)
   }
 
   watch(request: WatchRequest, signal: AbortSignal): AsyncGenerator<EventBatch> {
@@ -288,6 +291,7 @@ export class Member {
 
   #tick(): void {
     if (this.#stopped) return
+    this.#reads.onTick()
     this.#lastTickMs = this.#options.clock.monotonicMs()
     this.#step({ kind: 'tick', nowMs: this.#lastTickMs })
     this.#scheduleTick()

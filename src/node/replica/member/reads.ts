@@ -18,6 +18,9 @@ const roundTimeoutMs = 400
 /** The pause between a failed round and the next one. */
 const retryMs = 20
 
+/** The latest time at which a read starts its round. */
+export type ReadStart = 'now' | 'next-tick'
+
 interface WaitingRead {
   readonly resolve: () => void
   readonly reject: (error: JangadaError) => void
@@ -37,6 +40,8 @@ export class Reads {
   readonly #appliedIndex: () => Index
   readonly #hasLeader: () => boolean
   #queue: WaitingRead[] = []
+  /** The reads of one turn of the event loop share this promise. Invariant: it is in `#queue`, and has never been in a round. */
+  #ofThisTurn: Promise<void> | undefined
   #round: { readonly id: ReadId; readonly waiting: WaitingRead[] } | undefined
   #confirmed: ConfirmedRound[] = []
   #roundTimer: Timer | undefined
@@ -55,20 +60,25 @@ export class Reads {
   }
 
   /** Resolves when the state machine has applied every write acknowledged before the call. */
-  barrier(): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const waiting: WaitingRead = {
-        resolve,
-        reject,
-        done: false,
-        timer: this.#clock.after(readTimeoutMs, () => {
-          waiting.done = true
-          reject(noQuorumError())
-        }),
-      }
-      this.#queue.push(waiting)
-      this.#startRound()
+  barrier(start: ReadStart = 'now'): Promise<void> {
+    if (this.#ofThisTurn !== undefined) return this.#ofThisTurn
+    const { promise, resolve, reject } = Promise.withResolvers<void>()
+    const timer = this.#clock.after(readTimeoutMs, () => {
+      waiting.done = true
+      reject(noQuorumError())
     })
+    const waiting: WaitingRead = { resolve, reject, timer, done: false }
+    this.#queue.push(waiting)
+    if (start === 'next-tick') return promise
+    this.#ofThisTurn = promise
+    // The round's messages would not be sent before the end of the turn anyway.
+    this.#clock.atEndOfLoopTurn(() => this.#startRound())
+    return promise
+  }
+
+  /** Call this before each tick of the Raft core, so that a round replaces the heartbeats of that tick. */
+  onTick(): void {
+    if (this.#queue.length > 0 && this.#hasLeader()) this.#startRound()
   }
 
   onReady(id: ReadId, index: Index): void {
@@ -77,7 +87,7 @@ export class Reads {
     this.#confirmed.push({ index, waiting: this.#round.waiting })
     this.#round = undefined
     this.onApplied()
-    this.#startRound()
+    if (this.#queue.length > 0) this.#clock.atEndOfLoopTurn(() => this.#startRound())
   }
 
   onFailed(id: ReadId): void {
@@ -112,11 +122,13 @@ export class Reads {
     this.#roundTimer?.cancel()
     this.#queue = []
     this.#round = undefined
+    this.#ofThisTurn = undefined
     this.#confirmed = []
     for (const waiting of all) settle(waiting, () => waiting.reject(error))
   }
 
   #startRound(): void {
+    this.#ofThisTurn = undefined
     if (this.#round !== undefined) return
     this.#queue = this.#queue.filter(({ done }) => !done)
     if (this.#queue.length === 0) return

@@ -2,7 +2,7 @@ import t from 'tap'
 import { SeededRandom } from '../../../../src/base/random.ts'
 import { index } from '../../../../src/base/ids.ts'
 import type { ReadId } from '../../../../src/core/raft/types.ts'
-import { Reads } from '../../../../src/node/replica/member/reads.ts'
+import { Reads, type ReadStart } from '../../../../src/node/replica/member/reads.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 
 t.test('a read without a leader waits until one is known', async (t) => {
@@ -28,4 +28,59 @@ t.test('a read without a leader waits until one is known', async (t) => {
   reads.onLeaderKnown()
   await time.runUntilSettled(read, 1)
   t.equal(rounds.length, 2)
+})
+
+/** The test confirms the rounds itself. `served` gets the name of each read that resolves. */
+function readsWithLeader() {
+  const random = new SeededRandom(1)
+  const time = new SimulatedTime(random.fork())
+  const rounds: ReadId[] = []
+  const served: string[] = []
+  const reads = new Reads(
+    new SimulatedClock(time, random.fork()),
+    (id) => rounds.push(id),
+    () => index(1),
+    () => true,
+  )
+  const read = (name: string, start?: ReadStart): void =>
+    void reads.barrier(start).then(() => served.push(name))
+  const confirmRound = async (): Promise<void> => {
+    reads.onReady(rounds.at(-1) as ReadId, index(1))
+    await time.runFor(5)
+  }
+  return { time, reads, rounds, served, read, confirmRound }
+}
+
+t.test('the reads of one turn of the event loop share a round', async (t) => {
+  const { time, rounds, served, read, confirmRound } = readsWithLeader()
+  read('first')
+  read('second')
+  await time.runFor(5)
+  await confirmRound()
+  t.same([rounds.length, served], [1, ['first', 'second']])
+})
+
+t.test('a read never joins a round that began earlier in the same turn', async (t) => {
+  const { reads, served, read, confirmRound } = readsWithLeader()
+  read('before')
+  reads.onTick()
+  read('after')
+  await confirmRound()
+  t.same(served, ['before'])
+  await confirmRound()
+  t.same(served, ['before', 'after'])
+})
+
+t.test('a read that is not urgent waits for the next tick, or for an urgent read', async (t) => {
+  const { time, reads, rounds, served, read, confirmRound } = readsWithLeader()
+  read('first', 'next-tick')
+  await time.runFor(20)
+  t.same(rounds, [])
+  reads.onTick()
+  await confirmRound()
+  read('second', 'next-tick')
+  read('urgent')
+  await time.runFor(5)
+  await confirmRound()
+  t.same([rounds.length, served], [2, ['first', 'second', 'urgent']])
 })
