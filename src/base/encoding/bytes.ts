@@ -20,23 +20,36 @@ export function fromLatin1(text: string): Uint8Array {
 }
 
 const poolBytes = 32_768
-let pool = new ArrayBuffer(0)
-let poolUsed = 0
 
 /**
- * Returns zeros, like `new Uint8Array(length)`, but cuts short arrays from a shared buffer, as `Buffer.allocUnsafe` does.
- * An array with a buffer of its own costs a call of `malloc`, and work in each garbage collection. Use this only for
- * short-lived bytes, because each array keeps the whole buffer in memory.
+ * Cuts short arrays from shared buffers, as `Buffer.allocUnsafe` does. An array with a buffer of its own costs a call of
+ * `malloc`, and work in each garbage collection. Each array keeps its whole buffer in memory, so the arrays of one pool
+ * should have similar lifetimes.
  */
-export function pooledBytes(length: number): Uint8Array {
-  if (length > poolBytes / 4) return new Uint8Array(length)
-  if (poolUsed + length > pool.byteLength) {
-    pool = new ArrayBuffer(poolBytes)
-    poolUsed = 0
+export class BytePool {
+  #buffer = new ArrayBuffer(0)
+  #used = 0
+
+  /** Returns zeros, like `new Uint8Array(length)`. */
+  allocate(length: number): Uint8Array {
+    if (length > poolBytes / 4) return new Uint8Array(length)
+    if (this.#used + length > this.#buffer.byteLength) {
+      this.#buffer = new ArrayBuffer(poolBytes)
+      this.#used = 0
+    }
+    this.#used += length
+    return new Uint8Array(this.#buffer, this.#used - length, length)
   }
-  poolUsed += length
-  return new Uint8Array(pool, poolUsed - length, length)
 }
+
+const shortLivedPool = new BytePool()
+
+/** Returns zeros from a `BytePool`. Use this only for short-lived bytes. */
+export const pooledBytes = (length: number): Uint8Array => shortLivedPool.allocate(length)
+
+/** Views a `Buffer` as a plain array, whose `slice` copies, and whose `subarray` is faster. */
+export const plainBytes = ({ buffer, byteOffset, length }: Uint8Array): Uint8Array =>
+  new Uint8Array(buffer, byteOffset, length)
 
 export function concat(parts: readonly Uint8Array[]): Uint8Array {
   let length = 0

@@ -5,6 +5,7 @@
 import { assertNever } from '../../base/assert.ts'
 import { type ByteReader, MalformedBytesError, readWhole } from '../../base/encoding/byte-reader.ts'
 import { ByteWriter } from '../../base/encoding/byte-writer.ts'
+import { BytePool } from '../../base/encoding/bytes.ts'
 import { revision as toRevision, term as toTerm } from '../../base/ids.ts'
 import { maxComparesPerTransaction } from './check.ts'
 import { maxKeyBytes, maxLeaseIdBytes } from './snapshot-format.ts'
@@ -42,6 +43,9 @@ export type DecodedCommand =
    */
   | { readonly kind: 'newerFormat'; readonly format: number }
 
+/** Encoded commands stay in the log for a while, and leave it in the order of their creation. */
+const commandPool = new BytePool()
+
 export function encodeCommand(command: Command): Uint8Array {
   const writer = new ByteWriter()
   writer.uint8(commandFormat)
@@ -64,7 +68,9 @@ export function encodeCommand(command: Command): Uint8Array {
     default:
       assertNever(command)
   }
-  return writer.toBytes()
+  const bytes = commandPool.allocate(writer.length)
+  bytes.set(writer.view())
+  return bytes
 }
 
 /** Values are views of `bytes`; the store copies those that it keeps. */

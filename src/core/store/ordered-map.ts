@@ -22,19 +22,36 @@ interface Chunk<V> {
 export class OrderedMap<V> {
   readonly #chunks: Chunk<V>[] = []
   #size = 0
+  /**
+   * Where `get` last found a key. A write reads its key before it sets it, and this saves the further searches. The position
+   * is only a hint, and is checked before each use.
+   */
+  #foundChunkAt = 0
+  #foundAt = 0
 
   get size(): number {
     return this.#size
   }
 
   get(key: string): V | undefined {
-    const chunk = this.#chunks[this.#chunkOf(key)]
+    const found = this.#chunks[this.#foundChunkAt]
+    if (found?.keys[this.#foundAt] === key) return found.values[this.#foundAt]
+    const chunkAt = this.#chunkOf(key)
+    const chunk = this.#chunks[chunkAt]
     if (chunk === undefined) return undefined
     const at = lowerBound(chunk.keys, key)
-    return chunk.keys[at] === key ? chunk.values[at] : undefined
+    if (chunk.keys[at] !== key) return undefined
+    this.#foundChunkAt = chunkAt
+    this.#foundAt = at
+    return chunk.values[at]
   }
 
   set(key: string, value: V): void {
+    const found = this.#chunks[this.#foundChunkAt]
+    if (found?.keys[this.#foundAt] === key) {
+      found.values[this.#foundAt] = value
+      return
+    }
     const chunkAt = this.#chunkOf(key)
     const chunk = this.#chunks[chunkAt]
     if (chunk === undefined) {

@@ -111,13 +111,20 @@ export class Store {
     return item === undefined ? undefined : toKeyValue(item)
   }
 
-  /** Several commands may share a position, as when one log entry carries a batch. */
-  apply(command: Command, position: LogPosition): AppliedCommand {
+  /**
+   * Several commands may share a position, as when one log entry carries a batch. If `isWatched` is false for all keys that a
+   * transaction changes, its batch has no events, which saves copying their values. The history is always complete.
+   */
+  apply(
+    command: Command,
+    position: LogPosition,
+    isWatched?: (key: string) => boolean,
+  ): AppliedCommand {
     this.advance(position)
     if (faultOfCommand(command) !== undefined) return this.#refuse('malformed')
     switch (command.kind) {
       case 'transaction':
-        return this.#transact(command.transaction, position.term)
+        return this.#transact(command.transaction, position.term, isWatched)
       case 'leaseGrant':
         return this.#grant(command.id, command.ttlMs)
       case 'leaseRevoke':
@@ -241,7 +248,11 @@ export class Store {
     return this.#versions.sweep(budget)
   }
 
-  #transact(transaction: Transaction, term: Term): AppliedCommand {
+  #transact(
+    transaction: Transaction,
+    term: Term,
+    isWatched?: (key: string) => boolean,
+  ): AppliedCommand {
     if (transaction.term !== undefined && transaction.term !== term) {
       return this.#refuse('staleTerm')
     }
@@ -253,7 +264,7 @@ export class Store {
     const refusal = this.#refusalOf(operations, deletions)
     if (refusal !== undefined) return this.#refuse(refusal)
     const results = this.#run(operations, deletions)
-    const batch = this.#versions.commit()
+    const batch = this.#versions.commit(isWatched)
     return { result: { kind: 'transaction', succeeded, revision: this.revision, results }, batch }
   }
 

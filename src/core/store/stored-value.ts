@@ -21,7 +21,7 @@ export type StoredItem = Omit<KeyValue, 'value'> & { readonly value: StoredValue
  */
 export function toStoredValue(value: Uint8Array): StoredValue {
   if (value.length <= textBytesMax) return toLatin1(value)
-  return value.byteLength === value.buffer.byteLength ? value : value.slice()
+  return value.byteLength === value.buffer.byteLength ? value : new Uint8Array(value)
 }
 
 export const storedValueBytes = (value: StoredValue): Uint8Array =>

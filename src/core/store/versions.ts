@@ -144,14 +144,15 @@ export class Versions {
     const previous = this.#heads.get(key)
     const revision = toRevision(this.#revision + 1)
     const item: StoredItem = {
-      key,
+      // All versions share one copy of the key.
+      key: previous?.item?.key ?? key,
       value: toStoredValue(value),
       createRevision: previous?.item?.createRevision ?? revision,
       modRevision: revision,
       version: (previous?.item?.version ?? 0) + 1,
       lease,
     }
-    this.#write(key, { revision, item, older: previous })
+    this.#write(item.key, { revision, item, older: previous })
   }
 
   /** The key must exist. */
@@ -162,8 +163,8 @@ export class Versions {
     this.#write(key, { revision, item: undefined, older: previous })
   }
 
-  /** Commits the writes of `put` and `delete`. Returns undefined when nothing was written. */
-  commit(): EventBatch | undefined {
+  /** Commits the writes of `put` and `delete`. Returns undefined when nothing was written. See `Store.apply` for `isWatched`. */
+  commit(isWatched: (key: string) => boolean = () => true): EventBatch | undefined {
     if (this.#pending.length === 0) return undefined
     const changes = this.#pending.toSorted(byKey)
     this.#pending = []
@@ -172,7 +173,7 @@ export class Versions {
     this.#history.push({ changes, bytesUpTo: previousBytes + bytesOfChanges(changes) })
     while (this.#isTooLong())
       this.#compactRevision = toRevision(Math.max(this.#compactRevision, 1) + 1)
-    const events = changes.map((change) => toEvent(change))
+    const events = changes.some(({ key }) => isWatched(key)) ? changes.map(toEvent) : []
     this.sweep(sweptPerCommit + sweptPerChange * changes.length)
     return { revision: this.#revision, events }
   }

@@ -118,10 +118,10 @@ export async function runAudited<T>(
   const writes: RequestWrites = { caller: request.caller, revision: undefined }
   try {
     const value = await currentWrites.run(writes, work)
-    await record(context, request, { ...writes, result: resultOfValue(value) })
+    await record(context, request, resultOfValue(value), writes.revision)
     return value
   } catch (error) {
-    void record(context, request, { ...writes, result: resultOf(error) })
+    void record(context, request, resultOf(error), writes.revision)
     throw error
   }
 }
@@ -141,7 +141,8 @@ function noteUse(audit: ApiContext['audit'], caller: Caller): void {
 async function record(
   context: AuditContext,
   request: AuditedRequest,
-  { revision, result }: RequestWrites & { readonly result: string },
+  result: string,
+  revision: number | undefined,
 ): Promise<void> {
   const { unit } = request
   const entry: AuditEntry = {

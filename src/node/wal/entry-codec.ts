@@ -71,11 +71,13 @@ export function writeEntry(writer: ByteWriter, entry: Entry): void {
 /** Throws `MalformedBytesError`. */
 export function readEntry(reader: ByteReader): Entry {
   const kind = reader.uint8()
-  const head = { index: index(reader.varint()), term: term(reader.varint()) }
+  const at = index(reader.varint())
+  const ofTerm = term(reader.varint())
   if (kind === kindOfEntry.normal) {
-    return { kind: 'normal', ...head, data: reader.bytes(maxEntryDataBytes) }
+    return { kind: 'normal', index: at, term: ofTerm, data: reader.bytes(maxEntryDataBytes) }
   }
-  if (kind === kindOfEntry.config) return { kind: 'config', ...head, change: readChange(reader) }
+  if (kind === kindOfEntry.config)
+    return { kind: 'config', index: at, term: ofTerm, change: readChange(reader) }
   throw new MalformedBytesError(`an entry has the unknown kind ${kind}`)
 }
 

@@ -7,6 +7,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2'
 import type { Socket } from 'node:net'
+import { plainBytes } from '../../base/encoding/bytes.ts'
 import { grpcRequestBytesMax, grpcStreamRequestBytesMax } from '../../base/protocols/etcd-limits.ts'
 import {
   encodeGrpcMessage,
@@ -26,6 +27,8 @@ const sessionOptions = {
   maxSessionMemory: 256,
 }
 const responseHeaders = { ':status': 200, 'content-type': 'application/grpc' }
+/** Like etcd, the server sends no `date` header. */
+const responseOptions = { waitForTrailers: true, sendDate: false }
 const okTrailers = { 'grpc-status': String(grpcCodes.ok) }
 
 /** The client may have reset a stream or closed the connection. `close` follows every error. */
@@ -86,14 +89,14 @@ function serveUnary(
   const respond = (response: Uint8Array): void => {
     held.hold(response.length)
     if (isClosed(stream)) return
-    stream.respond(responseHeaders, { waitForTrailers: true })
+    stream.respond(responseHeaders, responseOptions)
     endWithTrailers(stream, okTrailers, grpcFrame(response))
   }
   stream.on('data', (chunk: Buffer) => {
     if (isRead) return
     held.hold(reader.bufferedBytes + chunk.length)
     try {
-      const [request] = reader.read(chunk)
+      const [request] = reader.read(plainBytes(chunk))
       if (request === undefined) return
       api.unary(call, request).then(respond, (error: unknown) => fail(stream, error))
     } catch (error) {
@@ -130,7 +133,7 @@ async function serveStream(
     }
   }
   try {
-    stream.respond(responseHeaders, { waitForTrailers: true })
+    stream.respond(responseHeaders, responseOptions)
     for await (const response of api.stream(call, requests(), closed.signal)) {
       await writeChunk(stream, grpcFrame(response), output, closed.signal)
     }

@@ -13,8 +13,11 @@ import { DiskError } from '../../ports/files/disk.ts'
 import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import { SyncWritePolicy } from './sync-write-policy.ts'
 
-/** Zeros are written in pieces of this size, so that allocating a log segment needs little memory. */
-const zeroChunkBytes = 1024 * 1024
+/**
+ * Zeros are written in pieces of this size. Newer kernels cache each piece as one folio, and ext4 then visits all blocks of
+ * the folio for each small write to it.
+ */
+const zeroChunkBytes = 128 * 1024
 
 /** Only root may read the files: the directory holds keys and the cluster's state. */
 const fileMode = 0o600

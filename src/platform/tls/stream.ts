@@ -1,6 +1,7 @@
 /** Implements `ports/Stream` with one authenticated TLS connection. */
 import type { TLSSocket } from 'node:tls'
 import { assert } from '../../base/assert.ts'
+import { plainBytes } from '../../base/encoding/bytes.ts'
 import {
   type PeerIdentity,
   type Stream,
@@ -98,7 +99,7 @@ export class TlsStream implements Stream {
       return
     }
     this.#socket.on('data', (bytes: Uint8Array) => {
-      if (!this.#isClosing) this.#handlers?.onData(bytes)
+      if (!this.#isClosing) this.#handlers?.onData(plainBytes(bytes))
     })
     this.#socket.resume()
   }

@@ -57,3 +57,8 @@ t.test('a snapshot holds every byte', (t) => {
   t.same([...(restored.store.get('0')?.value ?? [])], [...everyByte])
   t.end()
 })
+
+t.test('a long value does not keep the Buffer that it arrived in', async (t) => {
+  const stored = toStoredValue(Buffer.alloc(1_000_000).subarray(0, 5000))
+  t.equal(storedValueBytes(stored).buffer.byteLength, 5000)
+})

@@ -73,7 +73,8 @@ export class EtcdAccess {
     write: () => Promise<T>,
     resultOf?: (value: T) => string,
   ): Promise<T> {
-    return runAudited(this.#context, { ...requestOf(action), caller }, write, resultOf)
+    const { method, url, client } = requestOf(action)
+    return runAudited(this.#context, { method, url, client, caller }, write, resultOf)
   }
 }
 

@@ -124,7 +124,7 @@ export class Applier {
     }
     let result: ApplyResult
     try {
-      const outcome = store.apply(decoded.command, position)
+      const outcome = store.apply(decoded.command, position, this.#options.hub.mayBeWatched)
       result = outcome.result
       if (outcome.batch !== undefined) this.#options.hub.publish(outcome.batch)
       else if (result.kind === 'compacted') this.#options.hub.onCompacted()
@@ -133,7 +133,7 @@ export class Applier {
       this.#options.onFatal(`log entry ${entry.index}: ${describeError(error)}`)
       return false
     }
-    this.#options.onEntryApplied({ ...position, result }, decoded.command)
+    this.#options.onEntryApplied({ index: entry.index, term: entry.term, result }, decoded.command)
     return true
   }
 }

@@ -19,6 +19,8 @@ import type { WatchRequest } from '../store-access.ts'
 export const maxBytesQueued = 1_048_576
 /** The approximate memory of a queued event, without its key and value. */
 const eventOverheadBytes = 128
+/** With more watchers outside of `#byPrefix`, searching them for each key costs more than building its event. */
+const searchedWatchersMax = 32
 
 interface Watcher {
   readonly request: WatchRequest
@@ -72,9 +74,27 @@ export class WatchHub {
     this.#progress = this.#published
   }
 
+  /** False only if no watcher has `key` in its range. */
+  readonly mayBeWatched = (key: string): boolean => {
+    if (this.#others.size > searchedWatchersMax) return true
+    for (const { request } of this.#others) {
+      const { key: start, rangeEnd } = request
+      if (rangeEnd === undefined ? key === start : key >= start && key < rangeEnd) return true
+    }
+    for (let slash = key.indexOf('/'); slash >= 0; slash = key.indexOf('/', slash + 1)) {
+      if (this.#byPrefix.has(key.slice(0, slash + 1))) return true
+    }
+    return false
+  }
+
   /** Call this after each apply, in the same turn of the event loop, before other code reads the store. */
   publish(batch: EventBatch): void {
     this.#published = batch.revision
+    if (batch.events.length > 0) this.#distribute(batch)
+    this.onCompacted()
+  }
+
+  #distribute(batch: EventBatch): void {
     const parts = new BatchParts(batch)
     const matches: { readonly watcher: Watcher; readonly part: BatchPart }[] = []
     for (const group of this.#groupsOf(batch)) {
@@ -87,7 +107,6 @@ export class WatchHub {
     for (const { watcher, part } of matches.toSorted((a, b) => a.part.start - b.part.start)) {
       this.#enqueue(watcher, part.batch, part.bytes)
     }
-    this.onCompacted()
   }
 
   /**

@@ -20,13 +20,15 @@ class HubFixture {
   readonly hub = new WatchHub(() => this.store)
   /** Every change ever made. */
   readonly changes: { readonly revision: number; readonly key: string }[] = []
+  /** Gets the same commands as `store`, and reports their events even if nobody watches them. */
+  readonly #unfiltered = new Store(limits)
   #index = 0
 
   apply(command: Command): void {
     this.#index += 1
     const position = { index: index(this.#index), term: term(1) }
-    const { batch, result } = this.store.apply(command, position)
-    for (const event of batch?.events ?? []) {
+    const { batch, result } = this.store.apply(command, position, this.hub.mayBeWatched)
+    for (const event of this.#unfiltered.apply(command, position).batch?.events ?? []) {
       const key = event.kind === 'put' ? event.item.key : event.key
       this.changes.push({ revision: this.store.revision, key })
     }
@@ -41,7 +43,9 @@ class HubFixture {
     const newerStore = copyOf(this.store)
     for (const command of commands) {
       this.#index += 1
-      const { batch } = newerStore.apply(command, { index: index(this.#index), term: term(1) })
+      const position = { index: index(this.#index), term: term(1) }
+      this.#unfiltered.apply(command, position)
+      const { batch } = newerStore.apply(command, position)
       for (const event of batch?.events ?? []) {
         const key = event.kind === 'put' ? event.item.key : event.key
         this.changes.push({ revision: newerStore.revision, key })

@@ -70,10 +70,10 @@ export async function scan(
     for (let key: string | undefined = each.key; key !== undefined;) {
       const page = await store.range(
         {
-          ...each,
           key,
           limit: maxRowsPerRange,
           keysOnly: !sink.needsValues,
+          ...(each.rangeEnd !== undefined && { rangeEnd: each.rangeEnd }),
           ...(at !== undefined && { revision: at }),
         },
         consistency,
