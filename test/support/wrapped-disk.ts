@@ -1,8 +1,8 @@
 /** A disk that passes every call to another disk, except where a test replaces a method. */
 import type { Disk, DiskFile } from '../../src/ports/files/disk.ts'
 
-/** `changes` returns the methods of an open file that the test replaces. */
-export function wrappedDisk(disk: Disk, changes: (file: DiskFile) => Partial<DiskFile>): Disk {
+/** `overrides` is called for each opened file, and returns the replacement methods. */
+export function wrappedDisk(disk: Disk, overrides: (file: DiskFile) => Partial<DiskFile>): Disk {
   const wrap = (file: DiskFile): DiskFile => ({
     path: file.path,
     read: (offset, length) => file.read(offset, length),
@@ -12,7 +12,7 @@ export function wrappedDisk(disk: Disk, changes: (file: DiskFile) => Partial<Dis
     size: () => file.size(),
     sync: () => file.sync(),
     close: () => file.close(),
-    ...changes(file),
+    ...overrides(file),
   })
   return {
     open: async (path, options) => wrap(await disk.open(path, options)),

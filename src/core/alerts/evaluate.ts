@@ -24,9 +24,9 @@ const descriptionMax = 1024
 
 /** All times are on the leader's monotonic clock. */
 export interface RuleTimers {
-  /** Keyed by subject: since when the problem exists. Has only current problems. */
+  /** The time when each current problem began, by subject. */
   readonly presentSinceMs: ReadonlyMap<string, number>
-  /** Keyed by subject: since when the problem is gone. Has only alerts that fire. */
+  /** The time when the problem ended, by subject. Contains only alerts that still fire. */
   readonly absentSinceMs: ReadonlyMap<string, number>
 }
 

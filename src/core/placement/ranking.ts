@@ -16,7 +16,7 @@ import {
 } from '../../base/units/placement-rules.ts'
 
 /**
- * Whether the unit's rules and failures do not affect the ranking. If machine conditions do not affect it
+ * True if neither the unit's rules nor its failures affect the ranking. If machine conditions do not affect it
  * either, machines are ranked only by their number of units. `LoadOrder` has the machines in that order, so
  * the first machine that may run the unit is the best.
  */

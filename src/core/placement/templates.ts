@@ -60,7 +60,7 @@ export class TemplateCounts {
     for (const [label, counts] of labels ?? nothing) {
       addToCount(counts, spreadValueOf(machine, label), -1)
       // Nothing is kept for a template without placed instances. Once an instance is placed again, the
-      // instances are counted anew.
+      // instances are recounted.
       if (counts.size === 0) labels?.delete(label)
     }
     if (labels?.size === 0) this.#counts.delete(template)

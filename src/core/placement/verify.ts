@@ -82,7 +82,7 @@ function* clusterIn(snapshot: Snapshot): Generator<undefined, Cluster> {
   return { machines, units, unitsByMachine }
 }
 
-/** Whether the unit does not have to leave the machine of this placement. */
+/** Whether the unit may stay on the machine of this placement. */
 function canStay(
   { unit, machine: id, isMoving }: SchedulerPlacement,
   { machines, units }: Pick<Cluster, 'machines' | 'units'>,

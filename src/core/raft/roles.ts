@@ -6,7 +6,7 @@ import { failReads } from './reads.ts'
 import { appendToLog } from './replication.ts'
 import type { RaftState } from './state.ts'
 
-/** Resets the state that starts anew with a role: timers, votes and the progress of the members. */
+/** Resets the per-role state: timers, votes and the progress of the members. */
 function reset(state: RaftState, term: Term): void {
   assert(term >= state.term, 'terms never decrease')
   if (term !== state.term) {

@@ -130,7 +130,7 @@ function carryOver(history: UnitHistory | undefined, desired: DesiredUnit): Unit
 
 /**
  * A unit that has ended permanently (`DesiredUnit.ended`) runs again only when a user starts it. Its history
- * then starts anew: the result of the last run no longer counts.
+ * is then reset: the result of the last run no longer counts.
  */
 function withFinalState(history: UnitHistory, desired: DesiredUnit): UnitHistory {
   if (desired.ended !== undefined) return { ...history, isRecordedAsEnded: true }

@@ -6,9 +6,12 @@ export const etcdV2NodeSchema = Type.Object({
   v: version,
   /** Absent for a directory. */
   value: Type.Optional(Type.String()),
-  /** Absent if this write has created the node. The store's `createRevision` differs, because `set` creates a node anew. */
+  /**
+   * Absent if this write created the node. The store's `createRevision` cannot replace this field, because a v2
+   * `set` of an existing key resets `createdIndex`.
+   */
   createdIndex: Type.Optional(count),
-  /** The node's lease decides when it expires. Clients only see `writtenMs`, the date on the writer's machine. */
+  /** Used to show the expiry time to clients; a lease does the actual expiry. `writtenMs` is on the writer's clock. */
   ttl: Type.Optional(Type.Object({ seconds: count, writtenMs: timeMs })),
   /** The event that waiting clients get for this write. Absent for a refresh, and for a parent that a write has created. */
   action: Type.Optional(Type.Enum(['set', 'create', 'update', 'compareAndSwap'])),

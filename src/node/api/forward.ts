@@ -26,7 +26,7 @@ import {
 export const forwardMethod = 'api.request'
 
 /** The response is sent in chunks of this size, so that other calls on the same connection do not wait. */
-const pieceBytes = 262_144
+const chunkBytes = 262_144
 /** Maximum number of concurrent uploads. Further uploads are refused. */
 const uploadsMax = 256
 /** The longest address in the audit log. */
@@ -35,9 +35,10 @@ const addressLengthMax = 64
  * Maximum number of concurrent requests per worker. Each unread response is held in memory.
  */
 const requestsMax = 256
-/** The part of these that clients without a token may use: different requests, and endless responses. */
-const openRequestsMax = 8
-const openStreamsMax = 16
+/** Maximum number of distinct concurrent requests without a token. They count toward `requestsMax`. */
+const anonymousRequestsMax = 8
+/** Maximum number of endless responses, such as event streams, to clients without a token. */
+const anonymousStreamsMax = 16
 
 const text = Type.String({ maxLength: 65_536 })
 const texts = Type.Record(text, text)
@@ -68,7 +69,7 @@ const responseSchema = Type.Object({
 const checkResponse = checker(responseSchema)
 
 /** The response of a route with the access `open`, which needs no token. */
-interface OpenResponse {
+interface AnonymousResponse {
   readonly head: Type.Static<typeof responseSchema>
   readonly body: Uint8Array
 }
@@ -91,8 +92,8 @@ export class ApiForwarder implements Forwarding {
   readonly #uploads = new Map<string, AsyncIterable<Uint8Array>>()
 
   /** In-flight responses to requests that need no token, by route, content type and query. */
-  readonly #openResponses = new Map<string, Promise<OpenResponse>>()
-  #openStreams = 0
+  readonly #anonymousResponses = new Map<string, Promise<AnonymousResponse>>()
+  #anonymousStreams = 0
 
   constructor(options: ApiForwarderOptions) {
     this.#options = options
@@ -120,8 +121,8 @@ export class ApiForwarder implements Forwarding {
   ): Promise<unknown> {
     const { client } = request
     if (route.access === 'open' && route.method === 'GET') {
-      if (route.isEndless !== true) return this.#forwardOpen(prefix, route, request, reply)
-      this.#admitOpenStream(client.disconnectSignal)
+      if (route.isEndless !== true) return this.#forwardAnonymous(prefix, route, request, reply)
+      this.#admitAnonymousStream(client.disconnectSignal)
     }
     const stream = uploadOf(request.body)
     const upload = stream === undefined ? undefined : toHex(this.#options.entropy().bytes(16))
@@ -159,7 +160,7 @@ export class ApiForwarder implements Forwarding {
    * Concurrent requests without a token share a single forwarded request. Otherwise unauthenticated clients that request
    * `/status` could fill the connection to the voter, which also carries the heartbeats of this machine.
    */
-  async #forwardOpen(
+  async #forwardAnonymous(
     prefix: string,
     { url, schema }: Route,
     { headers: { accept = '' }, query: anyQuery }: ApiRequest,
@@ -168,15 +169,15 @@ export class ApiForwarder implements Forwarding {
     const type = /(^|,) *text\/html/.test(String(accept)) ? 'text/html' : '*/*'
     const query = schema.querystring === undefined ? {} : { ...(anyQuery as object) }
     const key = `${url} ${type} ${JSON.stringify(query)}`
-    let response = this.#openResponses.get(key)
+    let response = this.#anonymousResponses.get(key)
     if (response === undefined) {
-      // Routes without a query, such as `/status`, need no limit, and must not be refused because of the others.
-      const isFull = this.#openResponses.size >= openRequestsMax
-      if (isFull && schema.querystring !== undefined) throw tooManyOpenRequestsError()
-      response = this.#requestOpen(prefix, url, query, type).finally(() =>
-        this.#openResponses.delete(key),
+      // Routes without a query, such as `/status`, need no limit. Requests with a query must not block them.
+      const isFull = this.#anonymousResponses.size >= anonymousRequestsMax
+      if (isFull && schema.querystring !== undefined) throw tooManyAnonymousRequestsError()
+      response = this.#requestAnonymous(prefix, url, query, type).finally(() =>
+        this.#anonymousResponses.delete(key),
       )
-      this.#openResponses.set(key, response)
+      this.#anonymousResponses.set(key, response)
     }
     const { head, body } = await response
     reply.code(head.status).headers(head.headers).type(head.type)
@@ -184,19 +185,19 @@ export class ApiForwarder implements Forwarding {
   }
 
   /** Counts the stream until its client disconnects. Throws JGD_OVERLOADED. */
-  #admitOpenStream(disconnectSignal: AbortSignal): void {
+  #admitAnonymousStream(disconnectSignal: AbortSignal): void {
     disconnectSignal.throwIfAborted()
-    if (this.#openStreams >= openStreamsMax) throw tooManyOpenRequestsError()
-    this.#openStreams += 1
-    disconnectSignal.addEventListener('abort', () => (this.#openStreams -= 1), { once: true })
+    if (this.#anonymousStreams >= anonymousStreamsMax) throw tooManyAnonymousRequestsError()
+    this.#anonymousStreams += 1
+    disconnectSignal.addEventListener('abort', () => (this.#anonymousStreams -= 1), { once: true })
   }
 
-  async #requestOpen(
+  async #requestAnonymous(
     prefix: string,
     url: string,
     query: ForwardedRequest['query'],
     accept: string,
-  ): Promise<OpenResponse> {
+  ): Promise<AnonymousResponse> {
     const request: ForwardedRequest = {
       prefix,
       method: 'GET',
@@ -297,11 +298,11 @@ export class ApiForwarder implements Forwarding {
     })
     const { status, headers, type = 'application/json; charset=utf-8' } = response
     yield { status, headers, type }
-    yield* response.chunks ?? piecesOf(response)
+    yield* response.chunks ?? chunksOf(response)
   }
 }
 
-const tooManyOpenRequestsError = (): JangadaError =>
+const tooManyAnonymousRequestsError = (): JangadaError =>
   new JangadaError('JGD_OVERLOADED', 'this worker forwards too many requests without a token', {
     hint: 'send the request to a machine that may vote',
   })
@@ -338,11 +339,11 @@ async function* bytesOf(items: AsyncIterable<unknown>): AsyncGenerator<Uint8Arra
   }
 }
 
-function* piecesOf({ value }: RouteResponse): Generator<Uint8Array> {
+function* chunksOf({ value }: RouteResponse): Generator<Uint8Array> {
   if (value === undefined) return
   const body =
     value instanceof Uint8Array
       ? value
       : utf8(typeof value === 'string' ? value : JSON.stringify(value))
-  for (let at = 0; at < body.length; at += pieceBytes) yield body.subarray(at, at + pieceBytes)
+  for (let at = 0; at < body.length; at += chunkBytes) yield body.subarray(at, at + chunkBytes)
 }

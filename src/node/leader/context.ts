@@ -31,7 +31,7 @@ export interface LeaderTerm {
 
 /**
  * Call this after every wait for a quorum. A leader that was deposed during the wait gets its response from
- * the new leader, and would otherwise confirm something for a term that is over. Throws JGD_NOT_LEADER.
+ * the new leader, and must not report success for a term that is over. Throws JGD_NOT_LEADER.
  */
 export function assertStillLeading({ signal, term }: LeaderTerm): void {
   if (signal.aborted)

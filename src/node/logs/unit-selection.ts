@@ -59,7 +59,7 @@ export class UnitSelection {
   readonly #matchers: ReadonlyMap<string, (name: string) => boolean>
   readonly #placements: SelectedPlacements
   #onChange: () => void = () => undefined
-  /** Keyed by name: since when the unit is stopped, on the monotonic clock. */
+  /** For each unit name, the time when the unit was first seen stopped, on the monotonic clock. */
   readonly #stoppedSinceMs = new Map<string, number>()
 
   /** Throws JGD_BAD_REQUEST. */

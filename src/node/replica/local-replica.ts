@@ -2,7 +2,7 @@
  * The local replica: at most one member on this machine. The leader can ask the machine to start a
  * member. The member ends when it is removed or its log fails, and the machine keeps running.
  *
- * A log that can no longer be trusted is set aside whole, never repaired by guessing. The machine comes back
+ * A log that can no longer be trusted is set aside: its directory is renamed. The machine comes back
  * as a new member, because a member that has lost a part of its log could break a promise, such as a vote.
  */
 import * as Type from 'typebox'
@@ -109,7 +109,8 @@ export class LocalReplica {
    */
   open(): Promise<void> {
     return this.#runExclusive(async () => {
-      if (await this.#open()) void this.#openLater()
+      const shouldRetry = await this.#open()
+      if (shouldRetry) void this.#openLater()
     })
   }
 
@@ -249,7 +250,7 @@ export class LocalReplica {
   /**
    * Returns true when the member here follows a live leader on a machine other than `caller`. Two old voters
    * that return together after `jangada recover` may form a cluster of their own. The recovered cluster must
-   * not delete the writes that they acknowledged.
+   * not replace their members, because that would delete the writes that they acknowledged.
    */
   #followsOtherLeader(caller: string): boolean {
     const store = this.#current?.store
@@ -319,8 +320,8 @@ export class LocalReplica {
 
   /**
    * Sets the log aside only if the log itself failed, not when the disk is merely full. An entry that this
-   * binary cannot apply, or a bug in this binary, affects every member: all of them would set their
-   * logs aside, and the cluster's state would be lost.
+   * binary cannot apply, or a bug in this binary, affects every member. If all of them set their
+   * logs aside, the cluster's state would be lost.
    */
   async #fail(reason: string, failureKind: FailureKind): Promise<void> {
     const current = this.#current

@@ -306,7 +306,7 @@ interface CombinedLog {
   readonly snapshot: SnapshotRef
   readonly hardState: HardState
   /**
-   * Whether the log does not contain the snapshot's last entry. The log must then begin again at
+   * True if the log lacks the snapshot's last entry. The log must then begin again at
    * the snapshot.
    */
   readonly isReset: boolean

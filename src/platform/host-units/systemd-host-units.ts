@@ -75,7 +75,7 @@ export class SystemdHostUnits implements HostUnits {
       const status = await this.#statuses
         .get(name, () => this.#manager.status(name))
         .catch(() => undefined)
-      // systemd can never start a unit whose permit file is gone. Without its hash, the unit is installed anew.
+      // systemd can never start a unit whose permit file is gone. Without its hash, the unit is reinstalled.
       const isRevoked = owner.fence !== undefined && !existsSync(this.permitFileOf(owner.fence.id))
       return { name: name as UnitName, owner: isRevoked ? { ...owner, hash: '' } : owner, status }
     }

@@ -66,7 +66,7 @@ export class TlsIdentity {
       minVersion: 'TLSv1.3',
       maxVersion: 'TLSv1.3',
       // Sessions are never resumed: each connection proves its key again. With this option OpenSSL's tickets
-      // only name a session in a cache, and there is no cache.
+      // hold only the id of a cached session, and there is no session cache.
       secureOptions: secureOptions | constants.SSL_OP_NO_TICKET,
     }
     this.clientContext = createSecureContext(this.contextOptions)

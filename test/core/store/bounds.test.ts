@@ -21,7 +21,7 @@ function fill(log: Log, count: number, value = ''): void {
 
 const keyAt = (n: number): string => `k${String(n).padStart(5, '0')}`
 
-function readIn(log: Log, ...operations: Operation[]): RangeResult[] {
+function readRanges(log: Log, ...operations: Operation[]): RangeResult[] {
   const { result } = log.apply(transaction(operations))
   if (result.kind !== 'transaction') throw new Error(`the result is ${result.kind}`)
   return result.results.flatMap((operationResult) =>
@@ -39,10 +39,10 @@ t.test(
       get('k', 'l'),
       { kind: 'range', range: rangeWithLargeLimit } as const,
     ]) {
-      const [result] = readIn(log, operation)
+      const [result] = readRanges(log, operation)
       t.match(result, { more: true, items: { length: maxRowsPerRange } })
     }
-    t.match(readIn(log, get('k', keyAt(maxRowsPerRange)))[0], {
+    t.match(readRanges(log, get('k', keyAt(maxRowsPerRange)))[0], {
       more: false,
       items: { length: maxRowsPerRange },
     })
@@ -53,7 +53,7 @@ t.test('each row has an overhead, and all ranges of a transaction share one boun
   const log = new Log()
   fill(log, 2000, 'x'.repeat(200))
   const gets = Array.from({ length: maxOperationsPerTransaction }, () => get('k', 'l'))
-  const results = readIn(log, ...gets)
+  const results = readRanges(log, ...gets)
   const rows = results.reduce((sum, { items }) => sum + items.length, 0)
   t.equal(rows, Math.floor(maxRangeBytes / (6 + 200 + rowOverheadBytes)))
   t.ok(results.every(({ more }) => more))
@@ -84,7 +84,7 @@ t.test('keys skipped by a read at an old revision count toward the shared bound'
   fill(log, maxKeysExamined + 1000)
   let results: RangeResult[] = []
   const gets = [...repeated(500, get('b', 'zz', 1)), get('a'), get('k', 'l')]
-  const scanned = keysScannedBy(() => (results = readIn(log, ...gets)))
+  const scanned = keysScannedBy(() => (results = readRanges(log, ...gets)))
   t.ok(scanned <= maxKeysExamined + gets.length, `${scanned} keys`)
   t.match(results[0], { items: [], more: true }, 'the range ends before it reaches z')
   t.match(results[499], { items: [], more: true })
@@ -94,14 +94,14 @@ t.test('keys skipped by a read at an old revision count toward the shared bound'
     'a single current key is always returned',
   )
   t.match(results[501], { items: [], more: true })
-  t.match(readIn(log, get(keyAt(1500), 'zz', 1)), [{ items: [{ key: 'z' }], more: false }])
+  t.match(readRanges(log, get(keyAt(1500), 'zz', 1)), [{ items: [{ key: 'z' }], more: false }])
 })
 
 t.test('versions skipped by a read at an old revision count toward the bound too', async (t) => {
   const log = new Log()
   log.write(put('a', 'first'), put('b', 'first'))
   for (let n = 0; n <= maxKeysExamined; n += 1) log.write(put('a', String(n)))
-  const [first, second, third] = readIn(log, get('a', undefined, 1), get('b', 'c', 1), get('b'))
+  const [first, second, third] = readRanges(log, get('a', undefined, 1), get('b', 'c', 1), get('b'))
   t.match(
     first,
     { items: [{ modRevision: 1 }], more: false },
@@ -112,8 +112,8 @@ t.test('versions skipped by a read at an old revision count toward the bound too
 })
 
 t.test('a sweep of compacted revisions changes no response', async (t) => {
-  // Transactions sweep a little in the first log. In the second, an open snapshot prevents all sweeping. The
-  // third is swept completely.
+  // In the first log, transactions sweep some of the compacted revisions. In the second, an open snapshot
+  // prevents all sweeping. The third is swept completely.
   const logs = [new Log(), new Log(), new Log()] as const
   const responses = logs.map((log, n) => {
     fill(log, 25_000)
@@ -125,9 +125,9 @@ t.test('a sweep of compacted revisions changes no response', async (t) => {
     if (n === 2) while (log.store.sweep(1000));
     const gets = [get('a', 'z'), get('a', 'z', compactRevision), get(keyAt(5), keyAt(24_999))]
     return [
-      readIn(log, ...gets),
-      readIn(log, get('k', 'l')),
-      readIn(log, get('k', 'l', compactRevision)),
+      readRanges(log, ...gets),
+      readRanges(log, get('k', 'l')),
+      readRanges(log, get('k', 'l', compactRevision)),
     ]
   })
   t.same(responses[1], responses[0], 'a snapshot holds the sweep back')
@@ -140,7 +140,7 @@ t.test('compacted keys that are not yet swept are examined a few times at most',
   for (let at = 0; at < 5; at += 1) log.write(deletion(keyAt(at * 5000), keyAt(at * 5000 + 5000)))
   log.write(put('other'))
   log.apply(compact(log.store.revision))
-  const scanned = keysScannedBy(() => readIn(log, ...repeated(512, get('k', 'l'))))
+  const scanned = keysScannedBy(() => readRanges(log, ...repeated(512, get('k', 'l'))))
   t.ok(scanned < 100_000, `${scanned} keys`)
 })
 

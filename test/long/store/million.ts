@@ -69,10 +69,10 @@ async function load(store: MemberStore): Promise<void> {
  * of writes.
  */
 function startWrites(store: MemberStore): { readonly stop: () => Promise<number> } {
-  const state = { isOn: true, writes: 0 }
+  const state = { isRunning: true, writes: 0 }
   const value = new Uint8Array(valueBytes).fill(121)
   const runClient = async (firstKey: number): Promise<void> => {
-    for (let n = firstKey; state.isOn; n = (n + 7919) % keys) {
+    for (let n = firstKey; state.isRunning; n = (n + 7919) % keys) {
       const then = [{ kind: 'put', key: keyOf(n), value: value.slice() } as const]
       await store.transact({ compare: [], then, otherwise: [] })
       state.writes += 1
@@ -80,7 +80,7 @@ function startWrites(store: MemberStore): { readonly stop: () => Promise<number>
   }
   const all = Promise.all(Array.from({ length: writers }, (_, n) => runClient(n)))
   const stop = async (): Promise<number> => {
-    state.isOn = false
+    state.isRunning = false
     await all
     return state.writes
   }
@@ -127,9 +127,9 @@ async function measure(what: string, work: () => Promise<void>): Promise<Measure
   globalThis.gc?.()
   const before = rssMb()
   let peak = before
-  const sampling = { isOn: true }
+  const sampling = { isRunning: true }
   const sampler = (async () => {
-    while (sampling.isOn) {
+    while (sampling.isRunning) {
       peak = Math.max(peak, rssMb())
       await sleep(clock, checkIntervalMs)
     }
@@ -145,7 +145,7 @@ async function measure(what: string, work: () => Promise<void>): Promise<Measure
   const busyMs = (user - cpu.user + system - cpu.system) / 1000
   turns?.end()
   const tookMs = clock.monotonicMs() - fromMs
-  sampling.isOn = false
+  sampling.isRunning = false
   await sampler
   const delayMsOf = (nanoseconds: number): number => Math.max(0, nanoseconds / 1e6 - resolutionMs)
   const result = {
@@ -168,13 +168,13 @@ async function measure(what: string, work: () => Promise<void>): Promise<Measure
 }
 
 /**
- * Waits until no snapshot is being written. A snapshot may still be written for a while after its
+ * Waits until no snapshot is being written. The write can continue for a while after the
  * member has closed.
  */
 async function waitForSnapshotFiles(directory: string): Promise<void> {
-  const isPart = (name: string): boolean => name.endsWith('.part')
+  const isPartialFile = (name: string): boolean => name.endsWith('.part')
   do await sleep(clock, 1000)
-  while (readdirSync(path.join(directory, 'wal/snapshots')).some(isPart))
+  while (readdirSync(path.join(directory, 'wal/snapshots')).some(isPartialFile))
 }
 
 async function measureRunningMember(directory: string): Promise<readonly Measurement[]> {

@@ -58,7 +58,7 @@ t.test('the scheduler sees neither templates nor files with unknown sections', a
   t.equal(schedulerUnitOf(unit('pod.service', { file: '[Pod]\nImage=busybox\n' })), undefined)
 })
 
-/** Exceeds the cache size of earlier versions, which then re-parsed every file for each list. */
+/** More units than earlier versions could cache. Those versions re-parsed every file whenever units were listed. */
 const count = 10_500
 
 t.test('a list parses each file once, however many there are, and in time slices', async (t) => {

@@ -24,38 +24,38 @@ export interface Lifetime {
   readonly notAfterMs: number
 }
 
-const usualLifetime: Lifetime = {
+const defaultLifetime: Lifetime = {
   notBeforeMs: Date.UTC(2026, 0, 1),
   notAfterMs: Date.UTC(2046, 0, 1),
 }
 
 export async function makeTestCluster(crypto: Crypto, clusterId: string): Promise<TestCluster> {
   const key = await crypto.generateKey()
-  const certificatePem = await crypto.createCaCertificate(key, { clusterId, ...usualLifetime })
+  const certificatePem = await crypto.createCaCertificate(key, { clusterId, ...defaultLifetime })
   const ca: CertificateAuthority = { key, certificatePem }
   const certify = async (
     machineId: string,
-    own: KeyPair,
+    machineKey: KeyPair,
     lifetime: Lifetime,
   ): Promise<TestIdentity> => ({
     clusterId,
     machineId,
-    keyHash: own.keyHash,
-    privateKeyPem: own.privateKeyPem,
+    keyHash: machineKey.keyHash,
+    privateKeyPem: machineKey.privateKeyPem,
     caCertificatePem: certificatePem,
     certificatePem: await crypto.issueCertificate(ca, {
       clusterId,
       machineId,
       roleCeiling: 'voter',
       ...lifetime,
-      publicKeySpki: own.publicKeySpki,
+      publicKeySpki: machineKey.publicKeySpki,
       alternativeNames: ['127.0.0.1', 'jangada'],
     }),
     renewed: async () => certify(machineId, await crypto.generateKey(), lifetime),
   })
   return {
     ca,
-    machine: async (machineId, lifetime = usualLifetime) =>
+    machine: async (machineId, lifetime = defaultLifetime) =>
       certify(machineId, await crypto.generateKey(), lifetime),
   }
 }

@@ -81,7 +81,7 @@ export const tokenRoutes = (context: ApiContext): Route[] => [
       summary: 'Lists tokens, without their secrets',
       responses: { 200: tokensResponseSchema },
     },
-    handler: () => listWithUses(context),
+    handler: () => listTokensWithLastUse(context),
   }),
   route({
     method: 'DELETE',
@@ -102,7 +102,7 @@ export const tokenRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-async function listWithUses(context: ApiContext): Promise<TokensResponse> {
+async function listTokensWithLastUse(context: ApiContext): Promise<TokensResponse> {
   const { lastUsedMs, silentMachines } = await readLastUses(context)
   const ca = await readCa(context.store)
   const caKeyHash = context.crypto.keyHashOf(ca.value.certificatePem)

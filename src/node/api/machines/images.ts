@@ -84,13 +84,13 @@ export const imageRoutes = (context: ApiContext): Route[] => [
 async function listImages({ store }: ApiContext): Promise<ImageRow[]> {
   const images = await listRecords(store, systemImages, 'local')
   const nodes = await listRecords(store, bootFiles, 'local')
-  const known = new Map(
+  const machinesById = new Map(
     (await listRecords(store, machines, 'local')).map(({ value }) => [value.id, value]),
   )
   return images.flatMap(({ value }) => {
     const image = readImageRecord(value)
     if (image === undefined) return []
-    const rows = nodes.flatMap((node) => nodeRow(image.manifest, node.value, known) ?? [])
+    const rows = nodes.flatMap((node) => nodeRow(image.manifest, node.value, machinesById) ?? [])
     return [
       imageRow(
         image,
@@ -104,9 +104,9 @@ async function listImages({ store }: ApiContext): Promise<ImageRow[]> {
 function nodeRow(
   manifest: ImageManifest,
   node: BootFilesRecord,
-  known: ReadonlyMap<string, MachineRecord>,
+  machinesById: ReadonlyMap<string, MachineRecord>,
 ): ImageNodeRow | undefined {
-  const machine = known.get(node.machine)
+  const machine = machinesById.get(node.machine)
   const bytes = bytesOfImage(manifest, node)
   if (machine === undefined || (bytes === 0 && node.binary === undefined)) return undefined
   return { id: machine.id, name: machine.name, status: statusOf(machine), bytes }
@@ -120,13 +120,13 @@ const deleteImage = ({ store }: ApiContext, name: string): Promise<{ name: strin
         hint: 'jangada image ls',
       })
     }
-    const users = (await listRecords(store, profiles, 'local')).filter(
+    const profilesWithImage = (await listRecords(store, profiles, 'local')).filter(
       ({ value }) => value.image === name,
     )
-    if (users.length > 0) {
-      const names = users.map(({ value }) => value.name).join(', ')
+    if (profilesWithImage.length > 0) {
+      const names = profilesWithImage.map(({ value }) => value.name).join(', ')
       throw new JangadaError('JGD_CONFLICT', `the image ${name} belongs to the profile ${names}`, {
-        hint: `first choose another one: jangada profiles set ${users[0]?.value.name} image=NAME`,
+        hint: `first choose another one: jangada profiles set ${profilesWithImage[0]?.value.name} image=NAME`,
       })
     }
     const { key } = stored

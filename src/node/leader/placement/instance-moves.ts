@@ -1,6 +1,6 @@
 /**
- * Postpones the moves of job instances that may have ended, because their machines would delete the results. The rest
- * of the plan is committed at once.
+ * Postpones the moves of job instances that may have ended. A move would make the old machine delete the results.
+ * The rest of the plan is committed at once.
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import type { Decision } from '../../../core/placement/decisions.ts'
@@ -28,7 +28,7 @@ export class InstanceMoves {
   readonly #options: InstanceMovesOptions
   /** The machines to which the current plan moves units of lost machines, apart from job instances. */
   readonly #failoverTargets = new Set<string>()
-  /** Keyed by instance: since when its job has refused the move. Has only the instances of the current plan. */
+  /** For each instance in the current plan, the time when its job first refused the move. */
   #refusedSinceMs = new Map<string, number>()
   #refusedInLastPlan: ReadonlyMap<string, number> = new Map()
 

@@ -306,7 +306,7 @@ const lookupIn = ({
   volume: (name, machine) => resources.volumes.get(name, machine)?.value,
 })
 
-/** Whether the machine's engine does not answer, or cannot write to its disk. */
+/** True if the machine's engine does not answer, or cannot write to its disk. */
 const cannotStartContainers = (machine: SchedulerMachine | undefined): boolean =>
   machine?.status === 'ready' && (machine.engineDown ?? machine.diskReadOnly ?? false)
 

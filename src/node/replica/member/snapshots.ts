@@ -254,7 +254,7 @@ export class Snapshots {
     giveUp.catch(() => undefined)
   }
 
-  /** Deletes a partial snapshot when the member ends. A later transfer begins anew. Never rejects. */
+  /** Deletes a partial snapshot when the member ends. A later transfer starts over. Never rejects. */
   async stop(): Promise<void> {
     await this.#runExclusive(() => this.#discardPartial()).catch(() => undefined)
   }

@@ -59,7 +59,7 @@ class StopWait {
     }
   }
 
-  get #isOver(): boolean {
+  get #shouldStopWaiting(): boolean {
     const { signal, monotonicMs } = this.#args.environment
     return signal.aborted || monotonicMs() >= this.#deadlineMs
   }
@@ -68,7 +68,7 @@ class StopWait {
     const stall = new StallWatch(this.#args)
     for await (const { job } of followJob(this.#args, first, { warnsOfOutage: true })) {
       if (job.state !== 'running') return job
-      if (this.#isOver) break
+      if (this.#shouldStopWaiting) break
       if (this.#args.json) continue
       const explanation = job.isBlocked ? await stall.check(job) : []
       if (explanation.length > 0) this.#line.print(explanation)
@@ -89,7 +89,7 @@ class StopWait {
         if (rows.length > 0) this.#line.print([warning])
         return true
       }
-      if (this.#isOver) return false
+      if (this.#shouldStopWaiting) return false
       const containers = count === 1 ? '1 container' : `${count ?? 'its'} containers`
       if (!json) this.#line.show(`${job}: waiting for ${containers} to exit`)
       await environment.sleep(pollMs)

@@ -1,4 +1,4 @@
-/** All pages by name. A page is a function of its source, without waiting. It throws coded errors. */
+/** All pages by name. Each page is built synchronously from a `PageSource`, and may throw a `JangadaError`. */
 import { awaitsOperator } from '../../../../core/trust/admission.ts'
 import { machineHealthOf } from '../health.ts'
 import type { Frame, Page, PageName } from '../views.ts'
