@@ -101,6 +101,15 @@ t.test('only the platform reads time, randomness and environment variables', (t)
   t.end()
 })
 
+t.test('directories on a disk are created with makeDurableDirectory', (t) => {
+  const callers = sources.filter(({ code }) => code.includes('.makeDirectory('))
+  t.same(
+    callers.map(({ path: file }) => file),
+    ['src/ports/files/disk.ts'],
+  )
+  t.end()
+})
+
 t.test('the core is synchronous', (t) => {
   const found = sources
     .filter(({ path: file }) => file.startsWith('src/core/'))

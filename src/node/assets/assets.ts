@@ -17,7 +17,7 @@ import {
 import type { ImageFile, ImageManifest } from '../../base/machines/image-manifest.ts'
 import type { ArchiveEntry, Unpack } from '../../ports/files/archive.ts'
 import type { NewSha256, Sha256 } from '../../ports/digest.ts'
-import { DiskError, replaceFile } from '../../ports/files/disk.ts'
+import { DiskError, makeDurableDirectory, replaceFile } from '../../ports/files/disk.ts'
 import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import { SharedChunks } from './shared-chunks.ts'
 import { chunkBytesMax, streamFile } from './stream-file.ts'
@@ -94,12 +94,10 @@ export class Assets {
   /** Creates the directories, and removes what an interrupted import has left. */
   static async open(environment: AssetsEnvironment): Promise<Assets> {
     const { disk } = environment
-    for (const directory of [root, filesDirectory, imagesDirectory, partialDirectory]) {
-      await disk.makeDirectory(directory)
+    for (const directory of [filesDirectory, imagesDirectory, partialDirectory]) {
+      await makeDurableDirectory(disk, directory)
     }
     await disk.remove(incomingDirectory)
-    await disk.syncDirectory(root)
-    await disk.syncDirectory('')
     return new Assets(environment)
   }
 
@@ -129,7 +127,7 @@ export class Assets {
     }
     this.#isImporting = true
     try {
-      await this.#environment.disk.makeDirectory(incomingDirectory)
+      await makeDurableDirectory(this.#environment.disk, incomingDirectory)
       const manifest = await this.#receive(archive, sha256, options)
       await this.#moveToFinalPlace(manifest)
       const importedMs = this.#environment.wallMs()

@@ -8,7 +8,7 @@
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
-import { type Disk, DiskError, replaceFile } from '../../ports/files/disk.ts'
+import { type Disk, DiskError, makeDurableDirectory, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import {
   type AuditEntry,
@@ -190,7 +190,7 @@ export class AuditLog {
     await this.#readUses()
     const { disk, log } = this.#options
     try {
-      await disk.makeDirectory('audit')
+      await makeDurableDirectory(disk, 'audit')
       await replaceFile(disk, usesPath, utf8(JSON.stringify(Object.fromEntries(this.#uses))))
     } catch (error) {
       if (!(error instanceof DiskError)) throw error

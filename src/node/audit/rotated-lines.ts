@@ -8,7 +8,12 @@ import { concat, fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
-import { type Disk, DiskError, type DiskFile } from '../../ports/files/disk.ts'
+import {
+  type Disk,
+  DiskError,
+  type DiskFile,
+  makeDurableDirectory,
+} from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 
 const filesMax = 4
@@ -150,7 +155,7 @@ export class RotatedLines {
 
   async #openNext(): Promise<{ file: DiskFile; size: number }> {
     const { disk, directory } = this.#options
-    await disk.makeDirectory(directory)
+    await makeDurableDirectory(disk, directory)
     const names = await this.#list()
     for (const name of names.slice(0, Math.max(0, names.length + 1 - filesMax))) {
       await disk.remove(`${directory}/${name}`)
@@ -159,17 +164,7 @@ export class RotatedLines {
     const name = `${directory}/${String(number).padStart(12, '0')}.jsonl`
     const file = await disk.open(name, { create: true })
     await disk.syncDirectory(directory)
-    if (names.length === 0) await this.#syncParents()
     return { file, size: 0 }
-  }
-
-  /** The directory itself is new, and survives a loss of power only if its parents are synced. */
-  async #syncParents(): Promise<void> {
-    const { disk, directory } = this.#options
-    for (let at = directory.lastIndexOf('/'); at > 0; at = directory.lastIndexOf('/', at - 1)) {
-      await disk.syncDirectory(directory.slice(0, at))
-    }
-    await disk.syncDirectory('')
   }
 
   async #list(): Promise<readonly string[]> {

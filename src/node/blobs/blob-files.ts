@@ -5,7 +5,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import { isSha256 } from '../../base/machines/image-manifest.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
-import type { Disk, DiskFile } from '../../ports/files/disk.ts'
+import { type Disk, type DiskFile, makeDurableDirectory } from '../../ports/files/disk.ts'
 import { streamFile } from '../assets/stream-file.ts'
 
 const directory = 'blobs'
@@ -76,10 +76,8 @@ export class BlobFiles {
 
   async #prepare(): Promise<void> {
     this.#preparation ??= (async () => {
-      await this.#disk.makeDirectory(directory)
       await this.#disk.remove(incomingDirectory)
-      await this.#disk.makeDirectory(incomingDirectory)
-      await this.#disk.syncDirectory('')
+      await makeDurableDirectory(this.#disk, incomingDirectory)
     })()
     try {
       await this.#preparation

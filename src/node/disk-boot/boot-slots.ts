@@ -17,7 +17,7 @@ import {
 } from '../../core/disk-boot/boot-state.ts'
 import { archiveFrame, slotConfig, slotFiles, type SlotVersion } from '../../core/disk-boot/slot.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
-import type { Disk, DiskFile } from '../../ports/files/disk.ts'
+import { type Disk, type DiskFile, makeDurableDirectory } from '../../ports/files/disk.ts'
 import type { FileStream } from '../assets/stream-file.ts'
 
 const stateFile = 'grubenv'
@@ -144,7 +144,7 @@ export class BootSlots {
   ): Promise<void> {
     const { disk } = this.#options
     await disk.remove(slot)
-    await disk.makeDirectory(slot)
+    await makeDurableDirectory(disk, slot)
     const streams: FileStream[] = []
     const openChecked = async (sha256: string): Promise<CheckedFile> => {
       const stream = await open(sha256)
@@ -170,7 +170,6 @@ export class BootSlots {
     }
     await this.#writeFile(`${slot}/${slotFiles.config}`, [utf8(slotConfig(version))])
     await disk.syncDirectory(slot)
-    await disk.syncDirectory('')
   }
 
   async #writeFile(

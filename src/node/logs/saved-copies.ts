@@ -7,7 +7,7 @@ import * as Type from 'typebox'
 import { describeError } from '../../base/errors.ts'
 import type { MachineRecord } from '../../core/records/schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { type Disk, replaceFile } from '../../ports/files/disk.ts'
+import { type Disk, makeDurableDirectory, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import { type CopyStore, sizeOfCopy } from './copy-store.ts'
@@ -99,8 +99,7 @@ export class SavedCopies {
     if (bytes + sum([...this.#files.values()].map((file) => file.bytes)) > savedBytesMax) return
     // The entry comes first, so that the remains of a failed write are removed too.
     this.#files.set(machine, { savedMs, bytes })
-    await disk.makeDirectory(directory)
-    await disk.syncDirectory('')
+    await makeDurableDirectory(disk, directory)
     await replaceFile(disk, `${directory}/${machine}`, pack({ v: 1, savedMs, copies }))
   }
 

@@ -3,7 +3,7 @@
  *
  * The frames of an archive are appended to files named `TABLE-STEP_MS-NUMBER.v1`, and a file is removed when the history
  * has dropped all of its frames. A frame is a CRC-32 of the rest, the length of the rows (uint32), its time (float64) and
- * the rows, all big-endian. Nothing is synced, because that would delay the member's log: after a power cut, the other
+ * the rows, all big-endian. No file is synced, because that would delay the member's log: after a power cut, the other
  * members supply the frames that are missing or damaged.
  */
 import { crc32 } from 'node:zlib'
@@ -12,7 +12,7 @@ import type { Frame } from '../../core/metrics/frame.ts'
 import type { History } from '../../core/metrics/history.ts'
 import { tableNames } from '../../core/metrics/series.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { type Disk, DiskError } from '../../ports/files/disk.ts'
+import { type Disk, DiskError, makeDurableDirectory } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 
 export const historyDirectory = 'metrics'
@@ -104,7 +104,9 @@ export class HistoryFiles {
     const file = this.#fileFor(frame)
     const [offset, encoded] = [file.bytes ?? 0, encodeFrame(frame)]
     file.bytes = undefined
-    if (offset === 0) await disk.makeDirectory(historyDirectory)
+    if (offset === 0 && !(await disk.exists(historyDirectory))) {
+      await makeDurableDirectory(disk, historyDirectory)
+    }
     const opened = await disk.open(file.path, { create: offset === 0 })
     try {
       await opened.write(offset, encoded)

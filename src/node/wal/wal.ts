@@ -25,7 +25,7 @@ import type {
   RestoredState,
   SnapshotRef,
 } from '../../core/raft/types.ts'
-import type { Disk } from '../../ports/files/disk.ts'
+import { type Disk, makeDurableDirectory } from '../../ports/files/disk.ts'
 import type { AppendRequest } from './append-request.ts'
 import {
   damagedLogError,
@@ -121,12 +121,10 @@ export class Wal {
     }
     await withDiskErrorCodes(async () => {
       await disk.remove(directory)
-      for (const path of [directory, paths.segments, paths.snapshots])
-        await disk.makeDirectory(path)
+      for (const path of [paths.segments, paths.snapshots]) await makeDurableDirectory(disk, path)
       const { segmentBytes = defaultSegmentBytes } = options
       const segment = await createSegment(disk, paths, identity, 1, segmentBytes)
       await segment.file.close()
-      await disk.syncDirectory('')
       await writeIdentity(disk, paths, identity)
     })
     return Wal.open(disk, identity, options)

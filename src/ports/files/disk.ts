@@ -15,7 +15,7 @@ export interface Disk {
   /** The names in `path`, sorted. Empty when the directory is absent. */
   list(path: string): Promise<readonly string[]>
   exists(path: string): Promise<boolean>
-  /** Also creates missing parents. A new directory survives a power cut only after `syncDirectory` of its parent. */
+  /** Also creates missing parents. It syncs nothing, so call `makeDurableDirectory` instead. */
   makeDirectory(path: string): Promise<void>
   rename(from: string, to: string): Promise<void>
   /** Removes a file, or a directory with its contents. Does nothing when `path` is absent. */
@@ -64,4 +64,16 @@ export async function replaceFile(disk: Disk, path: string, bytes: Uint8Array): 
   await disk.rename(temporary, path)
   const slash = path.lastIndexOf('/')
   await disk.syncDirectory(slash < 0 ? '' : path.slice(0, slash))
+}
+
+/**
+ * Creates a directory and its missing parents so that they survive a power cut. It also syncs the parents of an
+ * existing directory, because a process may have been killed between the creation and the sync.
+ */
+export async function makeDurableDirectory(disk: Disk, path: string): Promise<void> {
+  await disk.makeDirectory(path)
+  const names = path.split('/')
+  for (let depth = names.length - 1; depth >= 0; depth -= 1) {
+    await disk.syncDirectory(names.slice(0, depth).join('/'))
+  }
 }

@@ -12,7 +12,7 @@ import { sha1 } from '../../../base/encoding/sha1.ts'
 import { cutText } from '../../../base/text/text.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
-import type { Disk } from '../../../ports/files/disk.ts'
+import { type Disk, makeDurableDirectory } from '../../../ports/files/disk.ts'
 import type { Log } from '../../../ports/log.ts'
 import { linesSchema } from '../../logs/messages.ts'
 import { checker } from '../../replica/wire-schemas.ts'
@@ -109,7 +109,7 @@ export class PreviousRuns {
   async #list(): Promise<Set<string>> {
     const { disk } = this.#options
     if (this.#files === undefined) {
-      await disk.makeDirectory(directory)
+      await makeDurableDirectory(disk, directory)
       this.#files = new Set(await disk.list(directory))
     }
     return this.#files
