@@ -27,9 +27,8 @@ import { createFirstMember } from '../node/replica/local-replica.ts'
 import { systemClock } from '../platform/clock.ts'
 import { runCommand } from '../platform/commands.ts'
 import { nodeCrypto } from '../platform/crypto/crypto.ts'
-import { directoryDisk } from '../platform/files/disk.ts'
+import { directoryDisk, makeDurablePath } from '../platform/files/disk.ts'
 import { kernelEntropy } from '../platform/crypto/entropy.ts'
-import { makeDirectories } from '../platform/files/file-tree.ts'
 import { systemHost } from '../platform/host/host.ts'
 import { nodePinnedHttps } from '../platform/http/pinned-https.ts'
 import { type Disk, replaceFile } from '../ports/files/disk.ts'
@@ -53,7 +52,7 @@ const addressPath = 'address'
 
 export async function openStateDirectory(config: MachineConfig): Promise<Disk> {
   try {
-    await makeDirectories(config.stateDirectory, stateDirectoryMode)
+    await makeDurablePath(config.stateDirectory, stateDirectoryMode)
   } catch (error) {
     throw new JangadaError(
       'JGD_STATE_DIR',

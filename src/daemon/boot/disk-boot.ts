@@ -16,8 +16,8 @@ import { SlotUpdates } from '../../node/disk-boot/slot-updates.ts'
 import { embeddedAsset } from '../../platform/assets.ts'
 import { runCommand } from '../../platform/commands.ts'
 import { newSha256 } from '../../platform/crypto/digest.ts'
-import { directoryDisk } from '../../platform/files/disk.ts'
-import { fileExists, makeDirectories, readTextIfExists } from '../../platform/files/file-tree.ts'
+import { directoryDisk, makeDurablePath } from '../../platform/files/disk.ts'
+import { fileExists, readTextIfExists } from '../../platform/files/file-tree.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { ownBinary } from './binary.ts'
@@ -55,7 +55,7 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
   const rootImage = await kernelArgument('sha256')
   if (rootImage === undefined || !(await fileExists(`${diskDirectory}/state`))) return undefined
   const directory = `${diskDirectory}/boot`
-  await makeDirectories(directory, 0o700)
+  await makeDurablePath(directory, 0o700)
   const slots = new BootSlots({
     disk: directoryDisk(directory),
     newSha256,

@@ -18,7 +18,7 @@ import { extract, type Header } from 'tar-stream'
 import { blobEntriesMax, mountEntries } from '../../base/units/blobs.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { isSha256 } from '../../base/machines/image-manifest.ts'
-import { syncDirectory } from './disk.ts'
+import { makeDurablePath, syncDirectory } from './disk.ts'
 import type { BlobDirectories } from '../../ports/files/blobs.ts'
 import { namesIn } from './file-tree.ts'
 
@@ -55,6 +55,7 @@ export function blobDirectories(
       await cleanUp()
       const temporary = temporaryOf(digest)
       await rm(temporary, { recursive: true, force: true })
+      await makeDurablePath(directory)
       await mkdir(temporary, { recursive: true, mode: 0o700 })
       try {
         await unpackInto(temporary, archive, reservedBytes)

@@ -1,9 +1,10 @@
 /** Implements `ports/ConfigFiles` in the directory that the XDG Base Directory Specification names. */
 import { existsSync } from 'node:fs'
-import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { ConfigFiles } from '../../ports/files/config-files.ts'
+import { makeDurablePath, syncDirectory } from './disk.ts'
 
 /** Uses `$XDG_CONFIG_HOME/jangada` or `$HOME/.config/jangada`. Without both variables, there are no files. */
 export function userConfigFiles(variables: NodeJS.ProcessEnv): ConfigFiles {
@@ -53,11 +54,12 @@ function filesIn(directory: string): ConfigFiles {
 }
 
 async function replaceFile(file: string, text: string): Promise<void> {
-  await mkdir(path.dirname(file), { recursive: true, mode: 0o700 })
+  await makeDurablePath(path.dirname(file), 0o700)
   const temporary = `${file}.${crypto.randomUUID()}.tmp`
   try {
     await writeFile(temporary, text, { mode: 0o600, flag: 'wx', flush: true })
     await rename(temporary, file)
+    await syncDirectory(path.dirname(file))
   } finally {
     await rm(temporary, { force: true })
   }

@@ -184,6 +184,19 @@ export async function syncDirectory(absolute: string): Promise<void> {
   }
 }
 
+/**
+ * Like `makeDurableDirectory`, for a path outside of a `Disk`. It syncs only the parents of the directories that it
+ * creates: other ancestors may be unreadable, or on a file system that cannot sync.
+ */
+export async function makeDurablePath(directory: string, mode = directoryMode): Promise<void> {
+  const absolute = path.resolve(directory)
+  const firstCreated = await mkdir(absolute, { recursive: true, mode })
+  if (firstCreated === undefined) return
+  for (let each = absolute; each.startsWith(firstCreated); each = path.dirname(each)) {
+    await syncDirectory(path.dirname(each))
+  }
+}
+
 function staysInside(relative: string): boolean {
   return !relative.startsWith('/') && !relative.split('/').includes('..')
 }

@@ -17,6 +17,7 @@ import path from 'node:path'
 import type { BlockDevice, DiskLabel } from '../../base/machines/block-device.ts'
 import type { BlockDevices } from '../../ports/host/block-devices.ts'
 import { runCommand } from '../commands.ts'
+import { makeDurablePath } from '../files/disk.ts'
 import { makeDirectories } from '../files/file-tree.ts'
 
 const mebibyte = 2 ** 20
@@ -71,7 +72,7 @@ export function systemBlockDevices({ names }: BlockDevicesOptions = {}): BlockDe
       await runLocked(name, 'mount', '-t', 'ext4', '-o', 'ro,noload,loop', device, directory)
     },
     bind: async (from, to) => {
-      await makeDirectories(from, 0o700)
+      await makeDurablePath(from, 0o700)
       await makeDirectories(to, 0o700)
       await run('mount', '--bind', from, to)
     },
