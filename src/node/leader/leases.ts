@@ -125,8 +125,10 @@ export class LeaseController {
     const { store, log } = this.#context
     const { term } = this.#leaderTerm
     this.#revoking.add(id)
+    // A new grant of this id may follow the pending revocation in the log. Another revocation would end that lease.
+    if (store.revocations.mayInclude(id)) return
     try {
-      const { result } = await store.member.propose({ kind: 'leaseRevoke', id, term })
+      const { result } = await store.revocations.propose({ kind: 'leaseRevoke', id, term })
       // A client of etcd's API may have granted the same id again meanwhile.
       if (result?.kind === 'refused' && store.member.store.lease(id) === undefined) this.#forget(id)
     } catch (error) {

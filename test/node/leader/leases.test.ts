@@ -9,6 +9,8 @@ import { Store } from '../../../src/core/store/store.ts'
 import type { Command } from '../../../src/core/store/types.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { LeaseController } from '../../../src/node/leader/leases.ts'
+import type { Member } from '../../../src/node/replica/member/member.ts'
+import { PendingRevocations } from '../../../src/node/replica/store/pending-revocations.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { logTo } from '../../sim/ports/logs-and-metrics.ts'
@@ -64,8 +66,9 @@ function newLeader(count = leaseCount) {
     apply(command)
     return { result: undefined }
   }
-  const member = { store, propose, barrier: () => Promise.resolve() }
-  const context = { clock, store: { member }, log: logTo(() => undefined) }
+  const member = { store, propose, leadership: { term: term(1) }, barrier: () => Promise.resolve() }
+  const revocations = new PendingRevocations(member as unknown as Member)
+  const context = { clock, store: { member, revocations }, log: logTo(() => undefined) }
   const leaderTerm = { term: term(1), electedMs: 0, signal: new AbortController().signal }
   const leases = new LeaseController(context as unknown as ControllerContext, leaderTerm)
   replica.leases = leases

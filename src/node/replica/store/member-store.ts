@@ -25,6 +25,7 @@ import { withOutcomeUnknown, noQuorumError } from '../errors.ts'
 import { requireLevelOf } from './feature-gate.ts'
 import type { Member } from '../member/member.ts'
 import type { Committed } from '../member/proposals.ts'
+import { PendingRevocations } from './pending-revocations.ts'
 import { QuotaGate } from './quota-gate.ts'
 import { rangeYielding } from './range-yielding.ts'
 import type {
@@ -69,6 +70,7 @@ export const parseKeepAliveResponse = (response: unknown): boolean =>
 
 export class MemberStore extends StoreWrites {
   readonly gate: QuotaGate
+  readonly revocations: PendingRevocations
   readonly #member: Member
   readonly #connections: () => PeerConnections
   readonly #clock: Clock
@@ -87,6 +89,7 @@ export class MemberStore extends StoreWrites {
     this.#clock = options.clock
     this.#readTimeSlices = new TimeSlices(options.clock)
     this.#leaderLeases = options.leaderLeases
+    this.revocations = new PendingRevocations(options.member)
     this.gate = new QuotaGate(() => this.#member.store, options.clock)
   }
 
@@ -187,6 +190,7 @@ export class MemberStore extends StoreWrites {
     requireLevelOf(command, this.#member.store)
     // A member that does not lead refuses the command anyway, and its copy may be too old to check the quota.
     if (this.#member.leadership.role === 'leader') this.gate.check(command)
+    if (command.kind === 'leaseRevoke') return this.revocations.propose(command)
     return this.#member.propose(command)
   }
 
