@@ -110,6 +110,15 @@ t.test('directories on a disk are created with makeDurableDirectory', (t) => {
   t.end()
 })
 
+t.test('property tests import fast-check with its fixed seed', (t) => {
+  const importers = tests.filter(({ imports }) => imports.some(({ from }) => from === 'fast-check'))
+  t.same(
+    importers.map(({ path: file }) => file),
+    ['test/support/fast-check.ts'],
+  )
+  t.end()
+})
+
 t.test('the core is synchronous', (t) => {
   const found = sources
     .filter(({ path: file }) => file.startsWith('src/core/'))

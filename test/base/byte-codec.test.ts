@@ -1,7 +1,7 @@
 import t from 'tap'
-import fc from 'fast-check'
 import { ByteReader, MalformedBytesError, readWhole } from '../../src/base/encoding/byte-reader.ts'
 import { ByteWriter } from '../../src/base/encoding/byte-writer.ts'
+import fc from '../support/fast-check.ts'
 
 t.test('values are read back as they were written', async (t) => {
   const field = fc.record({

@@ -2,7 +2,6 @@
  * Sends random and damaged input to etcd's v3 API. No request may fail with an internal error, change a key of the
  * system, or reveal one.
  */
-import fc from 'fast-check'
 import t from 'tap'
 import { compareBytes, concat, toBase64, toLatin1, utf8 } from '../../src/base/encoding/bytes.ts'
 import { grpcCodes, GrpcError, grpcFrame, GrpcFrameReader } from '../../src/base/protocols/grpc.ts'
@@ -12,6 +11,7 @@ import { covers, selectionOf } from '../../src/node/api/etcd/v3/keys.ts'
 import { methods } from '../../src/node/api/etcd/v3/methods.ts'
 import { localClient } from '../node/api/etcd/listening-node.ts'
 import { makeNode } from '../node/api/fixture.ts'
+import fc from '../support/fast-check.ts'
 
 const knownKeys = [
   '',

@@ -2,10 +2,10 @@
  * Sends random valid and invalid requests to `/v1/kv`. Each must succeed or be refused with an
  * error code other than JGD_INTERNAL, and none may change a system key.
  */
-import fc from 'fast-check'
 import t from 'tap'
 import { errorCodes } from '../../src/base/errors.ts'
 import { machine, ids, makeNode, type Node } from '../node/api/fixture.ts'
+import fc from '../support/fast-check.ts'
 
 const key = fc.oneof(
   fc.constantFrom(

@@ -1,5 +1,4 @@
 /** Fuzzes the parsers of unit files, because users write these files. */
-import fc from 'fast-check'
 import t from 'tap'
 import { dockerFlags } from '../../src/core/units/docker/flags.ts'
 import { parseEnvironmentFile, parseKeyValueFile } from '../../src/core/units/syntax/environment.ts'
@@ -10,6 +9,7 @@ import { parseTimeSpan } from '../../src/core/units/syntax/time-span.ts'
 import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { splitWords } from '../../src/core/units/syntax/words.ts'
 import { onMachine } from '../core/units/helpers.ts'
+import fc from '../support/fast-check.ts'
 
 /** Enough runs to reach every branch. */
 const fuzzOptions = { numRuns: 1500 }

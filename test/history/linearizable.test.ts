@@ -2,9 +2,9 @@
  * Tests the linearizability checker with small examples, against a simple checker, and with long
  * histories.
  */
-import * as fc from 'fast-check'
 import t from 'tap'
 import { SeededRandom } from '../../src/base/random.ts'
+import fc from '../support/fast-check.ts'
 import { atomicHistory, withStaleRead, hasValidOrder } from './examples.ts'
 import { checkHistory } from './linearizable.ts'
 import { lineOf, type Operation, parseHistory, textOf } from './operation.ts'

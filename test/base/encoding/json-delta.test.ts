@@ -1,6 +1,6 @@
-import fc from 'fast-check'
 import t from 'tap'
 import { deltaOf, type JsonDelta, withDelta } from '../../../src/base/encoding/json-delta.ts'
+import fc from '../../support/fast-check.ts'
 
 const viaJson = <T>(value: T): T => JSON.parse(JSON.stringify(value))
 
@@ -21,7 +21,7 @@ t.test('a delta that has travelled as JSON turns one value into the other', asyn
       JSON.stringify(result).length === JSON.stringify(after).length
     )
   })
-  t.doesNotThrow(() => fc.assert(property, { seed: 1, numRuns: 3000 }))
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 3000 }))
 })
 
 t.test('a delta has only the changes, and the result shares the rest', async (t) => {

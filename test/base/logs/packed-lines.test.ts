@@ -1,6 +1,6 @@
-import fc from 'fast-check'
 import t from 'tap'
 import { packLines, unpackLines } from '../../../src/base/logs/packed-lines.ts'
+import fc from '../../support/fast-check.ts'
 
 const line = fc
   .record({

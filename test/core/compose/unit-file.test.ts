@@ -1,5 +1,5 @@
-import * as fc from 'fast-check'
 import t from 'tap'
+import fc from '../../support/fast-check.ts'
 import { compose, lines, web } from './helpers.ts'
 
 t.test('a service becomes a unit file that does not depend on the number of replicas', (t) => {

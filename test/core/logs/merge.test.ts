@@ -1,6 +1,6 @@
-import fc from 'fast-check'
 import t from 'tap'
 import { mergeByTime } from '../../../src/core/logs/merge.ts'
+import fc from '../../support/fast-check.ts'
 
 const timeOf = ({ time }: { readonly time: number }): number => time
 const sequences = fc

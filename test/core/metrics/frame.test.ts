@@ -1,8 +1,8 @@
-import fc from 'fast-check'
 import t from 'tap'
 import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import { findRow, rowBytesOf, RowsBuilder } from '../../../src/core/metrics/frame.ts'
 import { type TableName, tables } from '../../../src/core/metrics/series.ts'
+import fc from '../../support/fast-check.ts'
 
 function stored(table: TableName, value: number | null): number | null | undefined {
   const builder = new RowsBuilder(table, 'sum')

@@ -3,7 +3,6 @@
  * units.
  */
 import { deepStrictEqual } from 'node:assert/strict'
-import * as fc from 'fast-check'
 import type { MachineId, UnitName } from '../../../src/base/ids.ts'
 import type { Decision, Plan } from '../../../src/core/placement/decisions.ts'
 import type {
@@ -17,6 +16,7 @@ import type {
 import { afterPlan, checkPlan } from '../../../src/core/placement/verify.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import { Scheduler } from '../../../src/core/placement/scheduler.ts'
+import fc from '../../support/fast-check.ts'
 import { gib, id, machine, unit } from './fixture.ts'
 
 const names = [1, 2, 3, 4].flatMap((n) => [

@@ -1,11 +1,11 @@
 /** Rules that hold for every plan, also with property tests over random clusters. */
-import fc from 'fast-check'
 import t from 'tap'
 import { unitName } from '../../../src/base/ids.ts'
 import type { PlacementRules } from '../../../src/base/units/placement-rules.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import type { Snapshot } from '../../../src/core/placement/types.ts'
 import { afterPlan, checkPlacements, checkPlan } from '../../../src/core/placement/verify.ts'
+import fc from '../../support/fast-check.ts'
 import { gib, id, machine, applyPlan, threeMachines, unit } from './fixture.ts'
 
 const names = ['a', 'b', 'c', 'd', 'e', 'f'].map((name) => `${name}.service`)

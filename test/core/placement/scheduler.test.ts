@@ -1,6 +1,6 @@
 /** An incrementally updated scheduler makes the same plans as a new scheduler. */
-import * as fc from 'fast-check'
 import t from 'tap'
+import fc from '../../support/fast-check.ts'
 import { compareSchedulers, histories } from './histories.ts'
 
 t.test(
@@ -14,7 +14,7 @@ t.test(
         plans += compared.plans
         decisions += compared.decisions
       }),
-      { numRuns: 400, seed: 1 },
+      { numRuns: 400 },
     )
     t.ok(plans > 800 && decisions > plans / 2, 'there were decisions to compare')
     t.end()

@@ -1,8 +1,8 @@
 /** `UpdateParallelism=`: the changed instances of a template are replaced a few at a time. */
-import fc from 'fast-check'
 import t from 'tap'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import type { Health } from '../../../src/core/reconcile/types.ts'
+import fc from '../../support/fast-check.ts'
 import { TestMachine } from './helpers.ts'
 
 const names = [1, 2, 3, 4].map((number) => `web@${number}.service`)
@@ -114,5 +114,5 @@ t.test('an update never takes down more instances than its parallelism allows', 
     names.forEach(() => service.wait())
     return service.files === 'bbbb'
   })
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 300, seed: 1 }))
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 300 }))
 })

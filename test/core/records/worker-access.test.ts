@@ -1,5 +1,4 @@
 /** A worker writes facts about itself and nothing else, whatever it proposes. */
-import fc from 'fast-check'
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { type MachineId, machineId } from '../../../src/base/ids.ts'
@@ -10,6 +9,7 @@ import type { Command, Compare, KeyValue, Operation } from '../../../src/core/st
 import { admittedRecord } from '../../../src/core/trust/admission.ts'
 import { mayRead, mayWatch, mayWrite } from '../../../src/core/records/worker-access.ts'
 import { LocalStore } from '../../support/local-store.ts'
+import fc from '../../support/fast-check.ts'
 
 const worker = machineId('a'.repeat(32))
 const other = machineId('b'.repeat(32))
@@ -359,7 +359,7 @@ t.test('no allowed write changes other records or the worker’s protected field
         t.same(protectedState(changedStore), before)
       },
     ),
-    { numRuns: 3000, seed: 7 },
+    { numRuns: 3000 },
   )
   t.ok(allowed > 50, `${allowed} writes were allowed`)
   t.end()

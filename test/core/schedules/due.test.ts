@@ -1,8 +1,8 @@
 import { equal } from 'node:assert'
-import fc from 'fast-check'
 import t from 'tap'
 import type { ScheduleSettings } from '../../../src/core/records/schedule-schemas.ts'
 import { type Calendar, findDue, type Progress } from '../../../src/core/schedules/due.ts'
+import fc from '../../support/fast-check.ts'
 
 const hourMs = 3_600_000
 const year = 365 * 24
@@ -76,5 +76,5 @@ t.test('no time runs twice while the clock jumps within a day', async () => {
     const { runs } = follow(missed, clock)
     equal(new Set(runs).size, runs.length)
   })
-  fc.assert(property, { numRuns: 1000, seed: 1 })
+  fc.assert(property, { numRuns: 1000 })
 })

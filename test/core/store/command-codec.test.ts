@@ -1,5 +1,4 @@
 import t from 'tap'
-import fc from 'fast-check'
 import { revision, term } from '../../../src/base/ids.ts'
 import {
   commandFormat,
@@ -10,6 +9,7 @@ import {
 import { Store } from '../../../src/core/store/store.ts'
 import { type Command, maxValueBytes } from '../../../src/core/store/types.ts'
 import { index } from '../../../src/base/ids.ts'
+import fc from '../../support/fast-check.ts'
 
 t.test('the codec has these kinds of commands and no others', async (t) => {
   t.same(commandKinds, { transaction: 1, leaseGrant: 2, leaseRevoke: 3, compact: 4 })

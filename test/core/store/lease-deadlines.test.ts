@@ -1,6 +1,6 @@
 import t from 'tap'
-import fc from 'fast-check'
 import { LeaseDeadlines } from '../../../src/core/store/lease-deadlines.ts'
+import fc from '../../support/fast-check.ts'
 
 t.test('a lease expires unless it is kept alive', async (t) => {
   const deadlines = new LeaseDeadlines()

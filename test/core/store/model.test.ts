@@ -3,12 +3,12 @@
  * restores the same state, even if commands are applied while it is being read.
  */
 import t from 'tap'
-import fc from 'fast-check'
 import { revision } from '../../../src/base/ids.ts'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { SnapshotRestore } from '../../../src/core/store/snapshot-restore.ts'
 import type { Command, Operation } from '../../../src/core/store/types.ts'
 import type { HistoryLimits } from '../../../src/core/store/versions.ts'
+import fc from '../../support/fast-check.ts'
 import {
   compact,
   deletion,

@@ -1,7 +1,7 @@
 import t from 'tap'
-import fc from 'fast-check'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { OrderedMap } from '../../../src/core/store/ordered-map.ts'
+import fc from '../../support/fast-check.ts'
 
 const entriesOf = <V>(map: OrderedMap<V>, from = '', end?: string): [string, V][] => {
   const found: [string, V][] = []

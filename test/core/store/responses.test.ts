@@ -2,7 +2,6 @@
  * Checks every response of the store against the reference model: results of random commands,
  * random ranges at random revisions, and watches from any revision.
  */
-import fc from 'fast-check'
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision, term } from '../../../src/base/ids.ts'
@@ -15,6 +14,7 @@ import type {
   RangeRequest,
   Transaction,
 } from '../../../src/core/store/types.ts'
+import fc from '../../support/fast-check.ts'
 import { compact, grant, Log, revoke } from './fixture.ts'
 import { PlainModel } from './plain-model.ts'
 

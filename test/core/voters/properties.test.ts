@@ -1,7 +1,7 @@
-import fc from 'fast-check'
 import t from 'tap'
 import { compareCosts, costOf } from '../../../src/core/voters/member-states.ts'
 import { majorityOf, standbysMax, type VotersView } from '../../../src/core/voters/view.ts'
+import fc from '../../support/fast-check.ts'
 import { machine, settle, viewOf } from './fixture.ts'
 
 const anyMachine = fc.record({

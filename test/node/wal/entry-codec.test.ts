@@ -1,8 +1,8 @@
 import t from 'tap'
-import fc from 'fast-check'
 import { index, memberId, term } from '../../../src/base/ids.ts'
 import type { Entry } from '../../../src/core/raft/types.ts'
 import { decodeEntries, encodeEntries } from '../../../src/node/wal/entry-codec.ts'
+import fc from '../../support/fast-check.ts'
 
 const head = { index: fc.maxSafeNat().map(index), term: fc.maxSafeNat().map(term) }
 const step = fc.record({

@@ -1,9 +1,9 @@
 /** The formats of Docker's logs and of the journal. `test/contract` reads the logs of a real engine. */
-import fc from 'fast-check'
 import t from 'tap'
 import { lineLengthMax, type OutputLine } from '../../../src/base/logs/output-lines.ts'
 import { LogDecoder } from '../../../src/platform/docker/logs.ts'
 import { linesOfEntry } from '../../../src/platform/host-units/journal.ts'
+import fc from '../../support/fast-check.ts'
 
 const stamp = (nanoseconds: number): string =>
   `2026-05-01T12:00:00.${String(nanoseconds).padStart(9, '0')}Z `

@@ -1,10 +1,10 @@
-import fc from 'fast-check'
 import t from 'tap'
 import {
   type ConnectionLimits,
   type LimitedConnection,
   LimitedConnections,
 } from '../../../src/platform/limits/connection-limits.ts'
+import fc from '../../support/fast-check.ts'
 
 const limits: ConnectionLimits = {
   total: 12,

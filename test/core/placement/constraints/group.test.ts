@@ -1,6 +1,5 @@
 /** `Group=`: the units of a group are placed and moved together, and stay with their volumes. */
 import { deepStrictEqual, ok } from 'node:assert/strict'
-import * as fc from 'fast-check'
 import t from 'tap'
 import type { PlacementRules } from '../../../../src/base/units/placement-rules.ts'
 import { type Needs, noNeeds } from '../../../../src/base/units/resources.ts'
@@ -22,6 +21,7 @@ import {
   placementReasons,
 } from '../fixture.ts'
 import { compareSchedulers, histories, machineArbitrary, unitArbitrary } from '../histories.ts'
+import fc from '../../../support/fast-check.ts'
 
 const member = (name: string, needs: Partial<Needs> = {}, rules: Partial<PlacementRules> = {}) =>
   unit(`${name}.service`, { group: 'shop', ...rules }, true, needs)
@@ -292,7 +292,7 @@ t.test('with groups, a long-running scheduler makes the same plans as a fresh on
     fc.property(histories(unitInGroups), (history) => {
       decisions += compareSchedulers(history).decisions
     }),
-    { numRuns: 400, seed: 1 },
+    { numRuns: 400 },
   )
   t.ok(decisions > 400, 'there were decisions to compare')
 })
@@ -321,6 +321,6 @@ t.test('after any change planning converges, with each group on at most one mach
         ok(homes.length <= 1, `${group} is on ${homes.length} machines`)
       }
     }),
-    { numRuns: 400, seed: 1 },
+    { numRuns: 400 },
   )
 })

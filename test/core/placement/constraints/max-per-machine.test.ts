@@ -1,4 +1,3 @@
-import * as fc from 'fast-check'
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
 import { noNeeds } from '../../../../src/base/units/resources.ts'
@@ -6,6 +5,7 @@ import { plan } from '../../../../src/core/placement/plan.ts'
 import type { SchedulerUnit } from '../../../../src/core/placement/types.ts'
 import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 import { unitArbitrary, compareSchedulers, histories } from '../histories.ts'
+import fc from '../../../support/fast-check.ts'
 
 const web = (n: number, maxPerMachine?: number) => unit(`web@${n}.service`, { maxPerMachine })
 const placementsOn = (n: number, units: readonly SchedulerUnit[]) =>
@@ -146,7 +146,7 @@ t.test('plans respect the limit after any history', (t) => {
     .map(([each, maxPerMachine]) => ({ ...each, rules: { ...each.rules, maxPerMachine } }))
   fc.assert(
     fc.property(histories(limited), (history) => void compareSchedulers(history)),
-    { numRuns: 100, seed: 1 },
+    { numRuns: 100 },
   )
   t.end()
 })

@@ -3,7 +3,6 @@
  * begin in the past, or resume on another member. It must get each change in its range once and in order, or else a
  * compaction error.
  */
-import fc from 'fast-check'
 import t from 'tap'
 import { isJangadaError } from '../../../../src/base/errors.ts'
 import { index, revision, term } from '../../../../src/base/ids.ts'
@@ -12,6 +11,7 @@ import { Store } from '../../../../src/core/store/store.ts'
 import type { Command, EventBatch } from '../../../../src/core/store/types.ts'
 import { maxBytesQueued, WatchHub } from '../../../../src/node/replica/member/watch-hub.ts'
 import { compact, deletion, put, transaction } from '../../../core/store/fixture.ts'
+import fc from '../../../support/fast-check.ts'
 
 const limits = { maxRevisions: 20, maxBytes: 4 * 1_048_576 }
 
