@@ -6,7 +6,7 @@
  * full garbage collection. Here, an old table refers only to empty cells.
  */
 export class InFlightMap<K extends number | string, V extends object> {
-  /** Invariant: a cell has a value exactly while it is in this map. */
+  /** Invariant: every cell in this map has a value. */
   readonly #cells = new Map<K, { value: V | undefined }>()
 
   get size(): number {

@@ -43,7 +43,7 @@ export type DecodedCommand =
    */
   | { readonly kind: 'newerFormat'; readonly format: number }
 
-/** Encoded commands stay in the log for a while, and leave it in the order of their creation. */
+/** The leader's commands leave its log in the order of their creation. Other machines keep theirs only until they are sent. */
 const commandPool = new BytePool()
 
 export function encodeCommand(command: Command): Uint8Array {

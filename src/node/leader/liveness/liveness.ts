@@ -210,10 +210,10 @@ export class LivenessController {
    */
   /**
    * Whether a heartbeat is worth a round of Raft messages of its own. An agent repeats its reports until they are
-   * acknowledged. After a gap in the acknowledgements, the deadline of its fencer may be near.
+   * acknowledged, and waits for the response before it stops. After a gap in the acknowledgements, the deadline of its fencer may be near.
    */
   #isUrgent({ machine, heartbeat }: RelayedHeartbeat, nowMs: number): boolean {
-    if (heartbeat.reports.length > 0 || !isMachineId(machine)) return true
+    if (heartbeat.reports.length > 0 || heartbeat.agentStops || !isMachineId(machine)) return true
     const gapMs = nowMs - (this.#acknowledgedMs.get(machine) ?? -Infinity)
     return gapMs > deadlines(this.#machines.items.size).probeMs
   }

@@ -39,6 +39,7 @@ import {
   idleTickMs,
   longestElectionMs,
   raftConfig,
+  raftHeartbeatMs,
   tickMs,
   timers,
 } from './raft-config.ts'
@@ -236,7 +237,10 @@ export class Member {
     if (this.#leadership.leader === noMember && this.staleForMs > longestElectionMs) {
       return Promise.reject(noQuorumError())
     }
-    return this.#reads.barrier(start)
+    // A leader without followers sends no heartbeats.
+    const isTickFar = (): boolean =>
+      this.#raft.needsNoTickUntilMs > this.#options.clock.monotonicMs() + raftHeartbeatMs
+    return this.#reads.barrier(start === 'next-tick' && isTickFar() ? 'now' : start)
   }
 
   watch(request: WatchRequest, signal: AbortSignal): AsyncGenerator<EventBatch> {

@@ -64,6 +64,8 @@ export class Reads {
     if (this.#ofThisTurn !== undefined) return this.#ofThisTurn
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     const timer = this.#clock.after(readTimeoutMs, () => {
+      // After a stall of the process, this timer may fire before the end of the turn.
+      if (this.#ofThisTurn === promise) this.#ofThisTurn = undefined
       waiting.done = true
       reject(noQuorumError())
     })

@@ -3,6 +3,7 @@ import { SeededRandom } from '../../../../src/base/random.ts'
 import { index } from '../../../../src/base/ids.ts'
 import type { ReadId } from '../../../../src/core/raft/types.ts'
 import { Reads, type ReadStart } from '../../../../src/node/replica/member/reads.ts'
+import type { Clock } from '../../../../src/ports/clock.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 
 t.test('a read without a leader waits until one is known', async (t) => {
@@ -83,4 +84,29 @@ t.test('a read that is not urgent waits for the next tick, or for an urgent read
   await time.runFor(5)
   await confirmRound()
   t.same([rounds.length, served], [2, ['first', 'second', 'urgent']])
+})
+
+t.test('a read that timed out in a stall does not fail the next read of its turn', async (t) => {
+  const timeouts: (() => void)[] = []
+  const clock: Clock = {
+    monotonicMs: () => 0,
+    wallMs: () => 0,
+    after: (_delayMs, fire) => {
+      timeouts.push(fire)
+      return { cancel: () => undefined }
+    },
+    atEndOfLoopTurn: () => undefined,
+  }
+  const reads: Reads = new Reads(
+    clock,
+    (id) => reads.onReady(id, index(1)),
+    () => index(1),
+    () => true,
+  )
+  const stalled = reads.barrier()
+  timeouts[0]?.()
+  await t.rejects(stalled, { code: 'JGD_NO_QUORUM' })
+  const next = reads.barrier()
+  reads.onTick()
+  await t.resolves(next)
 })
