@@ -179,20 +179,29 @@ const unknownSpecifier = /%[\dekxzFKOQXZ]/
 
 const usesBashSyntax = /^[-@:+!]*(?:\S*\/)?sh\s.*(?:[\s"';]source\s|\[\[\s|<<<)/
 
+const keepDockerHost =
+  'without DOCKER_HOST, the containers are hidden from the cluster: keep this variable'
+
 /** Settings with which processes or containers leave the agent's control. */
 const untrackedProcessSettings = [
   {
     key: /^Exec/,
     value:
-      /\b(?:sudo(?! +(?:-E|--preserve-env)\b)|su +-|env +-i)\s[^;|&]{0,200}\bdocker(?:-compose)?\s/,
+      /\b(?:sudo(?! +(?:-E|--preserve-env)\b)|su +(?:-l?|--login)|env +-i)\s[^;|&]{0,200}(?:-c +(?:"[^"]{0,200}|'[^']{0,200}))?\bdocker(?:-compose)?\s/,
     reason:
       'sudo, "su -" and "env -i" hide the containers from the cluster: call docker directly, or with sudo -E',
   },
   {
     key: /^(?:Exec|Environment$)/,
-    value: /\bDOCKER_HOST=|\bdocker +(?:-H|--host|--context)\b/,
+    value: /\bDOCKER_HOST=|\bdocker(?:-compose)? +(?:-\S+ +){0,8}(?:-H|--host\b|--context\b)/,
     reason: 'another Docker socket hides the containers from the cluster: use the default',
   },
+  {
+    key: /^Exec/,
+    value: /\b(?:unset +(?:\w+ +){0,8}|env +(?:-u *|--unset[= ]))DOCKER_HOST\b/,
+    reason: keepDockerHost,
+  },
+  { key: /^UnsetEnvironment$/, value: /\bDOCKER_HOST\b/, reason: keepDockerHost },
   {
     key: /^PAMName$/,
     value: /./,

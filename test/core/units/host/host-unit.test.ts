@@ -104,12 +104,26 @@ t.test(
       'ExecStartPre=/usr/bin/sudo -u web /usr/bin/docker run -d busybox',
       'ExecStartPre=/usr/bin/docker -H unix:///run/docker.sock run -d busybox',
       'Environment=DOCKER_HOST=unix:///run/docker.sock',
+      'ExecStartPre=sudo sh -c "cd /srv; docker run -d busybox"',
+      'ExecStartPre=su -l root -c "docker run -d busybox"',
+      'ExecStartPre=env -i docker run -d busybox',
+      'ExecStartPre=env -u DOCKER_HOST docker run -d busybox',
+      'ExecStartPre=sh -c "unset DOCKER_HOST; docker run -d busybox"',
+      'ExecStartPre=docker --debug -Hunix:///run/docker.sock run -d busybox',
+      'ExecStartPre=docker-compose -H unix:///run/docker.sock up -d',
+      'UnsetEnvironment=LANG DOCKER_HOST',
       'PAMName=login',
     ]) {
       const text = service('ExecStart=/opt/bin/agent', line)
       t.not(warnings(text), '', line)
       t.match(outcome(`${text}\n[X-Fleet]\nFencing=stop`), /^refused/, line)
     }
-    t.equal(warnings(service('ExecStart=/opt/bin/agent', 'ExecStop=sudo -E docker stop a')), '')
+    for (const line of [
+      'ExecStop=sudo -E docker stop a',
+      'ExecStop=sh -c "sudo sync; docker stop a"',
+      'ExecStop=docker exec a curl -H Accept:text/plain localhost',
+    ]) {
+      t.equal(warnings(service('ExecStart=/opt/bin/agent', line)), '', line)
+    }
   },
 )
