@@ -52,6 +52,27 @@ t.test(
   },
 )
 
+t.test("etcdctl lists the machines under fleet's keys, and cannot change them", async (t) => {
+  const listed = await n2.output('ETCDCTL_API=2 etcdctl ls --recursive /_coreos.com/fleet')
+  t.equal(listed.match(/^\/_coreos.com\/fleet\/machines\/\w+\/object$/gm)?.length, hosts.length)
+  const removal = await n2.sh('ETCDCTL_API=2 etcdctl rm --recursive /_coreos.com/fleet/machines')
+  t.match(removal.stdout, 'is a view')
+})
+
+t.test('etcdctl shows why a call is not supported', async (t) => {
+  const reasons = {
+    'member remove 1': 'the cluster chooses its members itself',
+    'snapshot save saved.db': 'to save a snapshot, use "jangada snapshot save"',
+    defrag: 'the store needs no defragmentation',
+    'user list': 'users and roles are managed with',
+  }
+  for (const [command, reason] of Object.entries(reasons)) {
+    const { code, stdout } = await n2.sh(`etcdctl ${command}`)
+    t.not(code, 0, command)
+    t.match(stdout, `code = Unimplemented desc = jangada: not supported: ${reason}`)
+  }
+})
+
 t.test('nothing but loopback reaches the local ports', async (t) => {
   t.equal((await n2.sh(`curl -s ${n1.address}:2379/version`)).code, 7, 'refused')
   // n2 stands in for a container behind a bridge on which Docker has set `route_localnet`.

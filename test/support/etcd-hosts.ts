@@ -9,6 +9,7 @@ import { request } from 'node:http'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { text } from 'node:stream/consumers'
+import { assert } from '../../src/base/assert.ts'
 import { systemClock } from '../../src/platform/clock.ts'
 import { binaryFile } from '../../src/tools/rack/demo/scripts.ts'
 import { run, type RunResult } from '../../src/tools/rack/processes/processes.ts'
@@ -196,6 +197,7 @@ export async function formCluster(
     const { members } = await first.api<{ members: { role: string }[] }>('GET', '/v1/members')
     return members.filter(({ role }) => role === 'voter').length === voters
   })
+  assert(!/:(2379|4001) /.test(await first.output('ss -Hltn')), "etcd's ports are off by default")
   await setEtcd(hosts, 'local')
   return [first, ...others]
 }
