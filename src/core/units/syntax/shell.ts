@@ -101,14 +101,14 @@ class ScriptReader {
       (/[*?[]/.test(character) && !isTest) ||
       (character === '{' && /^\{[^{}\s]*,[^{}\s]*\}/.test(this.#rest))
     if (isPattern || (isFirst && character === '~')) {
-      throw new NeedsShell(`only a shell replaces ${character} by file names`)
+      throw new NeedsShell(`${character} may be replaced by file names`)
     }
   }
 
   #readSeparator(character: string): void {
     const joiner = /^(?:&&|\|\|?|;|\n)/.exec(this.#rest)?.[0]
     if (joiner === undefined && character === '&') {
-      throw new NeedsShell('a command in the background (&) needs a shell')
+      throw new NeedsShell('a command runs in the background (&)')
     }
     if (joiner === undefined) this.#endWord()
     else this.#endCommand(joiner === '\n' ? ';' : (joiner as ShellCommand['joinedBy']))
@@ -237,4 +237,4 @@ const notSimpleCommands = 'it is more than a list of simple commands'
 
 const systemdVariable = /^\$\{([A-Za-z_]\w*)\}/
 
-const substitution = 'the output of another command, $(…) or `…`, needs a shell'
+const substitution = 'the script uses the output of another command, $(…) or `…`'
