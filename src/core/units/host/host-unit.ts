@@ -163,6 +163,10 @@ function checkCommand(
       `${name}=: systemd does not know the specifier ${specifier}: write %% for each percent sign that the command should get`,
     )
   }
+  const dateFormat = /\bdate +(?:-\w+ +)?["']?\+(%\w)/.exec(value)?.[1]
+  if (specifier === undefined && dateFormat !== undefined) {
+    warn(line, `${name}=: systemd replaces ${dateFormat} before date gets it: write %${dateFormat}`)
+  }
   if (usesBashSyntax.test(value)) {
     warn(
       line,
@@ -182,12 +186,30 @@ const usesBashSyntax = /^[-@:+!]*(?:\S*\/)?sh\s.*(?:[\s"';]source\s|\[\[\s|<<<)/
 const keepDockerHost =
   'without DOCKER_HOST, the containers are hidden from the cluster: keep this variable'
 
+const scriptTokens =
+  /\b(?<clears>sudo(?! +(?:-E|--preserve-env)\b)|su +(?:-l?|--login)|env +-i)\s|-c +(?<opens>["'])|(?<docker>\bdocker(?:-compose)?\s)|["';|&]/g
+
+/** Whether a command that clears the environment runs Docker, directly or in the script of its `-c`. Takes linear time. */
+function runsDockerWithoutEnvironment(line: string): boolean {
+  let isCleared = false
+  /** The quote that ends the script of `-c`. Separators inside that script do not end the command. */
+  let closingQuote: string | undefined
+  for (const { 0: token, groups: { clears, opens, docker } = {} } of line.matchAll(scriptTokens)) {
+    if (clears !== undefined) isCleared = true
+    else if (!isCleared) continue
+    else if (docker !== undefined) return true
+    else if (opens !== undefined) closingQuote ??= opens
+    else if (token === closingQuote) closingQuote = undefined
+    else if (closingQuote === undefined && ';|&'.includes(token)) isCleared = false
+  }
+  return false
+}
+
 /** Settings with which processes or containers leave the agent's control. */
 const untrackedProcessSettings = [
   {
     key: /^Exec/,
-    value:
-      /\b(?:sudo(?! +(?:-E|--preserve-env)\b)|su +(?:-l?|--login)|env +-i)\s[^;|&]{0,200}(?:-c +(?:"[^"]{0,200}|'[^']{0,200}))?\bdocker(?:-compose)?\s/,
+    value: { test: runsDockerWithoutEnvironment },
     reason:
       'sudo, "su -" and "env -i" hide the containers from the cluster: call docker directly, or with sudo -E',
   },

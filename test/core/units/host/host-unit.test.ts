@@ -94,6 +94,8 @@ t.test('unknown keys and habits of CoreOS cause warnings', async (t) => {
   t.match(warnings(service('ExecStart=/opt/bin/agent', 'Restrat=always')), 'did you mean Restart=')
   t.match(warnings(service('ExecStart=/opt/bin/agent', 'User=core')), 'only CoreOS has this user')
   t.match(warnings(service('ExecStart=/bin/sh -c "source /etc/a; /opt/bin/agent"')), 'needs bash')
+  t.match(warnings(service('ExecStart=/bin/date -u +%s')), 'write %%s')
+  t.equal(warnings(service('ExecStart=/bin/date +%%s')), '')
   t.equal(warnings(service('ExecStart=/bin/bash -c "source /etc/a; /opt/bin/agent"')), '')
 })
 
@@ -106,6 +108,7 @@ t.test(
       'Environment=DOCKER_HOST=unix:///run/docker.sock',
       'ExecStartPre=sudo sh -c "cd /srv; docker run -d busybox"',
       'ExecStartPre=su -l root -c "docker run -d busybox"',
+      `ExecStartPre=sudo ${'NAME=value '.repeat(50)}docker run -d busybox`,
       'ExecStartPre=env -i docker run -d busybox',
       'ExecStartPre=env -u DOCKER_HOST docker run -d busybox',
       'ExecStartPre=sh -c "unset DOCKER_HOST; docker run -d busybox"',
@@ -119,6 +122,7 @@ t.test(
       t.match(outcome(`${text}\n[X-Fleet]\nFencing=stop`), /^refused/, line)
     }
     for (const line of [
+      `ExecStop=sh -c "sudo sh -c 'sync; sync'; docker stop a"`,
       'ExecStop=sudo -E docker stop a',
       'ExecStop=sh -c "sudo sync; docker stop a"',
       'ExecStop=docker exec a curl -H Accept:text/plain localhost',
