@@ -204,11 +204,6 @@ export class LivenessController {
   }
 
   /**
-   * `ok` if the machine's record says ready and has the boot id of the heartbeat. Otherwise `register`: the
-   * machine must register again. A record with another boot id was written before the machine restarted, or by a
-   * clone of the machine that has since stopped.
-   */
-  /**
    * Whether a heartbeat is worth a round of Raft messages of its own. An agent repeats its reports until they are
    * acknowledged, and waits for the response before it stops. After a gap in the acknowledgements, the deadline of its fencer may be near.
    */
@@ -218,6 +213,11 @@ export class LivenessController {
     return gapMs > deadlines(this.#machines.items.size).probeMs
   }
 
+  /**
+   * `ok` if the machine's record says ready and has the boot id of the heartbeat. Otherwise `register`: the
+   * machine must register again. A record with another boot id was written before the machine restarted, or by a
+   * clone of the machine that has since stopped.
+   */
   #verdict(machine: string, bootId: string): Verdict {
     if (!isMachineId(machine) || this.#declaringLost.has(machine)) return 'register'
     const record = this.#machines.get(machine)?.value
