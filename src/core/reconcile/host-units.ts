@@ -7,7 +7,7 @@
  *
  * A running unit is stopped only for one of these reasons:
  * - It is not placed on this machine as a host unit any more, or its file has changed.
- * - The agent has started it, and its desired state is now `loaded`.
+ * - The agent has started it, and its desired state is now `loaded`, or counts as that (`stop-propagation.ts`).
  * - It is bound to a unit that has ended.
  * - It was fenced.
  */
@@ -338,7 +338,12 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
   const { desired, rules, installed, status, history } = view
   const { name: unit, generation } = desired
   if (status.loadError !== undefined) return { unitState: states.observed(status) }
-  if (desired.desiredState === 'loaded') return { unitState: states.loaded(status) }
+  if (desired.desiredState === 'loaded') {
+    const { stopReason } = desired
+    return {
+      unitState: stopReason === undefined ? states.loaded(status) : states.waiting(stopReason),
+    }
+  }
   if (desired.ended !== undefined)
     return { unitState: states.endedPermanently(status, desired.ended) }
   const start = startOf(installed, desired)

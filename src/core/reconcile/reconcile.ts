@@ -5,6 +5,7 @@
  * A healthy container is stopped only for one of these reasons:
  * - Its unit is not placed on this machine.
  * - The desired state of its unit is `loaded`. Before a reboot for an upgrade, the agent treats all units as `loaded`.
+ * - A user has stopped a unit that it requires (`stop-propagation.ts`).
  * - Its unit file has changed.
  * - Its unit is bound to a unit that has ended.
  * - It is a duplicate: another running container of the same unit is the current one.
@@ -263,7 +264,11 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
     return { unitState: unitStates.outdatedPlacement(view) }
   }
   if (desired.desiredState === 'loaded') {
-    const unitState = unitStates.loaded(desired, history)
+    const { stopReason } = desired
+    const unitState =
+      stopReason === undefined
+        ? unitStates.loaded(desired, history)
+        : unitStates.waiting(view, stopReason)
     if (view.containers.length === 0) {
       const { isLeaving = false } = desired
       return { unitState: isLeaving ? { ...unitState, released: true } : unitState }
@@ -272,7 +277,7 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
     return removeContainers(
       view,
       view.containers,
-      isAnyRunning ? unitStates.stopping(view, '') : unitState,
+      isAnyRunning ? unitStates.stopping(view, stopReason ?? '') : unitState,
     )
   }
   const surplus = view.containers.filter((each) => isRunning(each) && each !== view.current)

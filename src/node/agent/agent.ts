@@ -15,6 +15,7 @@ import { hostUnitOf, jobOf, ownerOf } from '../../core/reconcile/labels.ts'
 import { recordImagePull } from '../../core/reconcile/history.ts'
 import { hostDependencies } from '../../core/reconcile/host-units.ts'
 import { reconcile } from '../../core/reconcile/reconcile.ts'
+import { propagateStops } from '../../core/reconcile/stop-propagation.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../core/reconcile/types.ts'
 import type { UnitStateRecord } from '../../core/records/schemas.ts'
 import type { Operation } from '../../core/store/types.ts'
@@ -590,7 +591,7 @@ export class Agent {
     const byKind = this.#hostUnits.split(
       this.#isKeepingUnitsStopped
         ? desired.map(toStopped)
-        : this.#resources.permits.addToDesiredUnits(desired),
+        : this.#resources.permits.addToDesiredUnits(propagateStops(desired)),
       ({ name, ended }) =>
         containers === undefined ||
         work.has(name) ||

@@ -367,6 +367,74 @@ t.test('a container starts the loaded sidekick that it requires, as under fleet'
   t.equal(await stateOf(cluster, 'announce.service'), 'inactive/dead')
 })
 
+const kinds = {
+  container: (rules = '', unit = '') => `[Unit]\n${unit}\n${unitFile(rules)}`,
+  'host unit': daemon,
+}
+
+for (const [appKind, appFile] of Object.entries(kinds)) {
+  for (const [cacheKind, cacheFile] of Object.entries(kinds)) {
+    t.test(`a ${appKind} stops and starts with the ${cacheKind} that it requires`, async (t) => {
+      const cluster = await startWithHostUnits()
+      const machine = cluster.machines[0]!
+      const here = `MachineID=${machine.id}`
+      const names = ['cache.service', 'app.service', 'proxy.service']
+      const running = async (): Promise<string[]> => {
+        await cluster.runFor(longMs)
+        return names.filter(
+          (name) => machine.systemd.isActive(name) || machinesRunning(cluster, name).length > 0,
+        )
+      }
+      await startUnit(cluster, 'cache.service', cacheFile(here))
+      await startUnit(cluster, 'app.service', appFile(here, 'Requires=cache.service'))
+      await startUnit(cluster, 'proxy.service', kinds.container(here, 'Requires=app.service'))
+      t.strictSame(await running(), names)
+      await setDesiredState(cluster, 'cache.service', 'loaded')
+      t.strictSame(await running(), [])
+      t.equal(
+        await stateOf(cluster, 'app.service'),
+        'activating/waiting needs cache.service, which was stopped',
+      )
+      machine.crash()
+      machine.start()
+      t.strictSame(await running(), [], 'a new agent knows of the stop')
+      await setDesiredState(cluster, 'cache.service', 'launched')
+      t.strictSame(await running(), names)
+    })
+  }
+}
+
+t.test('a container that starts after the stop of its sidekick starts it again', async (t) => {
+  const cluster = await startWithHostUnits()
+  await startUnit(
+    cluster,
+    'announce.service',
+    daemon('MachineOf=web.service', 'BindsTo=web.service'),
+  )
+  await startUnit(cluster, 'web.service', kinds.container('', 'Requires=announce.service'))
+  await machineOf(cluster, 'announce.service')
+  await setDesiredState(cluster, 'web.service', 'loaded')
+  await setDesiredState(cluster, 'announce.service', 'loaded')
+  t.equal(await stateOf(cluster, 'announce.service'), 'inactive/dead')
+  await setDesiredState(cluster, 'web.service', 'launched')
+  await machineOf(cluster, 'announce.service')
+  t.equal(await stateOf(cluster, 'web.service'), 'active/running')
+})
+
+t.test('the stop of a job that has ended does not stop the unit that requires it', async (t) => {
+  const cluster = await startWithHostUnits()
+  await startUnit(cluster, 'prepare.service', job)
+  await startUnit(
+    cluster,
+    'web.service',
+    kinds.container('MachineOf=prepare.service', 'Requires=prepare.service'),
+  )
+  await cluster.runFor(longMs)
+  await setDesiredState(cluster, 'prepare.service', 'loaded')
+  t.equal(await stateOf(cluster, 'web.service'), 'active/running')
+  t.equal(runsOf(cluster, 'prepare.service'), 1)
+})
+
 t.test('a job that a host unit requires runs once', async (t) => {
   const cluster = await startWithHostUnits()
   await startUnit(

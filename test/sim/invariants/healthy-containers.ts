@@ -1,6 +1,7 @@
 /**
  * An agent stops a running container only for a good reason: at some revision since the unit was placed, the
- * placement was removed, was not `launched`, or had different content. Units with `Fencing=stop` are also stopped
+ * placement was removed, was not `launched`, or had different content, or a user has stopped a unit in its `Requires=`.
+ * Units with `Fencing=stop` are also stopped
  * when their machine is partitioned, but only after the fencing deadline.
  */
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
@@ -29,6 +30,7 @@ export function healthyContainers({ records, machines }: SimulatedCluster): Inva
       const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container.id)
       if (owner.fenceGraceMs !== undefined && isFenced) return
       if (hasTimedOut(records, container, machine)) return
+      if (requiresStoppedUnit(records, machine, owner.unit)) return
       // If two containers run the same unit, the agent may stop either.
       const hasSecondCopy = otherContainers
         .map((each) => readLabels(each.labels))
@@ -49,6 +51,25 @@ export function healthyContainers({ records, machines }: SimulatedCluster): Inva
       assertHolds(!shouldRun, name, text)
     },
   }
+}
+
+/** True if the unit requires a stopped unit of its machine, directly or through other units. */
+function requiresStoppedUnit(
+  records: SimulatedCluster['records'],
+  machine: SimulatedMachine,
+  unit: string,
+): boolean {
+  const names = new Set([unit])
+  for (const name of names) {
+    const file = records.units.items.get(units.key(name))?.value.file ?? ''
+    for (const [required] of file.matchAll(/(?<=^Requires=)\S+/gm)) names.add(required)
+  }
+  return names
+    .values()
+    .some(
+      (name) =>
+        records.placements.items.get(placements.key(machine.id, name))?.value.desired === 'loaded',
+    )
 }
 
 /** True for the instance of a job that has run for as long as the job allows. */
