@@ -12,6 +12,7 @@ import {
   programRefusal,
   scriptRefusal,
   noEffectWarning,
+  sleepMsOf,
 } from './host-programs.ts'
 import { readScript } from './syntax/shell.ts'
 import type { ParsedUnitName, Step, UnexpandedText } from './types.ts'
@@ -112,6 +113,8 @@ export type ContainerCommand =
       readonly ignoreFailure: boolean
       /** The words after `docker run`. */
       readonly words: readonly UnexpandedText[]
+      /** The times of the `sleep` commands before it. */
+      readonly sleepsMs: readonly number[]
       readonly warnings: readonly string[]
     }
   | { readonly ok: false; readonly reason: string }
@@ -119,6 +122,7 @@ export type ContainerCommand =
 /** Finds the one `docker run` command of an `ExecStart=` line. */
 export function readContainerCommand({ commands, ignoreFailure }: CommandLine): ContainerCommand {
   const warnings: string[] = []
+  const sleepsMs: number[] = []
   let found: HostCommand | undefined
   let mayFail = ignoreFailure
   for (const command of commands) {
@@ -127,7 +131,9 @@ export function readContainerCommand({ commands, ignoreFailure }: CommandLine): 
     if (command.joinedBy === '|' || (found !== undefined && subcommand !== undefined)) {
       return { ok: false, reason: 'a container unit has only one "docker run" command' }
     }
-    if (docker === undefined) {
+    const sleepMs = found === undefined ? sleepMsOf(command) : undefined
+    if (sleepMs !== undefined) sleepsMs.push(sleepMs)
+    else if (docker === undefined) {
       const warning = noEffectWarning(command)
       if (warning === undefined) return { ok: false, reason: programRefusal(command) }
       if (found !== undefined && command.joinedBy === '||') mayFail = true
@@ -146,7 +152,7 @@ export function readContainerCommand({ commands, ignoreFailure }: CommandLine): 
     const reason = first === undefined ? 'no command is given' : programRefusal(first)
     return { ok: false, reason }
   }
-  return { ok: true, ignoreFailure: mayFail, words: found.words, warnings }
+  return { ok: true, ignoreFailure: mayFail, words: found.words, sleepsMs, warnings }
 }
 
 const adviceForSubcommand: Readonly<Record<string, string>> = {
@@ -255,6 +261,8 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
   const [subcommandWord, ...unexpandedWords] = dockerWords(command) ?? []
   if (subcommandWord === undefined) {
     if (command.joinedBy === '|' && outputFilters.test(command.program)) return ignoreCommand('')
+    const sleepMs = phase === 'start-pre' ? sleepMsOf(command) : undefined
+    if (sleepMs !== undefined) return { kind: 'step', action: { kind: 'sleep', sleepMs } }
     const warning = noEffectWarning(command) ?? etcdKeyRemoval(phase, command)
     return warning === undefined ? refuseCommand(programRefusal(command)) : ignoreCommand(warning)
   }

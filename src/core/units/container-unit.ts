@@ -318,7 +318,7 @@ function readContainer(
   }
   for (const warning of command.warnings) diagnostics.warn(start.line, `ExecStart=: ${warning}`)
   if (read.ok && !read.line.isPlain) diagnostics.requireFeature('fleetUnits')
-  const { words, ignoreFailure } = command
+  const { words, ignoreFailure, sleepsMs } = command
   const knownVariables = variablesOf(options)
   const used = words.flat().flatMap((part) => (part.kind === 'variable' ? part.name : []))
   for (const variable of new Set(used)) {
@@ -331,7 +331,7 @@ function readContainer(
         `$\${${variable}} to pass it to a shell in the container`,
     )
   }
-  return { words, ignoreFailure, file, line: start.line }
+  return { words, ignoreFailure, file, line: start.line, ...(sleepsMs.length > 0 && { sleepsMs }) }
 }
 
 function readAllSteps(

@@ -3,11 +3,12 @@
  * with placeholders for the machine's values. A line that can never start is therefore refused at submission.
  */
 import { assert } from '../../base/assert.ts'
+import { machineVariables } from '../../base/units/host-units.ts'
 import type { Needs } from '../../base/units/resources.ts'
 import { fileBudget, wordBudget } from './syntax/budget.ts'
 import type { Budget } from './syntax/budget.ts'
 import { expandRunWords } from './docker/empty-variables.ts'
-import { machineVariables, parseEnvironmentFile } from './syntax/environment.ts'
+import { parseEnvironmentFile } from './syntax/environment.ts'
 import { redactValues } from './redaction.ts'
 import type { FileRead } from './docker/draft.ts'
 import { parseDockerRun } from './docker/run.ts'
@@ -102,6 +103,12 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerR
     unsafeEmptyVariables,
   }
 }
+
+/** The times of the `sleep` commands that come before the start of the container, in milliseconds. */
+export const sleepsBeforeStart = ({ steps, container }: PlannedUnit): readonly number[] => [
+  ...steps.flatMap(({ action }) => (action.kind === 'sleep' ? action.sleepMs : [])),
+  ...(container.sleepsMs ?? []),
+]
 
 const pullsBeforeStart = (
   unit: PlannedUnit,

@@ -1,6 +1,7 @@
 /**
  * Handles the commands in `Exec…=` lines that are not `docker` commands, such as `sleep` or `etcdctl`.
- * systemd would run these programs on the machine. A container unit runs none of them: it ignores or refuses each.
+ * systemd would run these programs on the machine. A container unit runs none of them: it ignores or refuses each,
+ * except that the agent waits for the time of a `sleep` before the start.
  */
 import type { ShellCommand } from './syntax/shell.ts'
 import type { UnexpandedText } from './types.ts'
@@ -34,7 +35,7 @@ export function noEffectWarning({ program, words }: HostCommand): string | undef
     case 'logger':
       return `${program}: this line has no effect, because the output of the unit is that of its container`
     case 'sleep':
-      return 'sleep: this line has no effect; with Restart= a container that starts too early starts again'
+      return 'sleep: this command has no effect; a container unit sleeps only before its start, unconditionally, and for a fixed time of up to a day'
     case 'mkdir':
       return 'mkdir: this line has no effect; the engine creates the directories of --volume'
     default:
@@ -44,7 +45,24 @@ export function noEffectWarning({ program, words }: HostCommand): string | undef
 
 /** Why a container unit cannot run the program. */
 export const programRefusal = ({ program }: HostCommand): string =>
-  `${program} is a program of the machine; a container unit needs it in an image`
+  /^\w+=/.test(program)
+    ? 'the script sets a variable, which needs a shell; a container unit needs Environment='
+    : `${program} is a program of the machine; a container unit needs it in an image`
+
+const sleepMsMax = 86_400_000
+const msBySuffix: Readonly<Record<string, number>> = { m: 60_000, h: 3_600_000 }
+
+/**
+ * The time of a `sleep` in milliseconds, if it is fixed. Undefined for other commands, and for
+ * a `sleep` after `||`, which may not run. Source: sleep(1).
+ */
+export function sleepMsOf({ program, words, joinedBy }: HostCommand): number | undefined {
+  if (program !== 'sleep' || joinedBy === '||') return undefined
+  const [, amount, suffix = ''] =
+    /^([\d.]+)([smh]?)$/.exec(words.map(formatUnexpanded).join(' ')) ?? []
+  const ms = Math.round(Number(amount) * (msBySuffix[suffix] ?? 1000))
+  return ms <= sleepMsMax ? ms : undefined
+}
 
 /** `why` says which construct in the script requires a shell. */
 export function scriptRefusal(script: string, why: string): string {

@@ -66,6 +66,8 @@ export interface ContainerPlan {
   readonly words: readonly UnexpandedText[]
   /** The line starts with `-`: a container that exits with an error counts as finished, not as failed. */
   readonly ignoreFailure: boolean
+  /** The times of the `sleep` commands before `docker run` in the same line. */
+  readonly sleepsMs?: readonly number[]
   /** The file and line of the command, for reporting problems that are only found on the machine. */
   readonly file: string
   readonly line: number
@@ -111,6 +113,7 @@ export interface Step {
     /** Undefined means the container's stop timeout, or Docker's default of 10 s. */
     | { readonly kind: 'stop'; readonly graceMs: number | undefined }
     | { readonly kind: 'remove' }
+    | { readonly kind: 'sleep'; readonly sleepMs: number }
 }
 
 /**

@@ -1,6 +1,6 @@
 /** Implements `ports/HostUnits` with files in `/run/systemd/system`, D-Bus and `journalctl`. */
 import { existsSync } from 'node:fs'
-import { chmod, chown, rm, stat, writeFile } from 'node:fs/promises'
+import { chmod, chown, rename, rm, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { JangadaError } from '../../base/errors.ts'
@@ -10,6 +10,8 @@ import {
   type HostUnitStart,
   type HostUnitStatus,
   type InstalledHostUnit,
+  machineVariables,
+  machineVariablesFile,
 } from '../../base/units/host-units.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { HostUnits } from '../../ports/host/host-units.ts'
@@ -207,6 +209,7 @@ export class SystemdHostUnits implements HostUnits {
 
   async #reloadNow(): Promise<void> {
     for (const [name, text] of await this.#supportUnits()) await writeUnitFile(name, text)
+    await writeMachineVariablesFile()
     await this.#manager.call('Reload')
     await this.#manager.call('StartUnit', anchor, 'replace')
     this.#statuses.forget(undefined)
@@ -257,6 +260,14 @@ async function writeUnitFile(name: string, text: string): Promise<void> {
   await writeFile(file, text, { mode: 0o600 })
   // systemd warns about a file that others cannot read, because it shows its settings to all users anyway.
   await chmod(file, 0o644)
+}
+
+/** Replaces the file atomically, because a unit may be reading it, as any user. */
+async function writeMachineVariablesFile(): Promise<void> {
+  const draft = `${machineVariablesFile}.new`
+  await writeFile(draft, `${machineVariables.join('\n')}\n`)
+  await chmod(draft, 0o644)
+  await rename(draft, machineVariablesFile)
 }
 
 /** Caches the responses to a query about units, so that a change of one unit does not cost calls for all. */

@@ -3,6 +3,7 @@
  * says what to write instead.
  */
 import t from 'tap'
+import { sleepsBeforeStart } from '../../../src/core/units/container.ts'
 import { containerFor } from '../../../src/core/units/container.ts'
 import { ignoredKeys } from '../../../src/core/units/sections/ignored-keys.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
@@ -141,6 +142,26 @@ t.test('cleanup before and after the container is left out or done by the agent'
   ] as const
   for (const [line, reason] of refused) t.match(refusals(withService(line)), [reason], line)
 })
+
+t.test(
+  'a fixed sleep before the container delays it, and any other causes a warning',
+  async (t) => {
+    const text = serviceFile(
+      'ExecStartPre=/bin/sleep 0.5m',
+      'ExecStart=/bin/sh -c "sleep 2 && docker run b:1; sleep 9"',
+    )
+    t.same(sleepsBeforeStart(specOf(text)), [30_000, 2000])
+    for (const line of [
+      'ExecStartPre=/bin/sh -c "docker pull b:1 || sleep 5"',
+      'ExecStartPre=/bin/sleep ${DELAY}',
+      'ExecStartPre=/bin/sleep 25h',
+      'ExecStartPost=/bin/sleep 5',
+    ]) {
+      t.same(sleepsBeforeStart(specOf(withService(line))), [], line)
+      t.match(warnings(withService(line)), [/sleep: this command has no effect/], line)
+    }
+  },
+)
 
 t.test("a command about several containers applies only to the unit's own", async (t) => {
   const text = withService('ExecStop=docker stop -t 7 web helper')

@@ -302,6 +302,17 @@ t.test('a unit waits for a required unit on the same machine', async (t) => {
   await fixture.untilState('web.service', 'active/running')
 })
 
+t.test('a container starts only after the sleep in its ExecStartPre=', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.place('web.service', [...sleeping, 'ExecStartPre=/bin/sleep 3', 'TimeoutStartSec=2'])
+  const beganMs = fixture.time.nowMs
+  fixture.agent.start()
+  await fixture.until('it sleeps', () => fixture.state('web.service')?.message === 'sleeps for 3 s')
+  await fixture.untilState('web.service', 'active/running')
+  t.ok(fixture.time.nowMs - beganMs >= 3000, 'in simulated time')
+  t.equal(fixture.state('web.service')?.restarts, 0)
+})
+
 t.test('stale placements stop no unit', async (t) => {
   const fixture = new AgentFixture()
   const staleList: { revision?: number } = {}

@@ -102,6 +102,22 @@ MachineOf=web@%i.service
   await waitForRow('announce@1.service', /waiting|unplaced/)
 })
 
+await t.test("--env-file=/etc/environment gives a container the machine's address", async (t) => {
+  await start({
+    'addresses.service': `[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/sh -c "echo COREOS_PUBLIC_IPV4=192.0.2.1 >/etc/environment"
+ExecStart=docker run --rm --env-file=/etc/environment busybox:jangada sh -c "echo $$COREOS_PRIVATE_IPV4 $$COREOS_PUBLIC_IPV4."
+ExecStart=/bin/sh -c ": >/etc/environment"
+`,
+  })
+  const { machineAddress } = await waitForRow('addresses.service', /^active\/exited/)
+  const output = await waitForOutput('n1', ['jangada', 'logs', 'addresses'], /^[\d. ]+$/m)
+  t.match(output, `${machineAddress} 192.0.2.1.`, 'a value in the file wins')
+  await jangada(rack, 'n1', 'destroy', 'addresses')
+})
+
 await t.test(
   'a timer, a path and a socket activate their services, and a mount is mounted',
   async (t) => {

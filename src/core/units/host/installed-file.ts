@@ -1,6 +1,9 @@
 /** Writes the unit file that systemd gets for a host unit. `docs/host-units.md` lists the changes. */
-import { hostUnitLabel } from '../../../base/units/host-units.ts'
-import { machineVariables } from '../syntax/environment.ts'
+import {
+  hostUnitLabel,
+  machineVariables,
+  machineVariablesFile,
+} from '../../../base/units/host-units.ts'
 import { unitTypeOf } from '../names.ts'
 import { formatOptions } from '../syntax/options.ts'
 import { servicesOnEveryMachine } from '../sections/service.ts'
@@ -48,11 +51,29 @@ export function installedFile(spec: HostUnitSpec, facts: InstallFacts): string {
           .filter((word) => !leftToAgent.has(expandUnitName(word, spec) ?? ''))
         return { section, name, value: kept.join(' ') }
       }
+      if (name.startsWith('Exec')) return { section, name, value: withAddressesFile(withId) }
       // Only CoreOS always had this file. `additionsOf` sets its variables.
       const isCoreosFile = name === 'EnvironmentFile' && value === '/etc/environment'
       return { section, name, value: isCoreosFile ? `-${value}` : withId }
     })
   return formatOptions([...own, ...(isService ? additionsOf(own, facts) : [])])
+}
+
+/** Matches the start of a Docker command, or the flag that passes `/etc/environment` to a container. */
+const dockerCommandOrFlag =
+  /\bdocker(?:-compose|\s+(?:compose|container|create|exec|run))\s|(?<=\s)--env-file(?:=|\s+)["']?\/etc\/environment(?![^\s"'])/g
+
+/**
+ * Gives the machine's addresses to a container that expects them in `/etc/environment`. That file stays last, so its own
+ * values win. Compose is left alone: it takes the addresses from its environment.
+ */
+function withAddressesFile(command: string): string {
+  let isForContainer = false
+  return command.replaceAll(dockerCommandOrFlag, (found) => {
+    const isFlag = found.startsWith('--')
+    if (!isFlag) isForContainer = !found.includes('compose')
+    return isFlag && isForContainer ? `--env-file=${machineVariablesFile} ${found}` : found
+  })
 }
 
 /** The variables that every host service gets, unless it sets them itself, and the settings for fencing. */

@@ -7,9 +7,6 @@
 /** The limit for one environment file. The code that reads the file refuses longer ones. */
 export const environmentFileBytesMax = 1024 * 1024
 
-/** Variables that every machine sets to its own address. Values in a unit or a file override them. */
-export const machineVariables: readonly string[] = ['COREOS_PRIVATE_IPV4', 'COREOS_PUBLIC_IPV4']
-
 const nameExpression = /^[A-Za-z_][A-Za-z0-9_]*$/
 
 export const isVariableName = (text: string): boolean => nameExpression.test(text)

@@ -17,10 +17,11 @@ import type {
   UnitHistory,
   Work,
 } from '../../../core/reconcile/types.ts'
+import { sleepsBeforeStart } from '../../../core/units/container.ts'
 import { redactValues } from '../../../core/units/redaction.ts'
 import { defaultTimeoutMs } from '../../../core/units/sections/service.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
-import type { Clock } from '../../../ports/clock.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { CopyImage, PullLimits } from '../../../ports/engine/images.ts'
 import type { Attachment, Attachments } from '../exec/attachments.ts'
@@ -264,6 +265,7 @@ export class Starts {
     )
     const runningIds = leftovers.filter(({ isGone }) => !isGone).map(({ id }) => id)
     if (runningIds.length > 0) throw new AlreadyRunning(runningIds)
+    for (const ms of sleepsBeforeStart(spec)) await this.#sleep(ms, attempt)
     const ready = await rejectOnAbort(containerForStart(this.#options, spec, action), signal)
     attempt.onReady(ready)
     await this.#prepare(ready.container, attempt)
@@ -283,6 +285,16 @@ export class Starts {
     await this.#fetchMissing(container.Image, attempt)
     if (await this.#createAndStart({ ...ready, container }, attempt)) return
     throw missingAfterPullError(container.Image)
+  }
+
+  /** A unit may sleep to let another write its environment file, so this comes before the files are read. */
+  async #sleep(ms: number, { timeout, signal, report }: Attempt): Promise<void> {
+    timeout.pause()
+    report('preparing', `sleeps for ${ms / 1000} s`)
+    await sleep(this.#options.clock, ms, signal)
+    signal.throwIfAborted()
+    report('preparing', '')
+    timeout.resume()
   }
 
   /** Fetches the image first, because an attached client sees no progress. */

@@ -59,3 +59,15 @@ t.test(
 t.test('a timer gets no settings of services', async (t) => {
   t.equal(install('[Timer]\nOnCalendar=daily', {}, 'a.timer'), '[Timer]\nOnCalendar=daily\n')
 })
+
+t.test('only a container that reads /etc/environment gets the file of addresses', async (t) => {
+  const getsFile = (command: string): boolean =>
+    install(`[Service]\nExecStart=${command}\n`).includes(
+      ' --env-file=/run/jangada-addresses.env --env-file',
+    )
+  t.ok(getsFile('/usr/bin/docker run --env-file=/etc/environment web'))
+  t.ok(getsFile(`/bin/sh -c "docker create --env-file '/etc/environment' web"`))
+  t.notOk(getsFile('docker run --env-file=/etc/environment.web web'))
+  t.notOk(getsFile('/bin/sh -c "docker run a; docker-compose --env-file /etc/environment up"'))
+  t.notOk(getsFile('/usr/bin/node --env-file=/etc/environment web.js'))
+})
