@@ -84,12 +84,20 @@ function startOrder(
   return { stages, machineUnits: [...machineUnits] }
 }
 
-/** The declared dependencies, and the units after which a linked container is named. */
+/** The declared dependencies, the service of a timer, and the units after which a linked container is named. */
 function dependenciesOf(unit: Unit): readonly string[] {
   if (!unit.parsed.ok) return []
-  const { dependencies, placement } = unit.parsed.spec
+  const { spec } = unit.parsed
+  const { dependencies, placement } = spec
   const linked = matches(settingsOf([unit]), /--(?:link|volumes-from)[= ]([\w.-]+\.service)/g)
-  return [...dependencies.requires, ...dependencies.bindsTo, ...placement.machineOf, ...linked]
+  const activated = spec.runsAs === 'host' ? (spec.activates ?? []) : []
+  return [
+    dependencies.requires,
+    dependencies.bindsTo,
+    placement.machineOf,
+    linked,
+    activated,
+  ].flat()
 }
 
 /** Undefined if the repository has no accepted file for the unit. */
@@ -104,7 +112,9 @@ function findSibling(name: string, siblings: readonly CorpusFile[]): Unit | unde
 
 /** Stands in for a missing unit. Its container has the name that `dependent` most likely expects. */
 function stubUnit(name: string, dependent: Unit): Unit {
-  const isNamedInFull = dependent.text.includes(`-from ${name}`)
+  const isNamedInFull = ['-from', '--link'].some((flag) =>
+    dependent.text.includes(`${flag} ${name}`),
+  )
   const container = isNamedInFull ? name : name.replace(/\.service$/, '').replace('@', '-')
   return unitOf(
     name,

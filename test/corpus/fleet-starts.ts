@@ -3,6 +3,7 @@
  * subject submits them to a cluster. Both start and then stop the unit, and a user must observe the same.
  */
 import path from 'node:path'
+import { servicesOnEveryMachine } from '../../src/core/units/sections/service.ts'
 import type { UnitsResponse } from '../../src/node/api/response-schemas.ts'
 import { sleep } from '../../src/ports/clock.ts'
 import { bringUpCluster } from '../../src/tools/rack/cluster.ts'
@@ -79,6 +80,11 @@ async function compare(
   print: (line: string) => void,
 ): Promise<Result> {
   const { file, stages } = given
+  if (servicesOnEveryMachine.has(file.name)) {
+    const reason = 'not run: it would replace a service of the host'
+    print(`DIFFERS ${file.path} (${reason})`)
+    return { hasRun: false, differences: [reason] }
+  }
   const onBoth = (work: (side: Side) => Promise<unknown>): Promise<unknown> =>
     Promise.all(sides.map(work))
   await onBoth((side) => side.install(given))
@@ -248,6 +254,10 @@ async function clusterSide(rack: Rack): Promise<Side> {
     stop: (name) => run('stop', '--no-block', name),
     async stateOf(name) {
       const row = (await listUnits()).find((unit) => unit.name === name)
+      // The agent does the `sleep` of a container unit itself, so no stub records it.
+      const seconds = /^sleeps for (\d+) s$/.exec(row?.message ?? '')?.[1]
+      if (seconds !== undefined)
+        await rack.sh(host, ['sh', '-c', `echo '${name} sleep ${seconds}' >>/run/corpus/calls`])
       return row === undefined ? 'activating/unlisted' : `${row.active}/${row.sub}`
     },
     async remove({ units }) {

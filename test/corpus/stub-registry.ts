@@ -1,7 +1,7 @@
 /**
  * `node stub-registry.ts PORT DIRECTORY` serves the same image under every name, as a registry and as an HTTP proxy. The
  * image ignores its command and runs until it is stopped. It exits at once if its command is `true` or `echo`, or if
- * it is given /opt/bin, as images are that install a program there.
+ * it is given /opt/bin or /target, as images are that install a program there.
  */
 import { execFileSync } from 'node:child_process'
 import { hash } from 'node:crypto'
@@ -10,7 +10,7 @@ import { gzipSync } from 'node:zlib'
 import { buildBusyboxImage } from '../../src/tools/rack/lifecycle/images.ts'
 
 const [port = '', directory = ''] = process.argv.slice(2)
-const program = `case "$1" in *true | *echo) exit ;; esac; [ -d /opt/bin ] && exit
+const program = `case "$1" in *true | *echo) exit ;; esac; [ -d /opt/bin -o -d /target ] && exit
 trap 'exit 0' TERM INT; sleep 100000 & wait`
 
 const digestOf = (bytes: Buffer): string => `sha256:${hash('sha256', bytes)}`
