@@ -7,14 +7,15 @@
  *
  * A running unit is stopped only for one of these reasons:
  * - It is not placed on this machine as a host unit any more, or its file has changed.
- * - The agent has started it, and its desired state is now `loaded`, or counts as that (`stop-propagation.ts`).
+ * - The agent has started it, and its desired state is now `loaded`.
+ * - A user has stopped a unit that it requires (`stop-propagation.ts`).
  * - It is bound to a unit that has ended.
  * - It was fenced.
  */
 import {
   containerServiceMessage,
   missingServiceMessage,
-} from '../../base/units/activation-messages.ts'
+} from '../../base/units/waiting-messages.ts'
 import type {
   HostUnitStart,
   HostUnitStatus,
@@ -329,8 +330,10 @@ function decideWhileRunning(view: View, { localUnits }: HostReconcileInput): Dec
   }
   const rules = localUnits?.rules.get(unit)
   const ended = localUnits && rules && endedBoundUnit(unit, rules, localUnits)
-  if (ended === undefined) return { unitState }
-  const message = `it is bound to ${ended}, which has ended`
+  // A job may finish: a timer may have started it, and it would run again after a stop.
+  const stopReason = view.rules.isJob ? undefined : desired.stopReason
+  const message = stopReason ?? (ended && `it is bound to ${ended}, which has ended`)
+  if (message === undefined) return { unitState }
   return { unitState: states.stopping(status, message), action: { kind: 'stop', unit } }
 }
 
@@ -338,12 +341,7 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
   const { desired, rules, installed, status, history } = view
   const { name: unit, generation } = desired
   if (status.loadError !== undefined) return { unitState: states.observed(status) }
-  if (desired.desiredState === 'loaded') {
-    const { stopReason } = desired
-    return {
-      unitState: stopReason === undefined ? states.loaded(status) : states.waiting(stopReason),
-    }
-  }
+  if (desired.desiredState === 'loaded') return { unitState: states.loaded(status) }
   if (desired.ended !== undefined)
     return { unitState: states.endedPermanently(status, desired.ended) }
   const start = startOf(installed, desired)
@@ -353,7 +351,7 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
   if (didRun && !rules.staysActive && !gaveUp && !wasInterrupted) {
     return decideAfterCompletion(view, input)
   }
-  const reason = waitReasonOf(view, input)
+  const reason = desired.stopReason ?? waitReasonOf(view, input)
   if (reason !== undefined) {
     // systemd may have stopped the unit together with its dependency. `stop` forgets the start, so that the unit
     // starts again when the dependency is back.

@@ -264,11 +264,7 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
     return { unitState: unitStates.outdatedPlacement(view) }
   }
   if (desired.desiredState === 'loaded') {
-    const { stopReason } = desired
-    const unitState =
-      stopReason === undefined
-        ? unitStates.loaded(desired, history)
-        : unitStates.waiting(view, stopReason)
+    const unitState = unitStates.loaded(desired, history)
     if (view.containers.length === 0) {
       const { isLeaving = false } = desired
       return { unitState: isLeaving ? { ...unitState, released: true } : unitState }
@@ -277,7 +273,7 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
     return removeContainers(
       view,
       view.containers,
-      isAnyRunning ? unitStates.stopping(view, stopReason ?? '') : unitState,
+      isAnyRunning ? unitStates.stopping(view, '') : unitState,
     )
   }
   const surplus = view.containers.filter((each) => isRunning(each) && each !== view.current)
@@ -399,12 +395,10 @@ function decideWhileRunning(
   }
   if (desired.fileState.kind !== 'ready') return { unitState }
   const endedUnit = endedBoundUnit(view.name, desired.fileState.rules, localUnits)
-  if (endedUnit !== undefined) {
-    return removeContainers(
-      view,
-      view.containers,
-      unitStates.stopping(view, `it is bound to ${endedUnit}, which has ended`),
-    )
+  const stopReason =
+    desired.stopReason ?? (endedUnit && `it is bound to ${endedUnit}, which has ended`)
+  if (stopReason !== undefined) {
+    return removeContainers(view, view.containers, unitStates.stopping(view, stopReason))
   }
   // The containers of earlier runs are removed once the new container is running.
   const leftovers = view.containers.filter((each) => each !== view.current && isRemovable(each))
@@ -443,6 +437,7 @@ function decideWhileNotRunning(
     }
   }
   const waitReason =
+    desired.stopReason ??
     reasonToWait(name, localUnits.rules.get(name) ?? fileState.rules, localUnits) ??
     (lastRun === undefined ? unmetCondition(view, fileState.rules, localUnits) : undefined)
   if (waitReason !== undefined) return { unitState: unitStates.waiting(view, waitReason) }

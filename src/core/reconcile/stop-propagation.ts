@@ -5,9 +5,10 @@
  * A unit that was started after the stop is not affected by it. It waits for the stopped unit, or starts that unit if it is
  * a host unit.
  */
+import { stoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { DesiredUnit } from './types.ts'
 
-/** Returns `placed`, with the desired state `loaded` and a `stopReason` for each unit that a stop has reached. */
+/** Returns `placed`, with a `stopReason` for each unit that a stop has reached. */
 export function propagateStops(placed: readonly DesiredUnit[]): readonly DesiredUnit[] {
   const stops = placed.flatMap(({ name, stopRevision }) =>
     stopRevision === undefined ? [] : { name, stopRevision },
@@ -23,17 +24,24 @@ export function propagateStops(placed: readonly DesiredUnit[]): readonly Desired
     const reached = [name]
     for (const required of reached) {
       for (const { unit } of dependents.get(required) ?? []) {
-        if (reasons.has(unit.name) || (unit.revision ?? 0) > stopRevision) continue
-        reasons.set(unit.name, `needs ${name}, which was stopped`)
+        if (unit.name === name || reasons.has(unit.name) || !wasLaunchedBefore(unit, stopRevision))
+          continue
+        reasons.set(unit.name, stoppedRequirementMessage(name))
         reached.push(unit.name)
       }
     }
   }
   return placed.map((unit) => {
-    const stopReason = unit.desiredState === 'launched' ? reasons.get(unit.name) : undefined
-    return stopReason === undefined ? unit : { ...unit, desiredState: 'loaded', stopReason }
+    const stopReason = reasons.get(unit.name)
+    return stopReason === undefined ? unit : { ...unit, stopReason }
   })
 }
+
+/** False without a `stopRevision`. A unit that is only loaded passes on every stop. */
+export const wasLaunchedBefore = (
+  { launchRevision = 0 }: DesiredUnit,
+  stopRevision = -1,
+): boolean => launchRevision <= stopRevision
 
 /** A unit that has ended keeps its result, and only a job stops its own instances. */
 function requirementsOf({ fileState, ended }: DesiredUnit): readonly string[] {

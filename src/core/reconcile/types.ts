@@ -68,11 +68,11 @@ export interface DesiredUnit {
   /** The hash of the unit file. Everywhere in this file, `hash` is such a hash. */
   readonly hash: string
   readonly desiredState: 'loaded' | 'launched'
-  /** The store's revision at the last change of the placement. */
-  readonly revision?: number
+  /** The store's revision at which the unit was launched on this machine. Only with `launched`. */
+  readonly launchRevision?: number
   /** The store's revision at which a user stopped the unit on this machine. Only with `loaded`. */
   readonly stopRevision?: number | undefined
-  /** Why a launched unit counts as `loaded`; see `stop-propagation.ts`. */
+  /** Why the unit must not run now, even if it is launched; see `stop-propagation.ts`. */
   readonly stopReason?: string
   /**
    * The unit must stop on this machine permanently. Its placement is deleted afterwards. This is never undone.

@@ -289,8 +289,11 @@ export const placementSchema = Type.Object({
   /** The hash of the unit that was placed. */
   hash: text,
   placedMs: timeMs,
-  /** The revision at which a user stopped the unit. Absent if the unit is launched, or was only loaded on this machine. */
-  stopRevision: Type.Optional(count),
+  /**
+   * The revision at which a user last started or stopped the unit. Absent if `desired` has not changed since the unit was
+   * placed, or if the unit had ended before its stop.
+   */
+  desiredRevision: Type.Optional(count),
   /** The unit should move away once a replacement runs. If none is found by `untilMs`, the unit stays. */
   moving: Type.Optional(Type.Object({ untilMs: timeMs })),
   /** Present when the unit must never run twice. */

@@ -19,6 +19,7 @@ import {
 } from '../../core/reconcile/host-units.ts'
 import { hostUnitOf } from '../../core/reconcile/labels.ts'
 import type { ContainerReconcileResult } from '../../core/reconcile/reconcile.ts'
+import { wasLaunchedBefore } from '../../core/reconcile/stop-propagation.ts'
 import type { DesiredUnit } from '../../core/reconcile/types.ts'
 import { installedFile, requiredUnits } from '../../core/units/host/installed-file.ts'
 import { unitTypeOf } from '../../core/units/names.ts'
@@ -112,12 +113,7 @@ export class HostUnitRunner {
     const activated = new Set(
       placed.map(({ name, hash }) => placedUnits.hostSpecOf(name, hash)?.activates),
     )
-    // systemd starts the loaded units that a host unit requires. The agent does the same for a container unit.
-    const required = new Set(
-      placed.flatMap(({ name, hash, desiredState, ended }) =>
-        desiredState === 'launched' && ended === undefined ? placedUnits.mayStart(name, hash) : [],
-      ),
-    )
+    const required = this.#requiredByContainers(placed)
     const specs = new Map<string, HostUnitSpec>()
     const isReading = placed.some(({ fileState }) => fileState.kind === 'reading')
     const desired = new Map<string, DesiredHostUnit>()
@@ -145,6 +141,25 @@ export class HostUnitRunner {
       containerUnits,
       host: { desired, installed, machineUnits: this.#machineUnits, work: this.#work },
     }
+  }
+
+  /**
+   * systemd starts the loaded units that a host unit requires. The agent does the same for a container unit, except for
+   * those that a user has stopped since its launch.
+   */
+  #requiredByContainers(placed: readonly DesiredUnit[]): ReadonlySet<string> {
+    const stopRevisions = new Map<string, number | undefined>(
+      placed.map(({ name, stopRevision }) => [name, stopRevision]),
+    )
+    return new Set(
+      placed
+        .filter(({ desiredState, ended }) => desiredState === 'launched' && ended === undefined)
+        .flatMap((unit) =>
+          this.#options.placedUnits
+            .mayStart(unit.name, unit.hash)
+            .filter((other) => !wasLaunchedBefore(unit, stopRevisions.get(other))),
+        ),
+    )
   }
 
   /** Decides and begins the actions. `containerResult` comes from the reconciliation of `containerUnits`. */

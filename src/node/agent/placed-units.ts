@@ -174,7 +174,7 @@ export class PlacedUnits implements RangeCopy {
   #desiredUnit(unit: string): DesiredUnit {
     const name = unitName(unit)
     const stored = this.#placementOf(name) as Stored<PlacementRecord>
-    const { hash, desired: desiredState, fence, ended, stopRevision } = stored.value
+    const { hash, desired: desiredState, fence, ended, desiredRevision } = stored.value
     const isLeaving = fence?.leaving === true
     const file = this.#files.get(name)
     const fileState = file?.hash === hash ? file.fileState : ({ kind: 'reading' } as const)
@@ -183,8 +183,9 @@ export class PlacedUnits implements RangeCopy {
       generation: generationOf(stored),
       hash,
       desiredState,
-      revision: stored.modRevision,
-      stopRevision,
+      ...(desiredState === 'launched'
+        ? { launchRevision: desiredRevision ?? stored.createRevision }
+        : { stopRevision: isLeaving ? undefined : desiredRevision }),
       isLeaving,
       ended,
       fileState,

@@ -393,7 +393,7 @@ for (const [appKind, appFile] of Object.entries(kinds)) {
       t.strictSame(await running(), [])
       t.equal(
         await stateOf(cluster, 'app.service'),
-        'activating/waiting needs cache.service, which was stopped',
+        'activating/waiting needs cache.service, which was stopped: start that unit',
       )
       machine.crash()
       machine.start()
@@ -433,6 +433,36 @@ t.test('the stop of a job that has ended does not stop the unit that requires it
   await setDesiredState(cluster, 'prepare.service', 'loaded')
   t.equal(await stateOf(cluster, 'web.service'), 'active/running')
   t.equal(runsOf(cluster, 'prepare.service'), 1)
+})
+
+t.test('jobs do not run again when a user restarts a unit that they require', async (t) => {
+  const cluster = await startWithHostUnits()
+  const here = `MachineID=${cluster.machines[0]!.id}`
+  const file = `${job}[X-Fleet]\n${here}\n`
+  await startUnit(cluster, 'db.service', kinds.container(here))
+  await request(cluster, 'PUT', '/v1/units/prepare.service', { file, desired: 'loaded' })
+  await startUnit(
+    cluster,
+    'web.service',
+    kinds.container(here, 'Requires=db.service prepare.service'),
+  )
+  await cluster.runFor(longMs)
+  await startUnit(cluster, 'migrate.service', `[Unit]\nRequires=db.service\n${file}`)
+  await until(cluster, 'the job runs', () => runsOf(cluster, 'migrate.service') === 1)
+  for (const desired of ['loaded', 'launched'] as const) {
+    await setDesiredState(cluster, 'db.service', desired)
+    await cluster.runFor(longMs)
+  }
+  t.equal(
+    runsOf(cluster, 'migrate.service'),
+    1,
+    'although its end was not recorded before the stop',
+  )
+  t.equal(
+    runsOf(cluster, 'prepare.service'),
+    1,
+    'although the container that requires it was stopped',
+  )
 })
 
 t.test('a job that a host unit requires runs once', async (t) => {

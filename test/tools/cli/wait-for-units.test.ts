@@ -3,7 +3,8 @@ import t from 'tap'
 import {
   containerServiceMessage,
   missingServiceMessage,
-} from '../../../src/base/units/activation-messages.ts'
+  stoppedRequirementMessage,
+} from '../../../src/base/units/waiting-messages.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
@@ -202,7 +203,11 @@ t.test('a start does not wait for a timer whose service is missing', async (t) =
     return jangada('start backup.timer', { monotonicMs: () => nowMs, sleep })
   }
   const missing = missingServiceMessage('backup.service')
-  for (const message of [missing, containerServiceMessage('backup.service')]) {
+  for (const message of [
+    missing,
+    containerServiceMessage('backup.service'),
+    stoppedRequirementMessage('db.service'),
+  ]) {
     const out = `Unit backup.timer cannot start yet on n1 (10.77.0.1): ${message}\n`
     t.has(await start(message), { code: 1, out })
   }

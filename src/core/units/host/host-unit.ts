@@ -187,7 +187,7 @@ const keepDockerHost =
   'without DOCKER_HOST, the containers are hidden from the cluster: keep this variable'
 
 const scriptTokens =
-  /\b(?<clears>sudo(?! +(?:-E|--preserve-env)\b)|su +(?:-l?|--login)|env +-i)\s|-c +(?<opens>["'])|(?<docker>\bdocker(?:-compose)?\s)|["';|&]/g
+  /\b(?<clears>sudo(?! +(?:-E|--preserve-env)\b)|su +(?:-l?|--login)|env +-i)\s|-c +(?<opens>["'])|(?<docker>\bdocker(?:-compose)?\s)|\\["']|["';|&]/g
 
 /** Whether a command that clears the environment runs Docker, directly or in the script of its `-c`. Takes linear time. */
 function runsDockerWithoutEnvironment(line: string): boolean {

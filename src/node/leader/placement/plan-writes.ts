@@ -265,7 +265,7 @@ export class PlanWrites {
       desired,
       hash,
       placedMs,
-      ...stopRevisionOf(item, oldPlacement),
+      ...desiredRevisionOf(item, oldPlacement),
       ...fenceOf(unitFileOf(item.value).rules, oldPlacement),
       ...(oldPlacement?.moving && { moving: oldPlacement.moving }),
       ...(!reservesNothing(needs) && { needs: { memoryBytes, nanoCpus, ports: [...needs.ports] } }),
@@ -308,13 +308,13 @@ const isSameFinalState = (
   b: FinalStateRecord | undefined,
 ): boolean => a?.atMs === b?.atMs && a?.active === b?.active && a?.message === b?.message
 
-/** Records a user's stop, which the agent passes on to other units. A unit that had ended has nothing to stop. */
-function stopRevisionOf(
+/** The agent needs the order of starts and stops to pass a stop on to other units. */
+function desiredRevisionOf(
   { value: unit, modRevision }: Stored<UnitRecord>,
   oldPlacement: PlacementRecord | undefined,
-): Pick<PlacementRecord, 'stopRevision'> {
-  if (unit.desired !== 'loaded' || oldPlacement?.hash !== unit.hash) return {}
-  const wasLaunched = oldPlacement.desired === 'launched' && oldPlacement.ended === undefined
-  const stopRevision = wasLaunched ? modRevision : oldPlacement.stopRevision
-  return stopRevision === undefined ? {} : { stopRevision }
+): Pick<PlacementRecord, 'desiredRevision'> {
+  if (oldPlacement === undefined || (unit.desired === 'loaded' && oldPlacement.ended)) return {}
+  const desiredRevision =
+    unit.desired === oldPlacement.desired ? oldPlacement.desiredRevision : modRevision
+  return desiredRevision === undefined ? {} : { desiredRevision }
 }

@@ -1,5 +1,5 @@
 /** Decides when a unit has reached the state that a command waits for. */
-import { isActivationMessage } from '../../../base/units/activation-messages.ts'
+import { waitsForOperator } from '../../../base/units/waiting-messages.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 import { hasEnded, machineOf } from '../units/unit-row.ts'
@@ -34,7 +34,7 @@ export const launchOutcome: CheckOutcome = (rows, unchangedMs, name) => {
   if (row.active === 'failed') {
     return { ok: false, text: `Unit ${name} failed on ${machine}${reason}` }
   }
-  if (isActivationMessage(row.message) && unchangedMs >= serviceArrivesMs) {
+  if (waitsForOperator(row.message) && unchangedMs >= serviceArrivesMs) {
     return { ok: false, text: `Unit ${name} cannot start yet on ${machine}${reason}` }
   }
   const isPlaced = row.machine !== null || row.ended === true

@@ -109,6 +109,7 @@ t.test(
       'ExecStartPre=sudo sh -c "cd /srv; docker run -d busybox"',
       'ExecStartPre=su -l root -c "docker run -d busybox"',
       `ExecStartPre=sudo ${'NAME=value '.repeat(50)}docker run -d busybox`,
+      String.raw`ExecStartPre=sudo sh -c "echo \"a\"; docker run -d busybox"`,
       'ExecStartPre=env -i docker run -d busybox',
       'ExecStartPre=env -u DOCKER_HOST docker run -d busybox',
       'ExecStartPre=sh -c "unset DOCKER_HOST; docker run -d busybox"',
