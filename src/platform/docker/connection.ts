@@ -38,11 +38,7 @@ type ModemCallback = (error: unknown, response: unknown) => void
  * docker-modem formats the options of each request for a debug message, including the `http.Agent` and all its
  * sockets, even when debug messages are off. That took the main thread 10 ms per request.
  */
-class BrieflyDescribedAgent extends Agent {
-  [inspect.custom](): string {
-    return 'Agent'
-  }
-}
+const briefDescription = { [inspect.custom]: () => '…' }
 
 export interface ConnectionOptions {
   readonly socketPath: string
@@ -73,7 +69,7 @@ export class DockerConnection {
     this.#readTimeoutMs = readTimeoutMs ?? readTimeoutMsDefault
     this.socketPath = socketPath
     this.#signal = signal
-    this.#agent = new BrieflyDescribedAgent({ keepAlive, timeout: idleMs })
+    this.#agent = Object.assign(new Agent({ keepAlive, timeout: idleMs }), briefDescription)
     signal?.addEventListener('abort', () => this.#agent.destroy(), { once: true })
   }
 
@@ -103,7 +99,10 @@ export class DockerConnection {
     send: (docker: Docker, signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
     return this.call(async (docker) => {
-      const signal = AbortSignal.timeout(limitMs)
+      // `AbortSignal.timeout` would also fire after each finished request.
+      const timeout = new AbortController()
+      const signal = Object.assign(timeout.signal, briefDescription)
+      const timer = setTimeout(() => timeout.abort(), limitMs).unref()
       this.#currentTimeout = signal
       let response: Promise<T>
       try {
@@ -115,6 +114,8 @@ export class DockerConnection {
         return await response
       } catch (error) {
         throw signal.aborted ? new Error(`no response within ${limitMs} ms`) : error
+      } finally {
+        clearTimeout(timer)
       }
     })
   }
