@@ -263,12 +263,10 @@ class DockerEngine implements Containers {
         ...spec.HostConfig,
         ...(!isLoggingConfigured && { LogConfig: outputLimit }),
       }
-      const body = {
-        ...structuredClone({ ...spec, HostConfig }),
-        name,
-      } as Docker.ContainerCreateOptions
+      // With plain options, dockerode repeats the whole body in the URL, including variables that hold secrets.
+      const request = { _query: { name }, _body: { ...spec, HostConfig } }
       const container = await this.#connection.change((docker, abortSignal) =>
-        docker.createContainer({ ...body, abortSignal }),
+        docker.createContainer({ ...request, abortSignal }),
       )
       return container.id
     } catch (error) {

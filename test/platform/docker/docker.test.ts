@@ -252,6 +252,14 @@ t.test('a missing volume plugin is not reported as a missing image', async (t) =
   await t.rejects(engine.create('web', { Image: 'app' }), { code: 'JGD_BAD_REQUEST' })
 })
 
+t.test('the variables of a container are not in the URL, which an engine may log', async (t) => {
+  const { scriptedEngine, engine } = await startEngine(t)
+  const urls: unknown[] = []
+  scriptedEngine.server.on('request', ({ url }) => urls.push(url))
+  await t.rejects(engine.create('web', { Image: 'app', Env: ['PASSWORD=example'] }))
+  t.same(urls, ['/v1.41/containers/create?name=web'])
+})
+
 t.test('an engine may be upgraded, and later downgraded, while its agent runs', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
   const receivesEvent = async (action: string): Promise<void> => {
