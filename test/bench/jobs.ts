@@ -16,8 +16,8 @@ import type { Figure } from './figures.ts'
 import { withRack } from './rack.ts'
 
 /** Each system tries these values on a few rows, and then runs all rows with its fastest value. */
-const parallelisms = [3, 6, 12, 24]
-const trialRows = 48
+const parallelisms = [6, 16, 48]
+const trialRows = 96
 const timeoutMs = 1_800_000
 
 /** Runs this many rows, `parallel` at a time. Throws unless all succeed. */
