@@ -3,7 +3,11 @@
  */
 import type Docker from 'dockerode'
 import { JangadaError } from '../../base/errors.ts'
-import { type ContainerSpec, keptVolumePrefix } from '../../base/units/container-spec.ts'
+import {
+  type ContainerSpec,
+  engineInstanceLabel,
+  keptVolumePrefix,
+} from '../../base/units/container-spec.ts'
 import type {
   ContainerEvent,
   ContainerFacts,
@@ -107,6 +111,8 @@ class DockerEngine implements Containers {
   readonly #images: DockerImages
   readonly #logs: DockerLogs
   #liveRestore = false
+  /** Read again after each `info`. The engine applies a change of its logging only when it restarts. */
+  #configuresLogging: Promise<boolean> | undefined
   /** The path at which this process sees the engine's `/` directory. */
   readonly #root: string
   /**
@@ -120,6 +126,11 @@ class DockerEngine implements Containers {
    */
   readonly #pendingInspections = new Map<string, symbol>()
   readonly #announcedExits = new AnnouncedExits()
+  /**
+   * The containers whose `start` has not returned. The engine answers their inspections only after that, so a slow
+   * start would delay the news about all other containers.
+   */
+  readonly #starting = new Set<string>()
 
   constructor(
     connection: DockerConnection,
@@ -136,6 +147,7 @@ class DockerEngine implements Containers {
 
   async info(): Promise<EngineInfo> {
     const info = await this.#newConnections.info()
+    this.#configuresLogging = undefined
     this.#images.setDataDirectories(info)
     this.#liveRestore = info.LiveRestoreEnabled === true
     return {
@@ -193,6 +205,10 @@ class DockerEngine implements Containers {
     // A copy, because an event may remove facts from `#inspected` during the inspections below. The caller
     // lists the containers again after each event, and then the removed facts are read again.
     const known = new Map(this.#inspected)
+    for (const row of rows) {
+      if (row.State === 'created' && this.#starting.has(row.Id))
+        known.set(row.Id, factsOfCreated(row))
+    }
     const unknown = rows.filter((row) => !agreesWith(row, known.get(row.Id)))
     for (let at = 0; at < unknown.length; at += parallelRequestsMax) {
       const batch = unknown.slice(at, at + parallelRequestsMax)
@@ -257,8 +273,9 @@ class DockerEngine implements Containers {
 
   async #create(name: string, spec: ContainerSpec): Promise<string> {
     try {
+      this.#configuresLogging ??= engineConfiguresLogging(this.#root)
       const isLoggingConfigured =
-        spec.HostConfig?.LogConfig !== undefined || (await engineConfiguresLogging(this.#root))
+        spec.HostConfig?.LogConfig !== undefined || (await this.#configuresLogging)
       const HostConfig = {
         ...spec.HostConfig,
         ...(!isLoggingConfigured && { LogConfig: outputLimit }),
@@ -280,6 +297,7 @@ class DockerEngine implements Containers {
   }
 
   async start(id: string): Promise<void> {
+    this.#starting.add(id)
     this.#inspected.delete(id)
     try {
       await this.#connection.change((docker, abortSignal) =>
@@ -288,6 +306,8 @@ class DockerEngine implements Containers {
     } catch (error) {
       // 304: the container runs already.
       if (statusOf(error) !== 304) throw error
+    } finally {
+      this.#starting.delete(id)
     }
   }
 
@@ -442,6 +462,7 @@ class DockerEngine implements Containers {
    */
   async #addReportedBy(facts: ContainerFacts): Promise<ContainerFacts> {
     if (facts.state !== 'exited' && facts.state !== 'dead') return facts
+    if (this.#liveRestore && facts.labels[engineInstanceLabel] === undefined) return facts
     const reportedBy = await this.#bridgeId()
     return reportedBy === undefined ? facts : { ...facts, reportedBy }
   }
@@ -552,6 +573,22 @@ function toFacts(inspection: Docker.ContainerInspectInfo): ContainerFacts {
   }
 }
 
+/** The list lacks the ports, name servers and memory limit, which matter only once the container has started. */
+const factsOfCreated = (row: Docker.ContainerInfo): ContainerFacts => ({
+  id: row.Id,
+  // The other names are those of links: `/PARENT/ALIAS`.
+  name: row.Names.find((name) => name.lastIndexOf('/') === 0)?.slice(1) ?? '',
+  image: row.Image,
+  imageDigest: row.ImageID,
+  labels: row.Labels,
+  state: 'created',
+  exitCode: undefined,
+  startedAtMs: undefined,
+  finishedAtMs: undefined,
+  ...volumesOf(row.Mounts),
+  ...hostPathsOf(row.Mounts),
+})
+
 function exposedPortsOf(exposed: object | null = {}): Pick<ContainerFacts, 'exposedPorts'> {
   const ports = Object.keys(exposed ?? {}).flatMap(
     (key) => /^(\d+)(?:\/tcp)?$/.exec(key)?.[1] ?? [],
@@ -561,7 +598,7 @@ function exposedPortsOf(exposed: object | null = {}): Pick<ContainerFacts, 'expo
 }
 
 function hostPathsOf(
-  mounts: Docker.ContainerInspectInfo['Mounts'] = [],
+  mounts: Docker.ContainerInfo['Mounts'] = [],
 ): Pick<ContainerFacts, 'hostPaths'> {
   const hostPaths = mounts.flatMap(({ Type, Source }) => (Type === 'bind' ? [Source] : []))
   return hostPaths.length > 0 ? { hostPaths } : {}
@@ -571,7 +608,7 @@ function hostPathsOf(
  * Separates named from anonymous volumes. The engine gives an anonymous volume a name of 64 hexadecimal digits.
  */
 function volumesOf(
-  mounts: Docker.ContainerInspectInfo['Mounts'] = [],
+  mounts: Docker.ContainerInfo['Mounts'] = [],
 ): Pick<ContainerFacts, 'volumes' | 'anonymousVolumePaths'> {
   const all = mounts.filter(({ Type }) => Type === 'volume')
   const isAnonymous = ({ Name = '' }: { Name?: string | undefined }): boolean =>
