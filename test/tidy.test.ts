@@ -1,4 +1,5 @@
 /** Project rules that the compiler does not check. Each failure names the file and the rule. */
+import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
@@ -188,4 +189,10 @@ t.test('the checks find violations', (t) => {
   ])
   t.same(findCycle(ring), ['b', 'c', 'b'])
   t.end()
+})
+
+t.test("the lock file has no unmet dependency, which Debian's npm would refuse", async (t) => {
+  const options = { cwd: root, encoding: 'utf8' } as const
+  const { status, stderr } = spawnSync('npm', ['ls', '--all', '--package-lock-only'], options)
+  t.equal(status, 0, `npm ls accepts it ${stderr}`)
 })
