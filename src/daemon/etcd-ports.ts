@@ -49,12 +49,12 @@ export class EtcdPorts {
     })
   }
 
-  /** The calls with which restricted workers forward their requests. */
+  /** The RPC methods that restricted workers call to forward etcd requests. */
   methods(): CallMethods {
     return this.#forwarder.methods()
   }
 
-  /** Follows the setting until `signal` aborts. */
+  /** Watches the `etcd` setting until `signal` aborts. */
   start(context: ApiContext, metrics: Metrics, signal: AbortSignal): void {
     const update = new CoalescedTask(() =>
       this.#setMode(settings.get('cluster')?.value.etcd, context, metrics).catch((error) => {

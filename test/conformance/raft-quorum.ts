@@ -24,12 +24,12 @@ export function runQuorumCommand(command: Command): string {
   const voters = ids(argOf(command, 'cfg'))
   const second = argOf(command, 'cfgj')
   const joint = second !== undefined
-  const electorate = { voters, outgoing: second?.[0] === 'zero' ? [] : ids(second) }
+  const configuration = { voters, outgoing: second?.[0] === 'zero' ? [] : ids(second) }
   switch (command.name) {
     case 'vote':
-      return voteOf(command, electorate, joint)
+      return voteOf(command, configuration, joint)
     case 'committed':
-      return committedOf(command, electorate, joint)
+      return committedOf(command, configuration, joint)
     default:
       throw new UnknownCommand(command.name)
   }
@@ -59,14 +59,14 @@ function byId(command: Command, key: string): Map<MemberId, string> | string {
   return new Map(known.filter(([, value]) => value !== '_'))
 }
 
-function voteOf(command: Command, electorate: JointConfig, joint: boolean): string {
+function voteOf(command: Command, configuration: JointConfig, joint: boolean): string {
   const values = byId(command, 'votes')
   if (typeof values === 'string') return values
   const votes = new Map([...values].map(([id, value]) => [id, value === 'y'] as const))
-  const result = joint ? jointVote(electorate, votes) : majorityVote(electorate.voters, votes)
+  const result = joint ? jointVote(configuration, votes) : majorityVote(configuration.voters, votes)
   // The order of the two configurations must not matter. If it does, the output shows both results.
   const swappedResult = jointVote(
-    { voters: electorate.outgoing, outgoing: electorate.voters },
+    { voters: configuration.outgoing, outgoing: configuration.voters },
     votes,
   )
   return (
@@ -75,16 +75,18 @@ function voteOf(command: Command, electorate: JointConfig, joint: boolean): stri
   )
 }
 
-function committedOf(command: Command, electorate: JointConfig, joint: boolean): string {
+function committedOf(command: Command, configuration: JointConfig, joint: boolean): string {
   const values = byId(command, 'idx')
   if (typeof values === 'string') return values
   const indexOf = (id: MemberId): number | undefined =>
     values.has(id) ? Number(values.get(id)) : undefined
-  const index = joint ? jointIndex(electorate, indexOf) : majorityIndex(electorate.voters, indexOf)
-  const swapped = { voters: electorate.outgoing, outgoing: electorate.voters }
+  const index = joint
+    ? jointIndex(configuration, indexOf)
+    : majorityIndex(configuration.voters, indexOf)
+  const swapped = { voters: configuration.outgoing, outgoing: configuration.voters }
   const swappedIndex = joint ? jointIndex(swapped, indexOf) : index
   const format = (value: number): string => (value === Infinity ? '∞' : String(value))
-  const described = describeVoterIndexes(electorate, indexOf)
-  if (voterIds(electorate).length === 0) return described + format(index)
+  const described = describeVoterIndexes(configuration, indexOf)
+  if (voterIds(configuration).length === 0) return described + format(index)
   return described + format(index) + (swappedIndex === index ? '' : ` <-- ${format(swappedIndex)}`)
 }

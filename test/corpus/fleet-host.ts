@@ -88,7 +88,12 @@ CapabilityBoundingSet=~CAP_SYS_ADMIN CAP_SYS_MODULE CAP_SYS_RAWIO CAP_SYS_BOOT C
 export async function prepareHost(rack: Rack, cases: readonly Case[]): Promise<void> {
   const registry = `http://127.0.0.1:${registryPort}`
   const server = path.join(import.meta.dirname, 'stub-registry.ts')
-  await rack.startService(host, 'stub-registry', [process.execPath, server, registryPort, '/run/image'])
+  await rack.startService(host, 'stub-registry', [
+    process.execPath,
+    server,
+    registryPort,
+    '/run/image',
+  ])
   await waitFor(rack, 'the registry listens', () =>
     rack.sh(host, ['bash', '-c', `: >/dev/tcp/127.0.0.1/${registryPort}`]),
   )

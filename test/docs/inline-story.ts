@@ -74,8 +74,8 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
         chmod +x www/cgi-bin/hook; busybox httpd -p 9093 -h www
         echo http://10.77.0.1:9093/cgi-bin/hook | jangada alerts receivers add alice --type webhook`,
     },
-    'jangada events -f': { followsWhile: 'true' },
-    'jangada logs -f': { followsWhile: 'true' },
+    'jangada events -f': { outputTrigger: 'true' },
+    'jangada logs -f': { outputTrigger: 'true' },
     'jangada logs --previous': {
       before: `jangada exec web -- kill 1`,
       isRepeated: true,

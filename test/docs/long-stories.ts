@@ -106,7 +106,7 @@ const blankMachine: readonly Story[] = [
       key=$(jangada machines --pending --json | jq -r .machines[0].keyHash)`,
     steps: {
       'jangada boots': { prints: /52:54:00:12:34:56|jangada-123456/ },
-      'jangada boots --follow': { followsWhile: 'true' },
+      'jangada boots --follow': { outputTrigger: 'true' },
       // These are alternatives to the first `admit`. Only the whole id names a machine that no longer waits.
       'jangada admit 4c4c4544 --': { fill: { '4c4c4544': blankId, HASH: '$key' } },
       e2fsck: {

@@ -67,7 +67,7 @@ const etcd: Story = {
     },
     'curl http': { prints: /aGVsbG8=/ },
     "curl 'http": {
-      followsWhile: 'etcdctl set /services/db 10.0.0.8:5432',
+      outputTrigger: 'etcdctl set /services/db 10.0.0.8:5432',
       prints: /"action":"set"/,
     },
   },
@@ -89,7 +89,7 @@ const hostUnits: Story = {
 
 const kv: Story = {
   page: 'docs/kv.md',
-  steps: { 'jangada kv watch': { followsWhile: 'jangada kv put app/x 1', prints: /app\/x/ } },
+  steps: { 'jangada kv watch': { outputTrigger: 'jangada kv put app/x 1', prints: /app\/x/ } },
 }
 
 const operations: Story = {
@@ -97,7 +97,7 @@ const operations: Story = {
   selects: outside('Upgrades', 'Upgrading the system image'),
   prepare: 'echo secret >token.txt',
   steps: {
-    'jangada audit --follow': { followsWhile: 'jangada kv put x 1' },
+    'jangada audit --follow': { outputTrigger: 'jangada kv put x 1' },
     'jangada exec web': { answers: { '/ #': 'expr 40 + 2; exit' }, prints: /42/ },
     'jangada exec db-a': { after: 'tar -t -f db.tar' },
     'jangada registry login registry': { answers: { 'User name': 'ada', Password: 'secret' } },

@@ -5,7 +5,7 @@ import { votersOf, waitForStatus } from '../../src/tools/rack/demo/expected-stat
 import { debianPrograms } from '../bench/debian-programs.ts'
 import { startRack } from '../scenarios/rack-fixture.ts'
 import { quickStories } from './quick-stories.ts'
-import { removeDirectories, tell } from './story.ts'
+import { removeDirectories, runStory } from './story.ts'
 
 t.setTimeout(900_000)
 t.teardown(removeDirectories)
@@ -27,5 +27,5 @@ void t.test('every node serves the pages on both ports, without a credential', a
 
 const stage = { rack: async () => rack, timeoutMs: 60_000 }
 for (const story of quickStories) {
-  void t.test(story.page, { timeout: 300_000 }, (t) => tell(t, stage, story))
+  void t.test(story.page, { timeout: 300_000 }, (t) => runStory(t, stage, story))
 }

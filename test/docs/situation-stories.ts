@@ -37,7 +37,7 @@ export const sudoOnBlank = `sudo() {
 
 const emptyState = 'find /var/lib/jangada -mindepth 1 -delete'
 /** The node prints its log to standard error. */
-const inForeground = { fill: { ' up': ' up 2>&1' }, followsWhile: 'true' }
+const inForeground = { fill: { ' up': ' up 2>&1' }, outputTrigger: 'true' }
 
 const firstMachine: Story = {
   page,
@@ -171,11 +171,11 @@ const ownRack: readonly Story[] = [
     steps: {
       // The page says to put these words before a command.
       'dist/jangada rack exec': { fill: { ' --': ' -- jangada machines' }, prints: /n3/ },
-      'dist/jangada rack dashboard': { followsWhile: 'true', prints: /127\.0\.0\.1/ },
+      'dist/jangada rack dashboard': { outputTrigger: 'true', prints: /127\.0\.0\.1/ },
       'jangada rack dashboard': {
         on: 'computer',
         before: 'PATH=$PWD/dist:$PATH',
-        followsWhile: 'true',
+        outputTrigger: 'true',
         prints: /127\.0\.0\.1/,
       },
     },

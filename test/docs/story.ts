@@ -30,11 +30,11 @@ export interface Step {
   readonly fill?: Readonly<Record<string, string>>
   /** The command gets a terminal. The reader waits for each of these prompts, and types its answer, which the shell expands. */
   readonly answers?: Readonly<Record<string, string>>
-  /** The command does not end by itself. This script is repeated until the command prints, and Ctrl-C follows. */
-  readonly followsWhile?: string
-  /** A reader is slower than the test, or is told to wait. So the command is repeated until it has the expected result. */
+  /** The command does not end by itself. The test repeats this script until the command prints, then sends Ctrl-C. */
+  readonly outputTrigger?: string
+  /** Retries the command until it gives the expected result, because a human reader would be slower or told to wait. */
   readonly isRepeated?: true
-  /** The exit code of a command within a sentence, which has no comment that could say `exits with N`. */
+  /** The expected exit code of an inline command, which cannot have an `exits with N` comment. */
   readonly exitCode?: number
   readonly prints?: RegExp
   /** The reader copies the output to this file of the page's directory. */
@@ -60,7 +60,7 @@ export interface Story {
   readonly steps?: Readonly<Record<string, Step>>
 }
 
-export interface Stage {
+export interface StoryEnvironment {
   /** Resolves with the rack, which a command of the page may have started. */
   readonly rack: () => Promise<Rack>
   /** The time limit of each command, on an idle computer. */
@@ -97,8 +97,8 @@ export function prepareDirectory(page: string): string {
 }
 
 /**
- * Runs the script `$2` in a new bash, with the directory, the variables and the functions that the one before it has left
- * in `$1`. The output goes through a file, because a command in the background would keep a pipe open.
+ * Runs the script `$2` in a new bash, restoring the working directory, variables and functions that the previous shell
+ * saved in `$1`. The output goes through a file, because a command in the background would keep a pipe open.
  */
 const session = `
 exec >"$1.output" 2>&1
@@ -114,7 +114,7 @@ eval "$2"`
 type Result = Pick<RunResult, 'code' | 'timedOut'> & { readonly output: string }
 
 async function runScript(
-  stage: Stage,
+  stage: StoryEnvironment,
   page: string,
   place: string,
   script: string,
@@ -131,7 +131,7 @@ async function runScript(
   return { code, timedOut, output }
 }
 
-/** Unlike a program of the rack, this one has the user's variables, which npm and apt may need. */
+/** Unlike programs run in the rack, this one inherits the user's environment, which npm and apt may need. */
 async function runOnComputer([program = '', ...args]: readonly string[], timeoutMs: number) {
   const child = spawn(program, args, { stdio: 'ignore', timeout: timeLimit(timeoutMs) })
   await once(child, 'exit')
@@ -140,7 +140,7 @@ async function runOnComputer([program = '', ...args]: readonly string[], timeout
 
 const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`
 
-function scriptOf({ text }: Command, { fill = {}, answers, followsWhile }: Step): string {
+function scriptOf({ text }: Command, { fill = {}, answers, outputTrigger }: Step): string {
   const line = Object.entries(fill).reduce(
     (all, [name, value]) => all.replace(name, () => value),
     text,
@@ -149,14 +149,14 @@ function scriptOf({ text }: Command, { fill = {}, answers, followsWhile }: Step)
     const typing = Object.entries(answers).map(
       ([prompt, answer]) => `eventually grep -qF ${quoted(prompt)} $screen; echo "${answer}"`,
     )
-    // `script` may never end after the end of its input, and a FIFO that it has open for writing has none.
+    // `script` can hang after EOF on stdin. Opening the FIFO read-write ensures that it never sees EOF.
     return `screen=$(mktemp); mkfifo $screen.keys; (${typing.join('; ') || 'true'}) >$screen.keys &
       SHELL=/bin/bash script -qec ${quoted(line)} /dev/null <>$screen.keys | tee $screen; rm $screen*`
   }
-  if (followsWhile === undefined) return line
+  if (outputTrigger === undefined) return line
   // With job control, the command has a process group of its own, as at a terminal.
   return `followed=$(mktemp); set -m; (${line}\n) >$followed & set +m
-    while [ ! -s $followed ] && kill -0 $!; do (${followsWhile}) >/dev/null; sleep 0.1; done
+    while [ ! -s $followed ] && kill -0 $!; do (${outputTrigger}) >/dev/null; sleep 0.1; done
     kill -INT -- -$! || true; wait $! || [ $? = 130 ]; cat $followed; [ -s $followed ]`
 }
 
@@ -176,7 +176,7 @@ function mismatchOf(command: Command, step: Step, result: Result): string | unde
 }
 
 /** Makes an assertion for each command. Rejects if a script of the story itself fails. */
-export async function tell(t: Test, stage: Stage, story: Story): Promise<void> {
+export async function runStory(t: Test, stage: StoryEnvironment, story: Story): Promise<void> {
   const { page, on = 'n1', steps = {} } = story
   async function mustRun(place: string, script: string | undefined): Promise<void> {
     if (script === undefined) return
@@ -205,7 +205,7 @@ export async function tell(t: Test, stage: Stage, story: Story): Promise<void> {
       failure,
     })
     if (failure === undefined) await mustRun(place, step.after)
-    // The following commands of the page would wait for the results of this one.
+    // Stop after a failure: the page's later commands would wait in vain for this one's results.
     else if (story.commands === undefined) return
   }
   await mustRun(on, story.cleanUp)

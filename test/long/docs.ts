@@ -19,7 +19,7 @@ import { completeInlineCommands, inlineStory } from '../docs/inline-story.ts'
 import { longStories } from '../docs/long-stories.ts'
 import { repository } from '../docs/pages.ts'
 import { blank } from '../docs/situation-stories.ts'
-import { prepareDirectory, removeDirectories, type Story, tell } from '../docs/story.ts'
+import { prepareDirectory, removeDirectories, type Story, runStory } from '../docs/story.ts'
 import { deps, startRack } from '../scenarios/rack-fixture.ts'
 import { makeEmptyDisk, run } from '../support/empty-disk.ts'
 import { deriveImage } from './machines/derived-image.ts'
@@ -37,7 +37,7 @@ async function tellAll(
   timeoutMs = commandMsMax,
 ): Promise<void> {
   const stage = { rack: async () => rack ?? openRack(deps), timeoutMs }
-  for (const story of stories) await tell(t, stage, story)
+  for (const story of stories) await runStory(t, stage, story)
 }
 
 /** The pages use the rack with the default name, which may be the user's own. */

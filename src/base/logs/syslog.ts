@@ -1,4 +1,4 @@
-/** The address of a syslog server, as the setting `syslog` writes it. */
+/** The address of a syslog server, in the format of the `syslog` setting. */
 
 export interface SyslogServer {
   readonly protocol: 'udp' | 'tcp' | 'tls'
@@ -16,7 +16,7 @@ const defaultPorts = { udp: 514, tcp: 514, tls: 6514 } as const
 const urlPattern =
   /^(udp|tcp|tls):\/\/(?:([A-Za-z0-9][A-Za-z0-9.-]*)|\[([0-9A-Fa-f:]+)\])(?::(\d{1,5}))?(?:\?sha256=([0-9A-Fa-f:]+))?$/
 
-/** Parses `udp://HOST[:PORT]`, `tcp://HOST[:PORT]` or `tls://HOST[:PORT][?sha256=HEX]`. Undefined for other texts. */
+/** Parses `udp://HOST[:PORT]`, `tcp://HOST[:PORT]` or `tls://HOST[:PORT][?sha256=HEX]`. Undefined if invalid. */
 export function parseSyslogServer(url: string): SyslogServer | undefined {
   const [, scheme, name, ipv6, portText, sha256] = urlPattern.exec(url) ?? []
   const host = name ?? ipv6

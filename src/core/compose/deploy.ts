@@ -60,7 +60,7 @@ function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
   const wantsStartFirst = order.choice(['stop-first', 'start-first']) === 'start-first'
   const obstacle = wantsStartFirst ? startFirstObstacle(plan) : undefined
   if (obstacle !== undefined)
-    order.hasNoEffect(`two containers cannot ${obstacle}, so the earlier one stops first`)
+    order.hasNoEffect(`two containers cannot ${obstacle}, so the old container stops first`)
   const startsFirst = wantsStartFirst && obstacle === undefined
   update.get('max_failure_ratio').hasNoEffect('one failed container fails the update')
   update.rejectOtherKeys()
@@ -191,7 +191,9 @@ function readRestart({ service, plan }: ServiceContext, policy: Field): void {
     : fromRestart
   const attemptsMax = policy.get('max_attempts').count() ?? Number(attempts ?? 0)
   const delayMs = durationMs(policy.get('delay'))
-  policy.get('window').hasNoEffect('a run of one minute counts as a success')
+  policy
+    .get('window')
+    .hasNoEffect('a container that runs for at least one minute counts as successful')
   policy.rejectOtherKeys()
   plan.restart = {
     policy: ({ none: 'no', 'on-failure': 'on-failure', any: 'always' } as const)[condition],
@@ -229,7 +231,7 @@ export function readPullPolicy(context: ServiceContext): void {
   const isBuilt = typeof context.plan.image !== 'string'
   if ((text === 'always' || text === 'never') && !isBuilt) addFlag(context, policy, 'pull', text)
   else if (!/^(?:always|never|missing|if_not_present|build)$/.test(text)) {
-    policy.hasNoEffect('an image is pulled when it is missing, or with "always" at each start')
+    policy.hasNoEffect('an image is pulled if missing, or at each start if the policy is "always"')
   }
   const platform = context.service.get('platform')
   if (!/^linux\/(?:amd64|x86_64)$/.test(platform.text() ?? 'linux/amd64')) {

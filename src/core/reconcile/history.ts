@@ -78,10 +78,10 @@ export function updateHistory(
     return { ...view.history, highestGeneration: highest }
   }
   const restored = view.history ?? restoreHistory(view.reported, desired, bootId, nowMs)
-  const carriedOver = withFinalState(carryOver(restored, desired), desired)
+  const carriedOver = resetIfStartedAfterEnd(carryOver(restored, desired), desired)
   const known: UnitHistory = {
     ...carriedOver,
-    lastRun: withEndOfStop(carriedOver.lastRun, view, nowMs),
+    lastRun: withStopTime(carriedOver.lastRun, view, nowMs),
     highestGeneration: highest,
     stoppedOnPurpose: carriedOver.stoppedOnPurpose.filter((id) => ids.has(id)),
   }
@@ -132,7 +132,7 @@ function carryOver(history: UnitHistory | undefined, desired: DesiredUnit): Unit
  * A unit that has ended permanently (`DesiredUnit.ended`) runs again only when a user starts it. Its history
  * is then reset: the result of the last run no longer counts.
  */
-function withFinalState(history: UnitHistory, desired: DesiredUnit): UnitHistory {
+function resetIfStartedAfterEnd(history: UnitHistory, desired: DesiredUnit): UnitHistory {
   if (desired.ended !== undefined) return { ...history, isRecordedAsEnded: true }
   if (history.isRecordedAsEnded === undefined) return history
   const { result } = history.lastRun ?? {}
@@ -220,8 +220,8 @@ function endIfUnhealthy(
   }
 }
 
-/** The pause before a restart begins when the unhealthy container has stopped. A crash loop is reported only during it. */
-function withEndOfStop(
+/** Starts the restart delay once the unhealthy container has stopped. A crash loop is reported only during that delay. */
+function withStopTime(
   lastRun: UnitHistory['lastRun'],
   { containers, work }: Pick<UnitView, 'containers' | 'work'>,
   nowMs: number,
@@ -235,7 +235,7 @@ function withEndOfStop(
 
 /**
  * Whether a container exited by itself. False when the engine may have stopped it during its own shutdown:
- * then the engine run that reports the exit is not the run that created the container. True if an agent has already
+ * that is, when the engine has restarted since it created the container. True if an agent has already
  * seen the exit, because an engine reports no exits while it shuts down.
  */
 function exitedByItself(
@@ -291,10 +291,10 @@ function withFinishedRun(
       restarts: Math.max(history.restarts, exitedContainer.owner.restarts),
     }
     // For a container with `engineInstance`, `exitedByItself` has already ruled out an engine shutdown.
-    const mayBeEndedByEngine =
+    const engineMayHaveStoppedIt =
       exitedContainer.owner.engineInstance === undefined && history.running?.engineWasDown === true
     const ranMs = runLengthMs(exitedContainer, history, nowMs)
-    return recordRun(updatedHistory, { result, ranMs, mayBeEndedByEngine }, desired, nowMs)
+    return recordRun(updatedHistory, { result, ranMs, engineMayHaveStoppedIt }, desired, nowMs)
   }
   if (exited.some(({ id }) => id === lastContainerId)) return { ...history, running: undefined }
   if (lastContainerId === undefined || containers.some(({ id }) => id === lastContainerId))
@@ -324,20 +324,20 @@ interface FinishedRun {
   /** The length of the run; 0 for a start that failed. */
   readonly ranMs: number
   /** The engine was unresponsive for part of the run, and may have stopped the container itself. */
-  readonly mayBeEndedByEngine?: boolean
+  readonly engineMayHaveStoppedIt?: boolean
 }
 
 /** Records the end of a run. After a long run, `shortRuns` is 1: the next start has the shortest delay. */
 function recordRun(
   history: UnitHistory,
-  { result, ranMs, mayBeEndedByEngine = false }: FinishedRun,
+  { result, ranMs, engineMayHaveStoppedIt = false }: FinishedRun,
   { fileState }: Pick<DesiredUnit, 'fileState'>,
   nowMs: number,
 ): UnitHistory {
   return {
     ...history,
     running: undefined,
-    lastRun: { result, atMs: nowMs, ...(mayBeEndedByEngine && { engineWasDown: true }) },
+    lastRun: { result, atMs: nowMs, ...(engineMayHaveStoppedIt && { engineWasDown: true }) },
     isOutOfMemory: result.kind === 'exited' && result.outOfMemory !== undefined,
     shortRuns: ranMs < steadyRunMs ? history.shortRuns + 1 : 1,
     failures:

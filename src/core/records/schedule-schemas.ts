@@ -13,10 +13,10 @@ export const scheduleSettingsSchema = Type.Object({
   cron: Type.String({ maxLength: 256 }),
   timeZone: Type.String({ maxLength: 64 }),
   missed: Type.Enum(missedPolicies),
-  /** A run that is later than this is missed. */
+  /** A run that is overdue by more than this counts as missed. */
   graceMs: Type.Integer({ minimum: 1000, maximum: 366 * 86_400_000 }),
   overlap: Type.Enum(overlapPolicies),
-  /** The number of ended jobs that stay. The newest job that has succeeded stays too. */
+  /** How many finished jobs to keep. The latest successful job is also kept. */
   keep: Type.Integer({ minimum: 1, maximum: scheduleLimits.keep }),
 })
 export type ScheduleSettings = Type.Static<typeof scheduleSettingsSchema>
@@ -44,8 +44,8 @@ export const runOutcomes = ['started', 'skipped', 'missed', 'failed'] as const
 export const scheduleStatusSchema = Type.Object({
   v: version,
   /**
-   * The leader has handled the runs up to this time. It goes back when the clock does. The API removes it to make the
-   * schedule begin at `activeSinceMs`.
+   * The leader has handled the runs up to this time. The value decreases if the clock is set back. The API removes
+   * the field to make the schedule begin at `activeSinceMs`.
    */
   checkedMs: Type.Optional(timeMs),
   /** The first and last time of each range of runs that were handled. The latest range comes last. */

@@ -18,7 +18,7 @@ const checkEveryMs = 500
 /** Longer than an election takes. A member that has not heard from a leader for this long asks the other members. */
 const leaderSilentMs = 2000
 /**
- * Replaces `leaderSilentMs` for a new member whose copy of the store does not contain its own record yet. The
+ * Used instead of `leaderSilentMs` for a new member whose copy of the store does not contain its own record yet. The
  * leader's first message normally arrives long before this limit. If it does not, the cluster may have given up on
  * the new member and deleted its record.
  */
@@ -42,7 +42,7 @@ export async function leaveWhenRemoved(options: RemovalOptions): Promise<void> {
   while (!signal.aborted) {
     await sleep(clock, checkEveryMs, signal)
     const store = localStore()
-    if (signal.aborted || store === undefined || !mayBeRemoved(store)) continue
+    if (signal.aborted || store === undefined || !mayHaveBeenRemoved(store)) continue
     try {
       const key = members.key(String(store.member.id))
       const { items } = await otherMembers.range({ key }, 'linearizable')
@@ -59,7 +59,7 @@ export async function leaveWhenRemoved(options: RemovalOptions): Promise<void> {
   }
 }
 
-function mayBeRemoved(store: MemberStore): boolean {
+function mayHaveBeenRemoved(store: MemberStore): boolean {
   const { member } = store
   const hasRecord = store.knownMembers().some(({ id }) => id === member.id)
   return member.staleForMs >= (hasRecord ? leaderSilentMs : leaderSilentWithoutRecordMs)

@@ -68,7 +68,7 @@ export async function readLog(
         tornBytes,
       }
     }
-    if (scanned.tornEnd > 0) throw damagedLogError(path, scanned.end, 'data follows its end')
+    if (scanned.tornEnd > 0) throw damagedLogError(path, scanned.end, 'it has data after its seal')
     fullSegments.push({ sequence, path, maxIndex })
   }
   throw damagedLogError(paths.segment((sequences.at(-1) ?? 0) + 1), 0, 'it is missing')

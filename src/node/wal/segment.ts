@@ -118,7 +118,7 @@ export function scanSegment(
   for (;;) {
     const found = readFrame(bytes, sequence, offset)
     if (found.kind !== 'frame') break
-    if (isSealed) throw damagedLogError(path, offset, 'data follows its end')
+    if (isSealed) throw damagedLogError(path, offset, 'it has data after its seal')
     const records = readRecords(found.payload)
     if (records === undefined) throw damagedLogError(path, offset, 'its records cannot be read')
     isSealed = records.at(-1)?.kind === 'seal'
@@ -187,7 +187,10 @@ function hasHeader(
   if (!isWhole) return false
   const expected = encodeHeader(identity, sequence)
   if (bytesEqual(header, expected)) return true
-  throw foreignLogError(path, 'its header names another cluster, member, incarnation or position')
+  throw foreignLogError(
+    path,
+    'its header names another cluster, member, incarnation or sequence number',
+  )
 }
 
 /**

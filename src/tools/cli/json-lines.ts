@@ -1,7 +1,7 @@
 /** Reads responses that have one JSON value in each line. */
 import { JangadaError } from '../../base/errors.ts'
 
-/** In UTF-16 code units. The longest line of a unit has less than half of this as JSON. */
+/** In UTF-16 code units. A unit's longest log line, encoded as JSON, is less than half this long. */
 const lineLengthMax = 4 * 1024 * 1024
 
 /** Yields each value. Rejects with JGD_TOO_LARGE. */
@@ -9,7 +9,7 @@ export async function* jsonLines<T>(chunks: AsyncIterable<Uint8Array>): AsyncGen
   for await (const values of jsonLineBatches<T>(chunks)) yield* values
 }
 
-/** Yields the values that each chunk completes, which is much faster for many values. */
+/** Yields the complete lines after each chunk as one parsed batch. Much faster than `jsonLines` for many values. */
 export async function* jsonLineBatches<T>(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<readonly T[]> {

@@ -15,7 +15,7 @@ const depmodMsMax = 5 * 60_000
 const modprobeMsMax = 60_000
 const unpackMsMax = 60_000
 
-/** The release of the only kernel that is unpacked at `tree`, as `uname -r` will report it. */
+/** The kernel release, as `uname -r` will report it. `tree` must contain exactly one unpacked kernel. */
 export async function kernelRelease(tree: string): Promise<string> {
   const releases = await namesIn(path.join(tree, 'lib/modules'))
   assert(releases.length === 1, 'a kernel package has the modules of one kernel')
@@ -27,13 +27,13 @@ export async function indexModules(base: string, release: string): Promise<void>
   await runCommand('depmod', ['-b', base, release], { timeoutMs: depmodMsMax })
 }
 
-/** The modules of a kernel that is unpacked at `tree`, which must have its indexes. */
+/** The modules of a kernel that is unpacked at `tree`, where `indexModules` must already have run. */
 export interface KernelModules {
   readonly tree: string
   readonly release: string
 }
 
-/** The kernel in the result of `installPackages`. */
+/** The kernel in the directory that `installPackages` produced. */
 export async function unpackedKernel(packages: string): Promise<KernelModules> {
   const tree = path.join(packages, 'kernel')
   return { tree, release: await kernelRelease(tree) }
@@ -53,7 +53,7 @@ export async function moduleFiles(
   names: readonly string[],
 ): Promise<readonly string[]> {
   const { tree, release } = kernel
-  // The configuration of this machine, such as a module blacklist, must not change the image.
+  // The build host's configuration, such as a module blacklist, must not change the image.
   const options = ['-C', '/dev/null', '-d', tree, '-S', release, '--all', '--show-depends']
   const output = await runCommand('modprobe', [...options, ...names], { timeoutMs: modprobeMsMax })
   const files = [...output.matchAll(/^insmod (\S+)/gm)].map(([, file = '']) =>

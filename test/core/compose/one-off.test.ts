@@ -22,6 +22,6 @@ t.test('with --no-deps, a one-off container does not wait for other services', a
   t.notMatch(fileWith({ skipsDependencies: true }), 'DependsOn=')
 })
 
-t.test('a one-off container has the description by which "down" finds it', async (t) => {
+t.test('a one-off container has the description that "compose down" looks for', async (t) => {
   t.match(fileWith({}), `Description=${oneOffDescription(plan.name)}\n`)
 })

@@ -21,7 +21,7 @@ t.test('a new leader learns from the other voters which heartbeats they received
   mine.record(id(2), 50_000)
   mine.merge(theirs.ages(1000, 5000), 60_000)
   t.equal(mine.lastHeartbeatMs(id(1)), 59_900, 'ages are converted to the local clock')
-  t.equal(mine.lastHeartbeatMs(id(2)), 59_100, 'the later of the two counts')
+  t.equal(mine.lastHeartbeatMs(id(2)), 59_100, 'the more recent heartbeat wins')
   t.end()
 })
 
@@ -38,13 +38,13 @@ t.test('a new leader learns from the other voters which agents announced a silen
   t.equal(
     mine.silentUntilMs(id(1)),
     74_900,
-    'the table of a voter with only older heartbeats does not end the silence',
+    'merging older heartbeats does not end the planned silence',
   )
   mine.merge([{ machine: id(1), ageMs: 10 }], 60_500)
   t.equal(
     mine.silentUntilMs(id(1)),
     74_900,
-    'the table of a voter without a heartbeat does not end it either',
+    'merging an entry without a numbered heartbeat does not end it either',
   )
   t.equal(mine.lastHeartbeatMs(id(1)), 60_490)
   t.end()
@@ -55,7 +55,7 @@ t.test('a heartbeat that arrives out of order shows only that the machine is ali
   table.record(id(1), 100, status(1))
   table.record(id(1), 150, status(2, 15_000))
   table.record(id(1), 160, status(2, 15_010))
-  t.equal(table.silentUntilMs(id(1)), 15_000, 'the same heartbeat, by way of another voter')
+  t.equal(table.silentUntilMs(id(1)), 15_000, 'a duplicate via another voter is ignored')
   table.record(id(1), 200, status(1))
   t.equal(table.lastHeartbeatMs(id(1)), 200)
   t.equal(table.silentUntilMs(id(1)), 15_000, 'it does not cancel the planned silence')
@@ -88,11 +88,11 @@ t.test('an agent restart resets the sequence, and older heartbeats are ignored',
     'the table of a voter that received no heartbeat since the restart is ignored',
   )
   table.record(id(1), 5500, { position: undefined, silentUntilMs: 20_500 })
-  t.equal(table.silentUntilMs(id(1)), 20_500, 'without sequence numbers, the later arrival counts')
+  t.equal(table.silentUntilMs(id(1)), 20_500, 'without sequence numbers, the last to arrive wins')
   t.end()
 })
 
-t.test('the table is bounded; the entry that changed longest ago is dropped first', (t) => {
+t.test('the table is bounded; the least recently updated entry is dropped first', (t) => {
   const table = new HeartbeatTable()
   for (let n = 0; n <= trackedMachinesMax; n += 1) table.record(id(n), n)
   t.equal(table.lastHeartbeatMs(id(0)), undefined)

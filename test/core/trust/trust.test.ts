@@ -113,7 +113,7 @@ t.test('the machine id is the SMBIOS UUID, unless that is unusable', async (t) =
   t.equal(lowestMac(cards), '02:00:00:00:00:01', 'all-zero and multicast addresses are ignored')
 })
 
-t.test('a token can be copied as text, and other text is rejected', async (t) => {
+t.test('a formatted token parses back, and malformed text is rejected', async (t) => {
   const token = {
     use: 'join',
     clusterId: cluster,
@@ -134,7 +134,7 @@ t.test('a token can be copied as text, and other text is rejected', async (t) =>
   t.equal(parseBearer(text), undefined, 'a join token gives no access to the API')
 })
 
-t.test('a join token needs the right secret, a valid date and a use left', async (t) => {
+t.test('a join token needs the right secret, and must not be expired or used up', async (t) => {
   const record: TokenRecord = {
     v: 1,
     id: 'x',
@@ -158,7 +158,7 @@ t.test('a join token needs the right secret, a valid date and a use left', async
   t.match(
     decisionFor({ usesLeft: 0 }, false),
     { code: 'JGD_TOKEN_INVALID' },
-    'a guesser learns nothing',
+    'a wrong secret does not reveal that the token is used up',
   )
 })
 
@@ -227,7 +227,7 @@ t.test('a token admits an unknown machine; with a nonce the policy decides', asy
   )
 })
 
-t.test('after one approval by an operator, a machine comes back unattended', async (t) => {
+t.test('after one approval by an operator, a machine rejoins automatically', async (t) => {
   const waiting = pendingRecord(undefined, applicant, nowMs)
   t.ok(awaitsOperator(waiting))
   t.equal(decideAdmission(requestWithNonce({ admission: waiting, keyHash: key('1') })).kind, 'wait')
@@ -248,13 +248,13 @@ t.test('after one approval by an operator, a machine comes back unattended', asy
   )
 })
 
-const byDefault = { byProfile: undefined, isForAll: false }
-const forAll = { ...byDefault, isForAll: true }
+const defaultDiskPolicy = { byProfile: undefined, isForAll: false }
+const disksAllowedForAll = { ...defaultDiskPolicy, isForAll: true }
 
 t.test('a worker that claims an empty disk does not become a voter', async (t) => {
   const disks = [{ name: 'sda', bytes: 8e9, status: 'empty', reason: '' } as const]
-  t.same(grantDisk(joinedAdmission(), undefined, disks, forAll), { diskPermission: {} })
-  t.same(grantDisk(joinedAdmission(), undefined, disks, byDefault), {})
+  t.same(grantDisk(joinedAdmission(), undefined, disks, disksAllowedForAll), { diskPermission: {} })
+  t.same(grantDisk(joinedAdmission(), undefined, disks, defaultDiskPolicy), {})
 })
 
 t.test('a machine that boots without its disk does not claim another disk', async (t) => {
@@ -262,13 +262,21 @@ t.test('a machine that boots without its disk does not claim another disk', asyn
   const before = { ...machine('lost', key('1')), durable: true }
   const ownDiskOnly = { diskPermission: { ownDiskOnly: true } } as const
   const allowed = joinedAdmission({ diskPermission: {} })
-  t.same(grantDisk(allowed, before, disks, byDefault), ownDiskOnly)
-  t.same(grantDisk(joinedAdmission(), before, disks, forAll), ownDiskOnly)
+  t.same(grantDisk(allowed, before, disks, defaultDiskPolicy), ownDiskOnly)
+  t.same(grantDisk(joinedAdmission(), before, disks, disksAllowedForAll), ownDiskOnly)
   const inMemory = { ...before, durable: false }
   const nextAdmission = joinedAdmission(ownDiskOnly)
-  t.same(grantDisk(nextAdmission, inMemory, disks, forAll), ownDiskOnly, 'nor at the next boot')
+  t.same(
+    grantDisk(nextAdmission, inMemory, disks, disksAllowedForAll),
+    ownDiskOnly,
+    'nor at the next boot',
+  )
   const approved = joinedAdmission({ state: 'approved', diskPermission: {} })
-  t.same(grantDisk(approved, before, disks, byDefault), { diskPermission: {} }, 'unless approved')
+  t.same(
+    grantDisk(approved, before, disks, defaultDiskPolicy),
+    { diskPermission: {} },
+    'unless approved',
+  )
 })
 
 t.test('an unknown key cannot take over an offline machine that may vote', async (t) => {
@@ -314,7 +322,7 @@ t.test('a pending key replaces the admitted key only after approval', async (t) 
   t.match(decideAdmission(requestWithNonce({ admission: approved })), { kind: 'admit' })
 })
 
-t.test('a refusal by an operator holds for both keys and both proofs', async (t) => {
+t.test('a refused machine stays refused with any key, by nonce or by token', async (t) => {
   const refused = joinedAdmission({ state: 'refused' })
   for (const keyHash of [key('1'), key('2')]) {
     t.match(decideAdmission(requestWithNonce({ admission: refused, keyHash })), {
@@ -326,7 +334,7 @@ t.test('a refusal by an operator holds for both keys and both proofs', async (t)
   }
 })
 
-t.test('a certificate names cluster and machine; its dates only cause warnings', async (t) => {
+t.test('a certificate must name the right cluster and machine', async (t) => {
   const claim = { clusterId: cluster, machineId: id }
   t.match(checkCertificate(claim, cluster), { kind: 'ours', machineId: id })
   t.match(checkCertificate(claim, clusterId('d'.repeat(32))), { code: 'JGD_WRONG_CLUSTER' })
@@ -353,7 +361,7 @@ t.test('a certificate is renewed before it expires, and when the address changes
   t.equal(renewalReasonAfter(1, 'n1.example'), undefined, 'certificates hold no host names')
 })
 
-t.test('a card belongs to the admitted machine that asked last', async (t) => {
+t.test('a shared MAC address maps to the admitted machine with the latest request', async (t) => {
   const ownersAfter = (state: AdmissionRecord['state']): string[] => {
     const later = joinedAdmission({ name: 'later', state, requestedMs: nowMs })
     return [...admissionsByMac([later, joinedAdmission()]).values()].map(({ name }) => name)

@@ -1,6 +1,6 @@
 /**
  * A unit's file was changed to use another image. The agent first stopped the running container and then
- * pulled the image. The unit did not run during the whole pull, and never again if the image did not exist.
+ * pulled the image. The unit was down for the whole pull, and stayed down if the image did not exist.
  */
 import t from 'tap'
 import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'

@@ -1,6 +1,6 @@
 /**
  * A volume whose name differs between machines (`-v cache-%H:/c`) was recorded under a placeholder name, as
- * one volume for all machines. So its units ran on one machine only, and started nowhere else when that
+ * one volume for all machines. So its units ran on one machine only, and did not fail over when that
  * machine was lost.
  */
 import t from 'tap'

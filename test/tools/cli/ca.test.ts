@@ -77,7 +77,7 @@ t.test('an interrupted ca rotate resumes waiting when it is run again', async (t
   const second = await jangada('ca rotate', { sleep })
   t.match(second, {
     code: 0,
-    out: /^The last rotation still goes on, so no other one was started\n/,
+    out: /^The previous rotation is still in progress, so no new one was started\n/,
   })
   t.match(await jangada('ca rotate --json', { sleep }), { code: 0, out: /"isNewRotation": true/ })
 })

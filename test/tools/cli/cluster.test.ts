@@ -156,7 +156,7 @@ t.test('status begins with the problems', async (t) => {
   t.match(JSON.parse((await jangada('status --json')).out), { cluster: node.init.clusterId })
 })
 
-t.test('the instances of a job are no problems, and are listed only on request', async (t) => {
+t.test('job instances are not reported as problems, and are listed only with --all', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const job = putJob(node, 'load', { total: 9 })
   const [failed, finished] = [putInstance(node, job, 1), 'load@3.service']
@@ -332,7 +332,7 @@ t.test('an image is sent as a stream, with its progress', async (t) => {
   t.match((await jangada('image ls')).err, 'no system image')
 })
 
-t.test('the rack gets options as numbers and booleans, and the whole command', async (t) => {
+t.test('rack commands get parsed options, and exec gets everything after --', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const calls: unknown[] = []
   const commands = {
@@ -426,7 +426,7 @@ t.test('drain prints how many units remain to be moved, until there are none', a
     code: 1,
     err: /the drain of n2 was cancelled/,
   })
-  t.match(await jangada('undrain n2'), { code: 0, out: 'n2 gets units again\n' })
+  t.match(await jangada('undrain n2'), { code: 0, out: 'n2 accepts units again\n' })
   const stop = new AbortController()
   const interrupt = async (): Promise<void> => stop.abort()
   const interrupted = await jangada('drain n2', { sleep: interrupt, signal: stop.signal })
@@ -613,7 +613,7 @@ t.test('Ctrl-C stops a rebalance, but not the move that has begun', async (t) =>
   })
 })
 
-t.test('usage is shown beside reservations, and silent machines are named', async (t) => {
+t.test('usage is shown beside reservations, and unreachable machines are listed', async (t) => {
   const { node, jangada } = await makeTestCluster(t, {
     unitUsage: async (id) => {
       if (id === ids.n2) throw new JangadaError('JGD_MACHINE_UNREACHABLE', 'n2 does not answer')

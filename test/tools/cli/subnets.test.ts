@@ -7,7 +7,10 @@ t.test('a new relay needs to know the addresses of the boot nodes', async (t) =>
   const dhcpSubnets = [{ subnet: '10.77.0.0/24', nameServers: [] }]
   node.store.put(machine(ids.n1, 'n1', { dhcpSubnets, bootAddresses: ['10.77.0.10'] }))
   const set = await jangada('subnets set 10.5.0.0/24 relay=10.5.0.1')
-  t.match(set, { code: 0, err: /^next: let the router forward DHCP requests to 10\.77\.0\.10 / })
+  t.match(set, {
+    code: 0,
+    err: /^next: configure the router to forward DHCP requests to 10\.77\.0\.10 /,
+  })
   t.match(set.out, /^10\.5\.0\.0\/24 .* 10\.5\.0\.1 .* n1$/m)
   t.match(await jangada('subnets set 10.5.0.0/24 lease-time=12h'), { code: 0, err: '' })
   t.match(await jangada('subnets ls'), { out: /RELAY/ })

@@ -16,14 +16,14 @@ export interface NetworkSettings {
 }
 
 /**
- * `full`: this cluster gives addresses on the link. `proxy`: another DHCP server gives them, and this cluster
+ * `full`: this cluster assigns addresses on the link. `proxy`: another DHCP server assigns them, and this cluster
  * adds only the boot options (ProxyDHCP in the specification PXE 2.1).
  */
 export type DhcpMode = 'full' | 'proxy'
 
 export interface LinkContext extends NetworkSettings {
   readonly mode: DhcpMode
-  /** The boot node's address, which every response names as siaddr, as option 54 and as the host of URLs. */
+  /** The boot node's address, used in every response for siaddr, option 54 (server identifier) and the host in URLs. */
   readonly ownAddress: Ipv4
   /** The subnet of the client. The boot node is on a different subnet if a relay has forwarded the packet. */
   readonly subnet: Subnet
@@ -33,7 +33,7 @@ export interface LinkContext extends NetworkSettings {
    * The addresses of all boot nodes of this cluster. Any other DHCP server on the link is foreign.
    */
   readonly servers: readonly Ipv4[]
-  /** The subnets on which nodes of this cluster may also give addresses on this link. */
+  /** The subnets that this cluster's boot nodes serve. Another node may be serving one of them on this link. */
   readonly clusterSubnets: readonly Subnet[]
 }
 
@@ -42,8 +42,8 @@ export interface Binding {
   readonly mac: Mac
   readonly address: Ipv4
   /**
-   * The machine has not used the address for so long that another machine may get it soon. So the use of the
-   * address must be recorded before the machine gets a response.
+   * The machine has not used the address for so long that another machine may get it soon. The binding must
+   * therefore be renewed in the store before the machine gets a response.
    */
   readonly isExpired: boolean
 }
@@ -52,7 +52,7 @@ export interface Binding {
 export interface MachineView {
   readonly binding: Binding | undefined
   /**
-   * The address that the packet names as the machine's own, if the machine has declined it and no other
+   * The address that the machine claims in the packet. Set only if the machine has declined it and no other
    * machine is bound to it.
    */
   readonly declined: Ipv4 | undefined

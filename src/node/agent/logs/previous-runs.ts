@@ -102,7 +102,7 @@ export class PreviousRuns {
   }
 
   /** Whether this container was removed lately, and had printed nothing. */
-  wasSilent(containerId: string): boolean {
+  hadNoOutput(containerId: string): boolean {
     return this.#silent.has(containerId)
   }
 

@@ -12,7 +12,7 @@ export interface UnitRunsOptions {
   readonly clusterId: string
   readonly containers: Pick<Containers, 'logs' | 'watchLogs'>
   readonly hostUnits: Pick<HostUnits, 'logs' | 'watchLogs'>
-  readonly previousRuns: Pick<PreviousRuns, 'read' | 'wasSilent'>
+  readonly previousRuns: Pick<PreviousRuns, 'read' | 'hadNoOutput'>
 }
 
 const runningStates: ReadonlySet<ContainerFacts['state']> = new Set([
@@ -29,7 +29,7 @@ export class UnitRuns implements LocalRuns {
   #running: ReadonlySet<string> = new Set()
   #installedHostUnits: ReadonlySet<string> = new Set()
   #isEngineReachable = false
-  /** The arguments of the last `update`, as far as they matter here. */
+  /** A fingerprint of the last `update` arguments, used to skip updates that change nothing. */
   #summary = ''
 
   constructor(options: UnitRunsOptions) {
@@ -113,10 +113,10 @@ export class UnitRuns implements LocalRuns {
       yield* containers.logs(id, options, signal)
     } catch (error) {
       if (!isRemoved(error)) throw error
-      if (previousRuns.wasSilent(id)) return
+      if (previousRuns.hadNoOutput(id)) return
       const saved = await previousRuns.read(unit)
       if (saved?.containerId === id) yield* readSaved(saved, options)
-      else throw new JangadaError('JGD_NOT_FOUND', `the container of ${unit} is removed`)
+      else throw new JangadaError('JGD_NOT_FOUND', `the container of ${unit} has been removed`)
     }
   }
 
@@ -131,7 +131,7 @@ export class UnitRuns implements LocalRuns {
     }
   }
 
-  /** A journal has no end, so following it ends when the unit is removed from this machine. */
+  /** A journal stream never ends by itself, so this stops following it when the unit is removed from this machine. */
   async *#readJournal(
     unit: string,
     options: LogOptions,

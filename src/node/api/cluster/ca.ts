@@ -41,7 +41,7 @@ export const caRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'rotateCa',
-      summary: 'Replaces the CA, unless its last rotation still goes on',
+      summary: 'Replaces the CA, unless its previous rotation is still in progress',
       body: rotationSchema,
       responses: { 200: caRotatedSchema },
     },

@@ -30,7 +30,9 @@ const show = defineCommand({
       `Key hash: ${keyHash}`,
       `Created: ${agoText(createdMs, environment.wallMs())}`,
       `Earlier CAs that clients may still use: ${earlierKeyHashes.length}`,
-      ...(earlierKeyHashes.length > 0 ? [progressText(response), ...silentLines(response)] : []),
+      ...(earlierKeyHashes.length > 0
+        ? [progressText(response), ...offlineMachineLines(response)]
+        : []),
       ...certificatePem.trimEnd().split('\n'),
     ])
   },
@@ -45,13 +47,13 @@ const rotate = defineCommand({
         force: {
           type: 'boolean',
           describe:
-            'Begin another rotation even if machines have no certificate of the last one yet',
+            'Start a new rotation even if some machines still lack a certificate from the current CA',
         },
       })
       .epilogue(
-        'No unit stops and no connection closes. Tokens and copies of ca.pem of the last four CAs remain valid. ' +
+        'No unit stops and no connection closes. Tokens and ca.pem files from the last four CAs remain valid. ' +
           'An interrupted command can be run again: it continues to wait, and begins another rotation only when ' +
-          'the last one is complete. After a theft, first remove the machine: jangada leave MACHINE --force.',
+          'the last one is complete. If a machine was stolen, remove it first: jangada leave MACHINE --force.',
       ),
   handler: async (args) => {
     const { environment, force = false, json, setExitCode } = args
@@ -61,7 +63,7 @@ const rotate = defineCommand({
       environment.printLines(
         rotated.isNewRotation
           ? `The cluster has a new CA, with the key hash ${rotated.keyHash}\n`
-          : 'The last rotation still goes on, so no other one was started\n',
+          : 'The previous rotation is still in progress, so no new one was started\n',
       )
     }
     const response = await waitForCertificates(args, node, rotated)
@@ -73,8 +75,8 @@ const rotate = defineCommand({
     }
     if (json) return
     environment.printLines([
-      ...silentLines(response),
-      'next, after a theft: replace the tokens of earlier CAs: jangada token ls',
+      ...offlineMachineLines(response),
+      'next: if a machine was stolen, replace the tokens issued under earlier CAs: jangada token ls',
     ])
   },
 })
@@ -102,7 +104,7 @@ function progressText({ machines }: CaResponse): string {
   return `${done} of ${countText(machines.length, 'machine')} have new certificates`
 }
 
-function silentLines({ machines }: CaResponse): string[] {
+function offlineMachineLines({ machines }: CaResponse): string[] {
   const silent = machines.filter(({ isReady, hasNewCertificate }) => !isReady && !hasNewCertificate)
   if (silent.length === 0) return []
   const names = silent.slice(0, namesMax).map(({ name }) => name)

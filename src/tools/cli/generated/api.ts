@@ -4719,7 +4719,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'GET', path: `/v1/ca` })
   }
 
-  /** Replaces the CA, unless its last rotation still goes on. */
+  /** Replaces the CA, unless its previous rotation is still in progress. */
   rotateCa(body?: Loose<RotateCaRequest>): Promise<CaRotated> {
     return this.requestJson({ method: 'POST', path: `/v1/ca/rotation`, body })
   }

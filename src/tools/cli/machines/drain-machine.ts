@@ -67,7 +67,7 @@ export async function waitForDrain(
     const { name, drain, unitsToMove, status } = machine
     const nowMs = monotonicMs()
     if (drain === null) {
-      stderr(`the drain of ${name} was cancelled; the machine gets units again\n`)
+      stderr(`the drain of ${name} was cancelled; the machine accepts units again\n`)
       return false
     }
     if (unitsToMove === 0) {

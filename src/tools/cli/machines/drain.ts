@@ -51,6 +51,6 @@ export const undrain = defineCommand({
     const { environment, machine, json } = args
     const response = await openNode(args).undrainMachine(machine)
     if (json) printJson(environment, response)
-    else environment.printLines(`${response.name} gets units again\n`)
+    else environment.printLines(`${response.name} accepts units again\n`)
   },
 })

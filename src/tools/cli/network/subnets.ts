@@ -42,7 +42,7 @@ const print = (
 
 const ls = defineCommand({
   command: 'ls',
-  describe: 'List the subnets with the settings in force',
+  describe: 'List the subnets and their effective settings',
   builder: (yargs) =>
     yargs
       .options(tableOptions)
@@ -97,7 +97,7 @@ const set = defineCommand({
     print(args, response)
     const targets = response.subnets.flatMap(({ relayTargets }) => relayTargets)
     if (!args.json && targets.length > 0 && settings.some(([name]) => name === 'relay')) {
-      const next = `let the router forward DHCP requests to ${targets.join(' or ')}`
+      const next = `configure the router to forward DHCP requests to ${targets.join(' or ')}`
       args.environment.stderr([`next: ${next} ("ip helper-address")`])
     }
   },

@@ -60,7 +60,7 @@ t.test('saved outputs are limited in size and number, and the newest are kept', 
   const next = make(disk, (id) => (id === 'silent' ? [] : ['next']))
   await next.save('u139.service', 'silent', 1)
   t.same(await textsOf(next, 'u139.service'), texts, 'a run without output replaces nothing')
-  t.ok(next.wasSilent('silent'))
+  t.ok(next.hadNoOutput('silent'))
   await next.save('u139.service', 'c', 1)
   t.same(await textsOf(next, 'u139.service'), ['next'])
 })

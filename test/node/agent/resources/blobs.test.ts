@@ -57,7 +57,7 @@ t.test('a starting unit reports that it waits for its files, and then mounts the
   ])
 })
 
-t.test('downloads run one at a time, and delay no unit whose files are present', async (t) => {
+t.test('downloads run one at a time, and do not delay units that have their files', async (t) => {
   const { blobs, machine } = setUp('present')
   let downloadCount = 0
   machine.download = () => new Promise(() => (downloadCount += 1))

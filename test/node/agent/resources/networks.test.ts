@@ -7,7 +7,7 @@ import { SimulatedNetworks } from '../../../sim/ports/engine/networks.ts'
 import { silentLog, unitFile } from '../../api/fixture.ts'
 
 const specOf = (text: string): ContainerUnitSpec => parse(text, 'a.service')
-const creating = (words: string): ContainerUnitSpec =>
+const specWithNetwork = (words: string): ContainerUnitSpec =>
   specOf(unitFile('busybox', `ExecStartPre=/usr/bin/docker network create ${words}\n`))
 
 function setUp(networks = new SimulatedNetworks(), clusterId = 'ours') {
@@ -16,9 +16,9 @@ function setUp(networks = new SimulatedNetworks(), clusterId = 'ours') {
   return { agent, networks, placed, names: () => [...networks.specs.keys()] }
 }
 
-t.test('a network is created once, and removed after its last unit and container', async (t) => {
+t.test('a network is created once, and removed when no unit or container uses it', async (t) => {
   const { agent, networks, placed, names } = setUp()
-  const spec = creating('shop')
+  const spec = specWithNetwork('shop')
   await Promise.all([agent.create(spec), agent.create(spec)])
   t.notOk(await agent.removeUnused(), 'after a restart, the units are not known yet')
   placed.specs = [spec]
@@ -34,7 +34,7 @@ t.test('a network is created once, and removed after its last unit and container
 
 t.test('a network is kept for a stopped unit that joins it without creating it', async (t) => {
   const { agent, placed, names } = setUp()
-  await agent.create(creating('shop'))
+  await agent.create(specWithNetwork('shop'))
   placed.specs = [specOf(unitFile('--network shop busybox'))]
   t.notOk(await agent.removeUnused(), 'the agent will check again')
   t.same(names(), ['shop'])
@@ -42,19 +42,19 @@ t.test('a network is kept for a stopped unit that joins it without creating it',
 
 t.test('a network with new settings is replaced when no container uses it', async (t) => {
   const { agent, networks } = setUp()
-  await agent.create(creating('shop'))
+  await agent.create(specWithNetwork('shop'))
   networks.inUse.add('shop')
-  await t.rejects(agent.create(creating('--internal shop')), StartNotAllowed)
+  await t.rejects(agent.create(specWithNetwork('--internal shop')), StartNotAllowed)
   networks.inUse.clear()
-  await agent.create(creating('--internal shop'))
+  await agent.create(specWithNetwork('--internal shop'))
   t.ok(networks.specs.get('shop')?.Internal)
 })
 
 t.test('a network of another cluster is neither changed nor removed', async (t) => {
   const { agent, networks, placed } = setUp()
-  await setUp(networks, 'theirs').agent.create(creating('shop'))
+  await setUp(networks, 'theirs').agent.create(specWithNetwork('shop'))
   placed.specs = []
-  await agent.create(creating('--internal shop'))
+  await agent.create(specWithNetwork('--internal shop'))
   await agent.removeUnused()
   t.equal(networks.specs.get('shop')?.Internal, false)
 })

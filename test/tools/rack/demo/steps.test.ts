@@ -68,7 +68,7 @@ t.test('the arguments of the demo are parsed', (t) => {
   t.end()
 })
 
-t.test('if a step of the blank machine fails, a hint follows; --keep keeps the cluster', (t) => {
+t.test('a failed blank-machine step suggests --no-blank; --keep keeps the cluster', (t) => {
   const step = (name: string, ok = true) => ({ name, ok, seconds: 1 })
   // The step `logs` reads the output of a unit on the blank machine.
   const outcomes = [step('build'), step('rack'), step('blank'), step('logs', false)]
