@@ -218,6 +218,3 @@ export interface IpamRange {
   /** Reserved addresses, which the engine never assigns to a container. The keys are only descriptions. */
   readonly AuxiliaryAddresses?: Readonly<Record<string, string>>
 }
-
-/** The label with the run of the engine that created a container. Only an engine without live-restore needs it. */
-export const engineInstanceLabel = 'jangada.engine-instance'

@@ -88,7 +88,7 @@ export const jobExistsError = (name: string): JangadaError =>
 /** The message of a row whose container has not started begins with this text. */
 export const startFailurePrefix = 'cannot start the container: '
 
-/** The longest time for which an agent delays a new state of an instance. */
+/** The longest time for which an agent delays the first state of an instance. */
 export const instanceStateHoldMs = 5000
 
 /** The sub state of an instance that is recorded as ended, and whose machine cannot report its result any more. */

@@ -2,7 +2,6 @@
  * The names and labels by which an agent recognises the containers that it, or an earlier agent process,
  * created. The engine keeps both, so this works after a restart of the agent and without its state directory.
  */
-import { engineInstanceLabel } from '../../base/units/container-spec.ts'
 import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/units/host-units.ts'
 import type { Generation, UnitName } from '../../base/ids.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
@@ -35,6 +34,8 @@ export interface Ownership {
 }
 
 const forEver = 'infinity'
+/** This label is written just before the container is created, possibly long after the other labels. */
+export const engineInstanceLabel = 'jangada.engine-instance'
 
 /** The label with the `--name` of a container unit. Host units find the container by it. */
 export const givenNameLabel = 'jangada.name'

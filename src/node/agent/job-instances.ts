@@ -52,7 +52,7 @@ const tooLargeText =
   'or 512 characters in a path, or have a name that is not UTF-8. Write large files to a volume or a server'
 
 /**
- * How long the agent delays the report of a changed state. Without the delay, a short job instance would cause
+ * How long the agent delays the first state report of a new unit. Without the delay, a short job instance would cause
  * more writes for its states than for its result. There is no delay if the cluster acts on the instance's state.
  * The delay is longer once the instance has ended, because its unit is deleted as soon as its result is stored.
  */

@@ -3,11 +3,7 @@
  */
 import type Docker from 'dockerode'
 import { JangadaError } from '../../base/errors.ts'
-import {
-  type ContainerSpec,
-  engineInstanceLabel,
-  keptVolumePrefix,
-} from '../../base/units/container-spec.ts'
+import { type ContainerSpec, keptVolumePrefix } from '../../base/units/container-spec.ts'
 import type {
   ContainerEvent,
   ContainerFacts,
@@ -462,7 +458,6 @@ class DockerEngine implements Containers {
    */
   async #addReportedBy(facts: ContainerFacts): Promise<ContainerFacts> {
     if (facts.state !== 'exited' && facts.state !== 'dead') return facts
-    if (this.#liveRestore && facts.labels[engineInstanceLabel] === undefined) return facts
     const reportedBy = await this.#bridgeId()
     return reportedBy === undefined ? facts : { ...facts, reportedBy }
   }

@@ -177,8 +177,8 @@ export interface ContainerFacts {
   /**
    * The run of the engine that reported the exit, with the same identifier as in `instance`. An engine reports no
    * exits while it is shutting down. So a shutdown of this run did not cause the exit, though the shutdown of an
-   * earlier run may have. Present once the container has exited. With live-restore, it may be
-   * absent for a container without `engineInstanceLabel`.
+   * earlier run may have. Present once the container has exited, even with
+   * live-restore, which may have been off when the container was created.
    */
   readonly reportedBy?: string
   /** Present when the container is running and has a health check. */

@@ -1,25 +1,18 @@
 /**
  * Keeps the list of the engine's containers current. The agent lists all containers after each
- * (re)connection, after events and every ten seconds, because an engine does not report containers that
+ * (re)connection, after each event and every ten seconds, because an engine does not report containers that
  * died while it was down.
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { describeError } from '../../../base/errors.ts'
 import { unitContainerLabel } from '../../../core/reconcile/labels.ts'
-import { sleep, type Clock, type Timer } from '../../../ports/clock.ts'
-import type {
-  ContainerEvent,
-  ContainerFacts,
-  Containers,
-  EngineInfo,
-} from '../../../ports/engine/containers.ts'
+import { sleep, type Clock } from '../../../ports/clock.ts'
+import type { ContainerFacts, Containers, EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { ReconcileCause } from '../agent-metrics.ts'
 
 const resyncEveryMs = 10_000
 const reconnectAfterMs = 250
-/** The agent causes most starts and removals, and lists the containers when they end. Their events wait this long for that list. */
-const actionEndsMs = 50
 
 /**
  * Why the containers were listed: after an event or a finished action (`engine`), or at the regular interval
@@ -51,7 +44,6 @@ export class EngineWatch {
   #isFirstRequestDone = false
   #listing: Promise<void> | undefined
   #nextListing: Promise<void> | undefined
-  #delayedListing: Timer | undefined
   /** Ends the current connection to the event stream. */
   #connection = new AbortController()
 
@@ -81,7 +73,8 @@ export class EngineWatch {
         const { name, value } = this.#label
         for await (const { kind, id } of containers.events(name, value, this.#connection.signal)) {
           log.debug('engine event', { kind, container: id.slice(0, 12) })
-          this.#handleEvent({ kind, id })
+          const listing = this.refresh()
+          if (kind === 'out-of-memory') void listing.then(() => this.#reportOutOfMemory(id))
         }
         // The event stream has ended. If the engine still answers, the list stays valid. If not, `info`
         // rejects.
@@ -92,32 +85,13 @@ export class EngineWatch {
           log.warn('the container engine does not answer', { cause: describeError(error) })
         }
         this.#setContainers(undefined)
-      } finally {
-        this.#cancelDelayedListing()
       }
       await sleep(clock, reconnectAfterMs, signal)
     }
   }
 
-  #handleEvent({ kind, id }: ContainerEvent): void {
-    // A new container does nothing until its start, which has an event too.
-    if (kind === 'create') return
-    if (kind === 'start' || kind === 'destroy') {
-      this.#delayedListing ??= this.#options.clock.after(actionEndsMs, () => void this.refresh())
-      return
-    }
-    const listing = this.refresh()
-    if (kind === 'out-of-memory') void listing.then(() => this.#reportOutOfMemory(id))
-  }
-
-  #cancelDelayedListing(): void {
-    this.#delayedListing?.cancel()
-    this.#delayedListing = undefined
-  }
-
   /** Lists the containers. Resolves when a listing that began after this call is complete. Never rejects. */
   refresh(cause: ListCause = 'engine'): Promise<void> {
-    this.#cancelDelayedListing()
     if (this.#listing === undefined) {
       this.#listing = this.#list(cause).finally(() => {
         this.#listing = undefined

@@ -1,9 +1,10 @@
 /** Starts a unit within `TimeoutStartSec=`: pulls missing images, creates the container and starts it. */
-import { type ContainerSpec, engineInstanceLabel } from '../../../base/units/container-spec.ts'
+import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import {
   containerName,
+  engineInstanceLabel,
   leftoverName,
   nameWithHash,
   unitContainerLabel,

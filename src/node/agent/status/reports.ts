@@ -22,7 +22,7 @@ interface Entry {
 }
 
 interface Hold {
-  /** The time of the first change that the leader has not acknowledged. */
+  /** When the unit got its first state. */
   readonly fromMs: number
   /** The report is not sent before this time. */
   readonly untilMs: number
@@ -36,15 +36,13 @@ export class Reports {
   #resentAllAtMs = -Infinity
 
   /**
-   * Returns true when there is a new state to send. A change is not sent until `holdMs` have passed. Later
-   * changes replace it meanwhile, and their `holdMs` count from the same time.
+   * Returns true when there is a new state to send. No state of a unit is sent until `holdMs` after its first state was
+   * set. Until then, a later state can extend that time.
    */
   set(state: UnitStateRecord, nowMs: number, holdMs = 0): boolean {
     const previous = this.#entries.get(state.unit)
     if (previous?.report.kind === 'state' && sameState(previous.report.state, state)) return false
-    const isPending =
-      previous !== undefined && this.#acknowledged.get(state.unit) !== previous.version
-    let hold = isPending ? previous.hold : { fromMs: nowMs, untilMs: nowMs + holdMs }
+    let hold = previous?.hold ?? { fromMs: nowMs, untilMs: nowMs + holdMs }
     if (hold.untilMs > nowMs)
       hold = { ...hold, untilMs: Math.max(hold.untilMs, hold.fromMs + holdMs) }
     this.#put(state.unit, { kind: 'state', state }, nowMs, hold)
