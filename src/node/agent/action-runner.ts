@@ -27,8 +27,6 @@ const progressEveryMs = 500
 export interface ActionRunnerOptions extends Omit<StartsOptions, 'isStoppingContainers'> {
   readonly log: Log
   readonly specOf: (unit: UnitName, hash: string) => ContainerUnitSpec | undefined
-  /** Lists the engine's containers again. Resolves when a listing that began after this call is complete. */
-  readonly refresh: () => Promise<void>
   /**
    * A start has ended, with any outcome. Called before the containers are listed again, and before the unit
    * can have another action.

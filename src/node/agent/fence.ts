@@ -192,7 +192,10 @@ export class Fence {
     if (!isGuarded || !this.#isPermitValid(permit)) throw new StartNotAllowed()
   }
 
-  /** The start of this container has ended, successfully or not. */
+  /**
+   * The start of this container has ended, successfully or not. Call this only after a later listing. In an earlier one,
+   * the container would seem to be gone, and the fencer would stop guarding it.
+   */
   startEnded(id: string): void {
     this.#starting.delete(id)
   }

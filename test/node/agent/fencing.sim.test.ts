@@ -9,6 +9,7 @@ import { machines, units } from '../../../src/core/records/keyspace.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
 import { startCluster, timeoutMs, eventMessages, write } from '../../sim/helpers/cluster-helpers.ts'
+import { nonLeaders, startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import { unitFiles } from '../../sim/actors/unit-files.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 
@@ -357,3 +358,23 @@ t.test(
     t.ok(hasOneCopy(cluster)())
   },
 )
+
+t.test('the fencer guards a container that has started before the engine lists it', async (t) => {
+  const cluster = await startCluster(3, 3)
+  const machine = nonLeaders(cluster)[0]!
+  const here = `MachineID=${machine.id}`
+  const list = machine.engine.list.bind(machine.engine)
+  machine.engine.list = async (...args) => {
+    await new Promise<void>((resolve) => cluster.time.after(1000, resolve))
+    return list(...args)
+  }
+  await startUnit(cluster, fencedUnit, unitFile(`${here}\nFencing=stop`))
+  t.ok(await cluster.runUntil(hasOneCopy(cluster), timeoutMs))
+  // Another placement makes the agent reconcile with its old list.
+  await startUnit(cluster, unfencedUnit, unitFile(here))
+  await cluster.runFor(200)
+  cluster.network.partition([machine.host], otherHosts(cluster, machine))
+  machine.crash()
+  await cluster.runFor(longMs)
+  t.equal(machinesWith(cluster, fencedUnit).length, 0)
+})

@@ -71,6 +71,8 @@ export interface StartsOptions extends ContainerContext {
   readonly attachments: Pick<Attachments, 'waitForClient'>
   readonly clock: Clock
   readonly fence: Pick<Fence, 'permit' | 'guard' | 'startEnded'>
+  /** Lists the engine's containers again. Resolves when a listing that began after this call is complete. */
+  readonly refresh: () => Promise<void>
   /** Called before the removal of an exited container. Never rejects. */
   readonly beforeRemoval: (unit: UnitName, containerId: string) => Promise<void>
   /** Rejects with `StartNotAllowed` while something on this machine forbids the start. */
@@ -482,7 +484,7 @@ export class Starts {
 
   /** Resolves with false when the image is missing and may be pulled. */
   #createAndStart(ready: ReadyContainer, attempt: Attempt, client?: Attachment): Promise<boolean> {
-    const { containers } = this.#options
+    const { containers, fence, refresh } = this.#options
     const { action, signal } = attempt
     attempt.timeout.pause()
     const starting = this.#startLimit.run(async () => {
@@ -517,7 +519,7 @@ export class Starts {
         await containers.remove(id).catch(() => undefined)
         throw error
       } finally {
-        this.#options.fence.startEnded(id)
+        if (permit !== undefined) void refresh().then(() => fence.startEnded(id))
       }
     })
     return rejectOnAbort(starting, signal)
