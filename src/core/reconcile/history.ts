@@ -2,6 +2,7 @@
  * The history of a unit on this machine: its last run, its restarts and its failures. It is updated at each
  * reconciliation.
  */
+import { waitsForOperator } from '../../base/units/waiting-messages.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { Ownership } from './labels.ts'
 import { isFailedRun, restartDelayMs, steadyRunMs } from './restart.ts'
@@ -97,7 +98,8 @@ export function updateHistory(
 
 /**
  * With `RemainAfterExit=` a unit stays active until the next boot, as in systemd. Its container may no longer
- * exist. Then the last report of the previous agent process shows that the unit has exited.
+ * exist. Then the last report of the previous agent process shows that the unit has exited. It also shows whether that
+ * process was stopping the container together with a required unit.
  */
 function restoreHistory(
   reported: ReportedState | undefined,
@@ -107,6 +109,9 @@ function restoreHistory(
 ): UnitHistory | undefined {
   const isOfThisPlacement =
     reported?.generation === desired.generation && reported.hash === desired.hash
+  if (isOfThisPlacement && reported.sub === 'stop' && waitsForOperator(reported.message)) {
+    return { ...newHistory(desired), stoppedOnPurpose: [reported.containerId] }
+  }
   if (!isOfThisPlacement || reported.sub !== 'exited' || reported.bootId !== bootId) {
     return undefined
   }

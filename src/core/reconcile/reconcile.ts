@@ -276,6 +276,9 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
       isAnyRunning ? unitStates.stopping(view, '') : unitState,
     )
   }
+  if (desired.stopReason !== undefined && view.containers.some(isRunning)) {
+    return removeContainers(view, view.containers, unitStates.stopping(view, desired.stopReason))
+  }
   const surplus = view.containers.filter((each) => isRunning(each) && each !== view.current)
   const postponed =
     pullNewImageFirst(view, desired, surplus, nowMs) ??
@@ -367,6 +370,7 @@ function decideDuringWork(view: UnitView, rules: UnitRules | undefined): Decisio
   const isStillWanted =
     desired?.desiredState === 'launched' &&
     desired.hash === work.hash &&
+    desired.stopReason === undefined &&
     desired.ended === undefined
   return isStillWanted ? { unitState } : { unitState, action: { kind: 'cancel', unit: name } }
 }
@@ -395,10 +399,12 @@ function decideWhileRunning(
   }
   if (desired.fileState.kind !== 'ready') return { unitState }
   const endedUnit = endedBoundUnit(view.name, desired.fileState.rules, localUnits)
-  const stopReason =
-    desired.stopReason ?? (endedUnit && `it is bound to ${endedUnit}, which has ended`)
-  if (stopReason !== undefined) {
-    return removeContainers(view, view.containers, unitStates.stopping(view, stopReason))
+  if (endedUnit !== undefined) {
+    return removeContainers(
+      view,
+      view.containers,
+      unitStates.stopping(view, `it is bound to ${endedUnit}, which has ended`),
+    )
   }
   // The containers of earlier runs are removed once the new container is running.
   const leftovers = view.containers.filter((each) => each !== view.current && isRemovable(each))

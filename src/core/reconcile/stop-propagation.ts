@@ -18,13 +18,22 @@ export function propagateStops(placed: readonly DesiredUnit[]): readonly Desired
     placed.flatMap((unit) => requirementsOf(unit).map((required) => ({ required, unit }))),
     ({ required }) => required,
   )
+  /** A loaded unit counts as started when a unit that requires it is launched. */
+  const wasStartedAfter = (first: DesiredUnit, revision: number): boolean => {
+    const starters = new Set([first])
+    for (const { name, desiredState } of starters) {
+      if (desiredState === 'loaded')
+        for (const { unit } of dependents.get(name) ?? []) starters.add(unit)
+    }
+    return starters.values().some((unit) => !wasLaunchedBefore(unit, revision))
+  }
   const reasons = new Map<string, string>()
   // The latest stop reaches the most units. It comes first, so that each unit is visited once.
   for (const { name, stopRevision } of stops.toSorted((a, b) => b.stopRevision - a.stopRevision)) {
     const reached = [name]
     for (const required of reached) {
       for (const { unit } of dependents.get(required) ?? []) {
-        if (unit.name === name || reasons.has(unit.name) || !wasLaunchedBefore(unit, stopRevision))
+        if (unit.name === name || reasons.has(unit.name) || wasStartedAfter(unit, stopRevision))
           continue
         reasons.set(unit.name, stoppedRequirementMessage(name))
         reached.push(unit.name)
@@ -37,7 +46,7 @@ export function propagateStops(placed: readonly DesiredUnit[]): readonly Desired
   })
 }
 
-/** False without a `stopRevision`. A unit that is only loaded passes on every stop. */
+/** False without a `stopRevision`. Otherwise true for a unit that is only loaded. */
 export const wasLaunchedBefore = (
   { launchRevision = 0 }: DesiredUnit,
   stopRevision = -1,

@@ -275,7 +275,7 @@ export interface UnitState {
 
 export type ReportedState = Pick<
   UnitStateRecord,
-  'generation' | 'hash' | 'active' | 'sub' | 'containerId' | 'bootId' | 'health'
+  'generation' | 'hash' | 'active' | 'sub' | 'containerId' | 'bootId' | 'health' | 'message'
 >
 
 export interface ReconcileInput {

@@ -241,5 +241,5 @@ export function duringWork(view: UnitView): UnitState {
   // The agent may remove old containers while the unit's container runs.
   const current = chooseCurrentContainer(view.desired, view.containers, view.history)
   if (current !== undefined) return ofCurrentContainer({ ...view, current }) as UnitState
-  return stopping(view, '')
+  return stopping(view, view.desired?.stopReason ?? '')
 }

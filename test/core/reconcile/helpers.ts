@@ -16,7 +16,7 @@ import type {
 
 export const clusterId = 'c'.repeat(32)
 
-const anyRules: UnitRules = {
+export const anyRules: UnitRules = {
   restart: 'no',
   restartDelayMs: 100,
   startLimit: { burst: 5, resetAfterMs: 60_000 },
@@ -33,6 +33,7 @@ export interface PlacementOptions {
   readonly isLeaving?: boolean
   readonly ended?: DesiredUnit['ended']
   readonly rules?: Partial<UnitRules>
+  readonly stopReason?: string
 }
 
 export class TestMachine {
@@ -57,6 +58,7 @@ export class TestMachine {
       desiredState: options.desired ?? 'launched',
       isLeaving: options.isLeaving ?? false,
       ended: options.ended,
+      ...(options.stopReason !== undefined && { stopReason: options.stopReason }),
       fileState: { kind: 'ready', rules: { ...anyRules, ...options.rules } },
     })
   }
