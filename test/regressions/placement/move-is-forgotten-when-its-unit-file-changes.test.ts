@@ -38,8 +38,11 @@ t.test('a unit whose file changes during a move still moves', async (t) => {
   })
   const hasNewFile = (): boolean => placed().every(({ hash }) => hash !== oldPlacement!.hash)
   t.ok(await cluster.runUntil(hasNewFile, timeoutMs), 'both placements have the new file')
-  await cluster.runFor(1000)
-  t.equal(placed().length, 2, 'the replacement still waits for its image')
+  t.ok(cluster.records.placements.get(source.id, unit)?.value.moving, 'the old one is still moving')
+  const hasArrived = (): boolean =>
+    machinesRunning(cluster, unit).some((name) => name !== source.name)
+  await cluster.runUntil(() => hasArrived() || placed().length < 2, 1000)
+  t.equal(placed().length, 2, 'both stay while the replacement waits for its image')
 
   for (const { engine } of cluster.machines) engine.publish('rare:1')
   const isGone = (): boolean => !machinesRunning(cluster, unit).includes(source.name)
