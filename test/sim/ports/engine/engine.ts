@@ -107,6 +107,8 @@ export class SimulatedEngine implements Containers {
   starts = 0
   /** By how much the clock of the machine was set forward. It applies to the times of lines. */
   wallStepMs = 0
+  /** A list arrives up to this much later than it was made, as it does while Docker's inspections wait for a lock. */
+  listDelayMsMax = 0
 
   constructor(options: SimulatedEngineOptions) {
     this.#time = options.time
@@ -306,12 +308,14 @@ export class SimulatedEngine implements Containers {
     return this.#executeChange(1, 6, () => undefined).catch(() => 'docker version')
   }
 
-  list(label: string, value: string): Promise<readonly ContainerFacts[]> {
-    return this.#execute(1, 6, () =>
+  async list(label: string, value: string): Promise<readonly ContainerFacts[]> {
+    const listed = await this.#execute(1, 6, () =>
       [...this.#containers.values()]
         .filter(({ spec }) => spec.Labels?.[label] === value)
         .map((container) => this.#facts(container)),
     )
+    if (this.listDelayMsMax > 0) await this.#wait(this.#random.fraction() * this.listDelayMsMax)
+    return listed
   }
 
   async *events(label: string, value: string, signal: AbortSignal): AsyncGenerator<ContainerEvent> {
