@@ -2,6 +2,9 @@
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
+import { downloadPackages } from '../../src/tools/image/apt-download.ts'
+import { machineSources } from '../../src/tools/image/build.ts'
+import { sourceLines } from '../../src/tools/image/packages.ts'
 import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
 
 const cacheDirectory = path.join(import.meta.dirname, '../../.cache/debian-programs')
@@ -9,20 +12,21 @@ const fetchTimeoutMs = 300_000
 
 /**
  * Resolves with a directory that contains the files of these packages, without their dependencies. The packages are
- * downloaded once. Throws if they cannot be downloaded or unpacked.
+ * downloaded once. Throws if they cannot be downloaded or unpacked. `codename` chooses another release than this computer's.
  */
-export async function debianPrograms(packages: readonly string[]): Promise<string> {
-  const directory = path.join(cacheDirectory, packages.join('+'))
+export async function debianPrograms(
+  packages: readonly string[],
+  codename?: string,
+): Promise<string> {
+  const directory = path.join(cacheDirectory, [...packages, codename ?? []].flat().join('+'))
   if (existsSync(directory)) return directory
   await mkdir(cacheDirectory, { recursive: true })
   const draft = await mkdtemp(`${directory}-`)
-  const download = ['sh', '-c', 'cd "$0" && exec apt-get download "$@"', draft, ...packages]
   try {
-    await runOrThrow(download, { timeoutMs: fetchTimeoutMs })
-    for (const name of await readdir(draft)) {
-      const unpack = ['dpkg', '-x', path.join(draft, name), draft]
-      await runOrThrow(unpack, { timeoutMs: fetchTimeoutMs })
+    for (const archive of await download(path.join(draft, 'archives'), packages, codename)) {
+      await runOrThrow(['dpkg', '-x', archive, draft], { timeoutMs: fetchTimeoutMs })
     }
+    await rm(path.join(draft, 'archives'), { recursive: true })
     await rename(draft, directory).catch((error: unknown) => {
       // Another test may have unpacked the same packages meanwhile.
       if (!existsSync(directory)) throw error
@@ -31,4 +35,27 @@ export async function debianPrograms(packages: readonly string[]): Promise<strin
     await rm(draft, { recursive: true, force: true })
   }
   return directory
+}
+
+/** The directory with `etcd` and `etcdctl` 3.4 of Debian 12. Jangada answers as this version does. */
+export const etcdPrograms = async (): Promise<string> =>
+  path.join(await debianPrograms(['etcd-server', 'etcd-client'], 'bookworm'), 'usr/bin')
+
+/** Resolves with the paths of the archives. */
+async function download(
+  directory: string,
+  packages: readonly string[],
+  codename: string | undefined,
+): Promise<readonly string[]> {
+  const own = await machineSources()
+  if (codename !== undefined && codename !== own.codename) {
+    const sources = own.sources.map((source) => ({
+      ...source,
+      suite: source.suite.replace(own.codename, codename),
+    }))
+    return downloadPackages(directory, packages, sourceLines(sources))
+  }
+  const script = 'mkdir "$0" && cd "$0" && exec apt-get download "$@"'
+  await runOrThrow(['sh', '-c', script, directory, ...packages], { timeoutMs: fetchTimeoutMs })
+  return (await readdir(directory)).map((name) => path.join(directory, name))
 }

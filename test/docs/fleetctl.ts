@@ -17,7 +17,7 @@ export async function buildFleetctl(): Promise<string> {
   if (existsSync(program)) return program
   if (!existsSync(checkout)) await runOrThrow(['git', 'clone', origin, checkout], options)
   await runOrThrow(['git', '-C', checkout, 'checkout', '--quiet', commit], options)
-  const debian = await debianPrograms(['golang-1.19-go', 'golang-1.19-src'])
+  const debian = await debianPrograms(['golang-1.19-go', 'golang-1.19-src'], 'bookworm')
   const go = path.join(debian, 'usr/lib/go-1.19/bin/go')
   // The repository is older than Go's modules, and contains its dependencies.
   const variables = [

@@ -2,7 +2,7 @@
 import path from 'node:path'
 import t from 'tap'
 import { votersOf, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
-import { debianPrograms } from '../bench/debian-programs.ts'
+import { etcdPrograms } from '../bench/debian-programs.ts'
 import { startRack } from '../scenarios/rack-fixture.ts'
 import { quickStories } from './quick-stories.ts'
 import { removeDirectories, runStory } from './story.ts'
@@ -10,7 +10,7 @@ import { removeDirectories, runStory } from './story.ts'
 t.setTimeout(900_000)
 t.teardown(removeDirectories)
 
-const etcdctl = path.join(await debianPrograms(['etcd-server', 'etcd-client']), 'usr/bin/etcdctl')
+const etcdctl = path.join(await etcdPrograms(), 'etcdctl')
 const rack = await startRack(t, { hosts: 3, cluster: {} })
 const install = `cp ${etcdctl} /usr/local/bin; docker tag busybox:jangada busybox`
 await Promise.all(rack.spec.hosts.map(({ name }) => rack.sh(name, ['sh', '-ec', install])))

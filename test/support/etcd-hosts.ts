@@ -14,7 +14,7 @@ import { systemClock } from '../../src/platform/clock.ts'
 import { binaryFile } from '../../src/tools/rack/demo/scripts.ts'
 import { run, type RunResult } from '../../src/tools/rack/processes/processes.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { debianPrograms } from '../bench/debian-programs.ts'
+import { etcdPrograms } from '../bench/debian-programs.ts'
 import { addAddress, connectClient, makeNamespace, type Scope } from '../node/boot/namespaces.ts'
 
 const waitMs = 60_000
@@ -75,7 +75,7 @@ export class Host {
   readonly #programs: Program[] = []
 
   constructor(t: Scope, namespace: string, etcdDirectory: string) {
-    const searchPath = `PATH=${etcdDirectory}/usr/bin:/usr/sbin:/usr/bin:/sbin:/bin`
+    const searchPath = `PATH=${etcdDirectory}:/usr/sbin:/usr/bin:/sbin:/bin`
     this.inside = ['ip', 'netns', 'exec', namespace, 'env', '-C', this.directory, searchPath]
     t.teardown(async () => {
       await Promise.all(this.#programs.map((program) => program.kill()))
@@ -151,11 +151,9 @@ export class NodeHost extends Host {
   }
 }
 
-const etcdDirectory = (): Promise<string> => debianPrograms(['etcd-server', 'etcd-client'])
-
 /** Starts Debian's etcd as a single member on 127.0.0.1:2379 and 4001, with the v2 API. */
 export async function startEtcd(t: Scope): Promise<Host> {
-  const host = new Host(t, makeNamespace(t), await etcdDirectory())
+  const host = new Host(t, makeNamespace(t), await etcdPrograms())
   const etcd = host.start(
     ...['etcd', '--name', 'n1', '--enable-v2', '--unsafe-no-fsync'],
     ...['--listen-client-urls', 'http://127.0.0.1:2379,http://127.0.0.1:4001'],
@@ -217,7 +215,7 @@ export async function setEtcd(hosts: readonly NodeHost[], mode: 'local' | 'tls')
 
 /** Creates hosts on one switch, with the addresses 10.77.0.1, 10.77.0.2, … */
 export async function connectHosts(t: Scope, count: number): Promise<NodeHost[]> {
-  const programs = await etcdDirectory()
+  const programs = await etcdPrograms()
   const lan = makeNamespace(t)
   const ip = (...args: string[]): unknown => execFileSync('ip', ['-n', lan, ...args])
   ip('link', 'add', 'switch', 'up', 'type', 'bridge')

@@ -8,7 +8,8 @@ import { median } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import type { LoadResult } from './load.ts'
 import { batchKeys, type LoadKind, keyCount, type StoreName } from './load-request.ts'
-import { members, type Security, startStore, stopJangada, etcdPrograms } from './stores.ts'
+import { members, type Security, startStore, stopJangada } from './stores.ts'
+import { etcdPrograms } from '../debian-programs.ts'
 
 export interface ConsensusRow {
   readonly security: Security

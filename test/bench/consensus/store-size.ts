@@ -7,7 +7,8 @@ import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { median } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import type { StoreName } from './load-request.ts'
-import { members, type RunningStore, startStore, stopJangada, etcdPrograms } from './stores.ts'
+import { members, type RunningStore, startStore, stopJangada } from './stores.ts'
+import { etcdPrograms } from '../debian-programs.ts'
 
 const clients = 64
 const roundSeconds = 5

@@ -11,7 +11,7 @@ import {
 import { runOrThrow } from '../../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { until } from '../../../src/tools/rack/until.ts'
-import { debianPrograms } from '../debian-programs.ts'
+import { etcdPrograms } from '../debian-programs.ts'
 import type { Endpoint } from './connection.ts'
 import type { LoadRequest, LoadReport, StoreName } from './load-request.ts'
 
@@ -48,10 +48,6 @@ export interface RunningStore {
   killAllAndRestart(): Promise<void>
   stop(): Promise<void>
 }
-
-/** Resolves with the directory of `etcd` and `etcdctl`. Rejects like `debianPrograms`. */
-export const etcdPrograms = async (): Promise<string> =>
-  path.join(await debianPrograms(['etcd-server', 'etcd-client']), 'usr/bin')
 
 /** The rack starts with Jangada running. Stop it before you measure etcd. */
 export const stopJangada = (rack: Rack) => stopAll(rack, nodeService)

@@ -9,7 +9,7 @@ import {
   votersOf,
   waitForStatus,
 } from '../../../src/tools/rack/demo/expected-state.ts'
-import { debianPrograms } from '../../bench/debian-programs.ts'
+import { etcdPrograms } from '../../bench/debian-programs.ts'
 import {
   pauseService,
   readHostFile,
@@ -25,7 +25,7 @@ const rack = await startRack(t, { hosts: 3, cluster: {} })
 await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
 await jangada(rack, 'n1', 'settings', 'host-units=on', 'etcd=local')
 const directory = t.testdir()
-const etcdctl = path.join(await debianPrograms(['etcd-server', 'etcd-client']), 'usr/bin/etcdctl')
+const etcdctl = path.join(await etcdPrograms(), 'etcdctl')
 for (const host of hosts) await rack.sh(host, ['cp', etcdctl, '/usr/local/bin'])
 
 /** Writes unit files, and returns their paths. */
