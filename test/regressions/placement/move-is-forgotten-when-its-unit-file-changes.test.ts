@@ -38,7 +38,10 @@ t.test('a unit whose file changes during a move still moves', async (t) => {
   })
   const hasNewFile = (): boolean => placed().every(({ hash }) => hash !== oldPlacement!.hash)
   t.ok(await cluster.runUntil(hasNewFile, timeoutMs), 'both placements have the new file')
-  t.ok(cluster.records.placements.get(source.id, unit)?.value.moving, 'the old one is still moving')
+  t.ok(
+    cluster.records.placements.values.find(({ machine }) => machine === source.id)?.moving,
+    'the old one is still moving',
+  )
   const hasArrived = (): boolean =>
     machinesRunning(cluster, unit).some((name) => name !== source.name)
   await cluster.runUntil(() => hasArrived() || placed().length < 2, 1000)
