@@ -130,7 +130,7 @@ async function inline(t: Test): Promise<void> {
 }
 
 async function autoscaling(t: Test): Promise<void> {
-  const prometheus = await debianPrograms(['prometheus'])
+  const prometheus = await debianPrograms(['prometheus'], 'bookworm')
   symlinkSync(prometheus, path.join(prepareDirectory('docs/autoscaling.md'), 'prometheus'))
   const rack = await startRack(t, { hosts: 1, cluster: {} })
   await tellAll(t, longStories.autoscaling, rack, shortCommandMsMax)
