@@ -107,8 +107,6 @@ class DockerEngine implements Containers {
   readonly #images: DockerImages
   readonly #logs: DockerLogs
   #liveRestore = false
-  /** Read again after each `info`. The engine applies a change of its logging only when it restarts. */
-  #configuresLogging: Promise<boolean> | undefined
   /** The path at which this process sees the engine's `/` directory. */
   readonly #root: string
   /**
@@ -143,7 +141,6 @@ class DockerEngine implements Containers {
 
   async info(): Promise<EngineInfo> {
     const info = await this.#newConnections.info()
-    this.#configuresLogging = undefined
     this.#images.setDataDirectories(info)
     this.#liveRestore = info.LiveRestoreEnabled === true
     return {
@@ -269,9 +266,8 @@ class DockerEngine implements Containers {
 
   async #create(name: string, spec: ContainerSpec): Promise<string> {
     try {
-      this.#configuresLogging ??= engineConfiguresLogging(this.#root)
       const isLoggingConfigured =
-        spec.HostConfig?.LogConfig !== undefined || (await this.#configuresLogging)
+        spec.HostConfig?.LogConfig !== undefined || (await engineConfiguresLogging(this.#root))
       const HostConfig = {
         ...spec.HostConfig,
         ...(!isLoggingConfigured && { LogConfig: outputLimit }),
