@@ -5,7 +5,7 @@ import { containerFor } from '../../src/core/units/container.ts'
 import { parseTimeSpan } from '../../src/core/units/syntax/time-span.ts'
 import type { ContainerUnitSpec } from '../../src/core/units/types.ts'
 import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
-import { runSystemd, systemdHost } from '../support/systemd.ts'
+import { runSystemd, systemdVersion, systemdHost } from '../support/systemd.ts'
 import { commandCase, settingsCase, variableNames } from './generate.ts'
 import type { CommandCase, SettingsCase } from './generate.ts'
 
@@ -34,6 +34,12 @@ const unitsPerRunMax = 250
  */
 export async function compareMany(seed: number, count: number): Promise<readonly Comparison[]> {
   const random = new SeededRandom(seed)
+  // Since systemd 254, a backslash no longer continues a comment in an environment file. We keep the rule of fleet's time.
+  const continuesComments = Number.parseInt(await systemdVersion(), 10) < 254
+  const forThisSystemd = (given: CommandCase): CommandCase =>
+    continuesComments
+      ? given
+      : { ...given, environmentFile: given.environmentFile.replaceAll('# comment \\', '# comment') }
   const all: Comparison[] = []
   for (let from = 0; from < count; from += unitsPerRunMax) {
     const numbers = Array.from(
@@ -43,7 +49,7 @@ export async function compareMany(seed: number, count: number): Promise<readonly
     const isSettings = (number: number): boolean => number % 5 === 4
     const commands = numbers
       .filter((number) => !isSettings(number))
-      .map((number) => commandCase(random.fork(), number))
+      .map((number) => forThisSystemd(commandCase(random.fork(), number)))
     const settings = numbers.filter(isSettings).map((number) => settingsCase(random.fork(), number))
     all.push(...(await compare(commands, settings)))
   }

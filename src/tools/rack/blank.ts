@@ -91,7 +91,6 @@ export function qemuArguments(blank: BlankSpec, serialFile: string): string[] {
     ...firmwareArguments(blank.firmware ?? 'bios', { mac: blank.mac, serialFile }),
     // If nothing boots, a BIOS tries again after this many milliseconds, as servers do with "boot retry".
     ['-boot', 'reboot-timeout=5000'],
-    ['-device', 'virtio-rng-pci'],
     ...(blank.diskBytes === undefined ? [] : diskArguments(diskFile(serialFile))),
   ]
   return ['qemu-system-x86_64', '-nodefaults', '-no-user-config', ...options.flat()]

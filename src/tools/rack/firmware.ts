@@ -28,7 +28,7 @@ export async function prepareFirmware(firmware: Firmware, serialFile: string): P
     await copyFile(path.join(ovmfDirectory, files[firmware].variables), target)
 }
 
-/** The arguments of QEMU for the machine type, its firmware and its network card on the network `lan`. */
+/** The arguments of QEMU for the machine type, its firmware, its random number generator and its network card on the network `lan`. */
 export function firmwareArguments(
   firmware: Firmware,
   { mac, serialFile }: { readonly mac: string; readonly serialFile: string },
@@ -38,6 +38,7 @@ export function firmwareArguments(
     return [
       ['-machine', 'pc,graphics=off'],
       ['-device', card],
+      ['-device', 'virtio-rng-pci'],
     ]
   }
   const flashDrive = (unit: number, file: string, isReadOnly: boolean) =>
@@ -55,6 +56,8 @@ export function firmwareArguments(
     flashDrive(1, variablesFile(serialFile), false),
     // Disable the iPXE ROM of QEMU's network card, so that the firmware's own PXE client boots, as on most machines.
     ['-device', `${card},romfile=`],
+    // The OVMF of Debian 13 does not boot over the network without random numbers.
+    ['-device', 'virtio-rng-pci'],
     // For HTTP boot, disable PXE, which the firmware would otherwise try first.
     ...(firmware === 'uefi-http'
       ? [disableFeature('IPv4PXESupport'), disableFeature('IPv6PXESupport')]

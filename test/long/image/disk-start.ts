@@ -136,7 +136,7 @@ async function start({ firmware, first }: StartCase, disk: string, directory: st
     ...['-accel', 'tcg,thread=multi,tb-size=512', '-m', '1536', '-smp', '2', '-nodefaults'],
     ...['-no-user-config', '-no-reboot', '-display', 'none', '-serial', 'stdio', ...machine],
     // The card is connected to a switch without any other machine.
-    ...['-netdev', 'hubport,id=lan,hubid=0', '-device', 'virtio-rng-pci'],
+    ...['-netdev', 'hubport,id=lan,hubid=0'],
     ...['-drive', `id=disk,if=none,format=raw,snapshot=on,file=${disk}`],
     ...['-device', `virtio-blk-pci,drive=disk,bootindex=${order}`],
     ...['-rtc', 'base=2021-01-01T00:00:00'],

@@ -214,7 +214,7 @@ await t.test('the unit state shows a failing health check and a lack of memory',
   // If a container is OOM-killed right after it starts, the engine might not report the cause. So the next two units
   // wait before they allocate memory.
   const whenReleased = (script: string): string =>
-    `--memory 8m -v /run/gate:/gate busybox:jangada sh -c 'until [ -e /gate/open ]; do sleep 0.1; done; sleep 1; ${script}'`
+    `--memory 32m -v /run/gate:/gate busybox:jangada sh -c 'until [ -e /gate/open ]; do sleep 0.1; done; sleep 1; ${script}'`
   // The engine also omits the cause if it learns of the exit first. So this container exits a second after the kill.
   place('greedy.service', whenReleased('tail /dev/zero || { sleep 1; exit 137; }'))
   place('parent.service', whenReleased('tail /dev/zero; echo went on; sleep 1000'))
@@ -242,7 +242,7 @@ await t.test('the unit state shows a failing health check and a lack of memory',
   })
   t.match(find('greedy.service'), {
     active: 'failed',
-    message: 'killed at its memory limit of 8 MiB (raise --memory if it needs more)',
+    message: 'killed at its memory limit of 32 MiB (raise --memory if it needs more)',
   })
   const events = async (): Promise<readonly string[]> =>
     (await store.range(keyspace.events.range, 'local')).items.flatMap((item) => {
