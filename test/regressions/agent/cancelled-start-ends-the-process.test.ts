@@ -13,6 +13,7 @@ const file = '[Service]\nExecStart=/usr/bin/docker run --pull always busybox:jan
 function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
   const containers = new SimulatedEngine({ time, random: random.fork() })
   return new Starts({
+    refresh: () => Promise.resolve(),
     clusterId: clusterId('c'.repeat(32)),
     machineId: machineId('a'.repeat(32)),
     bootId: 'boot',
