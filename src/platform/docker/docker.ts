@@ -120,11 +120,6 @@ class DockerEngine implements Containers {
    */
   readonly #pendingInspections = new Map<string, symbol>()
   readonly #announcedExits = new AnnouncedExits()
-  /**
-   * The containers whose `start` has not returned. The engine answers their inspections only after that, so a slow
-   * start would delay the news about all other containers.
-   */
-  readonly #starting = new Set<string>()
 
   constructor(
     connection: DockerConnection,
@@ -198,10 +193,6 @@ class DockerEngine implements Containers {
     // A copy, because an event may remove facts from `#inspected` during the inspections below. The caller
     // lists the containers again after each event, and then the removed facts are read again.
     const known = new Map(this.#inspected)
-    for (const row of rows) {
-      if (row.State === 'created' && this.#starting.has(row.Id))
-        known.set(row.Id, factsOfCreated(row))
-    }
     const unknown = rows.filter((row) => !agreesWith(row, known.get(row.Id)))
     for (let at = 0; at < unknown.length; at += parallelRequestsMax) {
       const batch = unknown.slice(at, at + parallelRequestsMax)
@@ -289,7 +280,6 @@ class DockerEngine implements Containers {
   }
 
   async start(id: string): Promise<void> {
-    this.#starting.add(id)
     this.#inspected.delete(id)
     try {
       await this.#connection.change((docker, abortSignal) =>
@@ -298,8 +288,6 @@ class DockerEngine implements Containers {
     } catch (error) {
       // 304: the container runs already.
       if (statusOf(error) !== 304) throw error
-    } finally {
-      this.#starting.delete(id)
     }
   }
 
@@ -564,22 +552,6 @@ function toFacts(inspection: Docker.ContainerInspectInfo): ContainerFacts {
   }
 }
 
-/** The list lacks the ports, name servers and memory limit, which matter only once the container has started. */
-const factsOfCreated = (row: Docker.ContainerInfo): ContainerFacts => ({
-  id: row.Id,
-  // The other names are those of links: `/PARENT/ALIAS`.
-  name: row.Names.find((name) => name.lastIndexOf('/') === 0)?.slice(1) ?? '',
-  image: row.Image,
-  imageDigest: row.ImageID,
-  labels: row.Labels,
-  state: 'created',
-  exitCode: undefined,
-  startedAtMs: undefined,
-  finishedAtMs: undefined,
-  ...volumesOf(row.Mounts),
-  ...hostPathsOf(row.Mounts),
-})
-
 function exposedPortsOf(exposed: object | null = {}): Pick<ContainerFacts, 'exposedPorts'> {
   const ports = Object.keys(exposed ?? {}).flatMap(
     (key) => /^(\d+)(?:\/tcp)?$/.exec(key)?.[1] ?? [],
@@ -589,7 +561,7 @@ function exposedPortsOf(exposed: object | null = {}): Pick<ContainerFacts, 'expo
 }
 
 function hostPathsOf(
-  mounts: Docker.ContainerInfo['Mounts'] = [],
+  mounts: Docker.ContainerInspectInfo['Mounts'] = [],
 ): Pick<ContainerFacts, 'hostPaths'> {
   const hostPaths = mounts.flatMap(({ Type, Source }) => (Type === 'bind' ? [Source] : []))
   return hostPaths.length > 0 ? { hostPaths } : {}
@@ -599,7 +571,7 @@ function hostPathsOf(
  * Separates named from anonymous volumes. The engine gives an anonymous volume a name of 64 hexadecimal digits.
  */
 function volumesOf(
-  mounts: Docker.ContainerInfo['Mounts'] = [],
+  mounts: Docker.ContainerInspectInfo['Mounts'] = [],
 ): Pick<ContainerFacts, 'volumes' | 'anonymousVolumePaths'> {
   const all = mounts.filter(({ Type }) => Type === 'volume')
   const isAnonymous = ({ Name = '' }: { Name?: string | undefined }): boolean =>

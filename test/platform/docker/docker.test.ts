@@ -40,7 +40,6 @@ class ScriptedEngine {
   readonly pulls = new Map<string, PullReports>()
   /** The oldest and newest version of the API that the engine accepts. The defaults are those of Docker 20.10. */
   versions: readonly [number, number] = [1.12, 1.41]
-  readonly #starting = new Set<string>()
   #delayedResponses: (() => void)[] = []
   #onDelayed: () => void = () => undefined
   #events: ServerResponse | undefined
@@ -110,14 +109,7 @@ class ScriptedEngine {
     } else if (pathname.endsWith('/containers/json')) {
       const health = this.health?.replace('starting', 'health: starting')
       const Status = `Up 2 seconds${health === undefined ? '' : ` (${health})`}`
-      json(
-        ids.map((each) => ({
-          Id: each,
-          Names: ['/web'],
-          State: this.#starting.has(each) ? 'created' : 'running',
-          Status,
-        })),
-      )
+      json(ids.map((each) => ({ Id: each, State: 'running', Status })))
     } else if (what === 'json') {
       const inspection = running(id, this.health, this.failedChecks)
       if (!this.delayed.has(id)) return json({ ...inspection, HostConfig: this.hostConfig })
@@ -128,13 +120,6 @@ class ScriptedEngine {
     } else if (pathname.endsWith('/containers/create')) {
       response.statusCode = 404
       json({ message: this.createError })
-    } else if (what === 'start') {
-      this.#starting.add(id)
-      this.#delayedResponses.push(
-        () => response.writeHead(204).end(),
-        () => this.#starting.delete(id),
-      )
-      this.#onDelayed()
     } else if (what === 'kill') {
       this.signals.push(searchParams.get('signal') ?? '')
       setTimeout(() => response.writeHead(204).end(), this.signalMs)
@@ -273,21 +258,6 @@ t.test('the variables of a container are not in the URL, which an engine may log
   scriptedEngine.server.on('request', ({ url }) => urls.push(url))
   await t.rejects(engine.create('web', { Image: 'app', Env: ['PASSWORD=example'] }))
   t.same(urls, ['/v1.41/containers/create?name=web'])
-})
-
-t.test('a slow start does not delay the list of containers', async (t) => {
-  const { scriptedEngine, engine } = await startEngine(t)
-  scriptedEngine.delayed.add(ids[0])
-  const starting = engine.start(ids[0])
-  await scriptedEngine.untilDelayed()
-  t.match(await engine.list('label', 'x'), [
-    { name: 'web', state: 'created' },
-    { state: 'running' },
-  ])
-  scriptedEngine.delayed.clear()
-  scriptedEngine.release()
-  await starting
-  t.match(await engine.list('label', 'x'), [{ state: 'running' }, { state: 'running' }])
 })
 
 t.test('an engine may be upgraded, and later downgraded, while its agent runs', async (t) => {
