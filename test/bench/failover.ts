@@ -8,6 +8,7 @@
  */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import { deadlines } from '../../src/core/liveness/deadlines.ts'
 import { sleep } from '../../src/ports/clock.ts'
 import { cutPowerAndWait, canMove } from '../../src/tools/rack/demo/failover.ts'
 import {
@@ -127,7 +128,9 @@ export function benchFailoverAgainst(
       ]
       const dockerOnlySeconds: number[] = []
       for (let cut = 0; cut <= cuts; cut += 1) {
-        for (const { name, expected, firstCreated, lastStarted } of builds) {
+        // Each build goes first in half of the cuts of each role.
+        const inTurn = cut % 4 < 2 ? builds : builds.toReversed()
+        for (const { name, expected, firstCreated, lastStarted } of inTurn) {
           const { victim, role, requestedMs, lastMs } = await cutOnce(expected, cut)
           const [first, last] = [requestedMs / 1000, lastMs / 1000]
           progress(
@@ -251,7 +254,8 @@ async function cutOnce(expected: ExpectedUnits, cut: number): Promise<CutOutcome
   const [observer = ''] = others
   const leader = role === 'leader' ? victim : observer
   await makeLeader(rack, leader, observer)
-  await sleep(rack.clock, settleMs)
+  // With a fixed pause, the cuts could always come at the same moment between two heartbeats.
+  await sleep(rack.clock, settleMs + ((cut % 5) / 5) * deadlines(names.length).agentHeartbeatMs)
   await makeLeader(rack, leader, observer)
 
   const containers = (await containersOn(rack, [victim])).filter(isRunning)
