@@ -2,7 +2,9 @@
 import type { AlertRecord } from '../records/alert-schemas.ts'
 import type { JobStatusRecord } from '../records/job-schemas.ts'
 import type { ScheduleStatusRecord } from '../records/schedule-schemas.ts'
-import type { CrashRecord, MachineRecord, UnitStateRecord, UserRecord } from '../records/schemas.ts'
+import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { UserRecord } from '../records/trust-schemas.ts'
+import type { CrashRecord, UnitStateRecord } from '../records/unit-schemas.ts'
 
 export interface JobFacts extends JobStatusRecord {
   /** The schedule that has created the job. */

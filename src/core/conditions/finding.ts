@@ -1,5 +1,5 @@
 /** The type of a finding, and the thresholds that turn a measured level into a finding. */
-import type { ConditionType } from '../records/schemas.ts'
+import type { ConditionType } from '../records/machine-schemas.ts'
 
 /** A condition of a machine that differs from its healthy status. */
 export interface Finding {

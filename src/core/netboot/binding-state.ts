@@ -16,7 +16,7 @@
  *
  * Admitted machines and reservations keep their addresses for ever.
  */
-import type { BindingRecord } from '../records/schemas.ts'
+import type { BindingRecord } from '../records/boot-schemas.ts'
 
 export type BindingState =
   | 'current'

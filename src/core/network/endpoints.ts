@@ -3,7 +3,8 @@
  * unit's file, so a machine cannot attract the traffic of units that are not placed on it.
  */
 import { type OverlaySettings, portKey, type ServicePort } from '../../base/network/overlay.ts'
-import type { MachineRecord, UnitStateRecord } from '../records/schemas.ts'
+import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { UnitStateRecord } from '../records/unit-schemas.ts'
 import type { EndpointRecord } from '../records/service-schemas.ts'
 import { isContainerAddress, overlayAddressOf } from './subnets.ts'
 

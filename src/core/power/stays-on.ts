@@ -1,7 +1,7 @@
 /** The reasons for which a machine is not switched off. Each text follows "MACHINE stays on: ". */
 import { isIn, parseIpv4, parseSubnet } from '../../base/network/ipv4.ts'
 import { machineArgument } from '../../base/machines/argument.ts'
-import type { MachineRecord } from '../records/schemas.ts'
+import type { MachineRecord } from '../records/machine-schemas.ts'
 import type { UpgradeRecord } from '../records/upgrade-schemas.ts'
 import { bootAddressesOf } from './wake-senders.ts'
 

@@ -3,7 +3,7 @@
  */
 import type { Generation, UnitName } from '../../base/ids.ts'
 import type { OrderScope, StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
-import type { UnitStateRecord } from '../records/schemas.ts'
+import type { UnitStateRecord } from '../records/unit-schemas.ts'
 import type { PermitRecord } from '../records/service-schemas.ts'
 
 export type RestartPolicy =

@@ -1,4 +1,4 @@
-/** The schema of the files and directories of etcd's v2 API. The rules of `schemas.ts` apply. */
+/** The schema of the files and directories of etcd's v2 API. Fields may be added, but their meaning never changes. */
 import * as Type from 'typebox'
 import { count, timeMs, version } from './fields.ts'
 

@@ -13,7 +13,43 @@ import { etcdV2NodeSchema } from './etcd-v2-schemas.ts'
 import * as jobSchemas from './job-schemas.ts'
 import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
 import { scheduleSchema, scheduleStatusSchema } from './schedule-schemas.ts'
-import * as schemas from './schemas.ts'
+import {
+  bindingSchema,
+  bootFilesSchema,
+  cloudConfigSchema,
+  profileChangeSchema,
+  profileSchema,
+  subnetSchema,
+  systemImageSchema,
+} from './boot-schemas.ts'
+import {
+  clusterSettingsSchema,
+  memberSchema,
+  quotaAlarmSchema,
+  quotaLimitSchema,
+  votingSchema,
+} from './cluster-schemas.ts'
+import { type EventRecord, eventSchema } from './event-schemas.ts'
+import { labelsSchema, machineSchema } from './machine-schemas.ts'
+import {
+  admissionSchema,
+  caCertificateSchema,
+  nonceSchema,
+  registrySchema,
+  sealedSchema,
+  secretSchema,
+  tokenSchema,
+  userSchema,
+} from './trust-schemas.ts'
+import {
+  type PlacementRecord,
+  crashSchema,
+  leavingSchema,
+  placementSchema,
+  unitSchema,
+  unitStateSchema,
+  volumeSchema,
+} from './unit-schemas.ts'
 import {
   descriptionSchema,
   endpointSchema,
@@ -29,18 +65,15 @@ const defineRecords = <S extends Parameters<typeof recordKind>[1], Parts extends
   schema: S,
 ) => recordKind<S, Parts>(`${systemPrefix}${name}/`, schema)
 
-export const machines = defineRecords<typeof schemas.machineSchema, [machineId: string]>(
+export const machines = defineRecords<typeof machineSchema, [machineId: string]>(
   'machines',
-  schemas.machineSchema,
+  machineSchema,
 )
-export const labels = defineRecords<typeof schemas.labelsSchema, [machineId: string]>(
+export const labels = defineRecords<typeof labelsSchema, [machineId: string]>(
   'labels',
-  schemas.labelsSchema,
+  labelsSchema,
 )
-export const units = defineRecords<typeof schemas.unitSchema, [name: string]>(
-  'units',
-  schemas.unitSchema,
-)
+export const units = defineRecords<typeof unitSchema, [name: string]>('units', unitSchema)
 export const projects = defineRecords<typeof projectSchema, [name: string]>(
   'projects',
   projectSchema,
@@ -81,22 +114,22 @@ export const scheduleStatuses = defineRecords<typeof scheduleStatusSchema, [sche
   'schedule-status',
   scheduleStatusSchema,
 )
-export const placements = defineRecords<
-  typeof schemas.placementSchema,
-  [machineId: string, unit: string]
->('placements', schemas.placementSchema)
-export const leavingUnits = defineRecords<
-  typeof schemas.leavingSchema,
-  [machineId: string, unit: string]
->('leaving', schemas.leavingSchema)
-export const volumes = defineRecords<
-  typeof schemas.volumeSchema,
-  [name: string, machineId: string]
->('volumes', schemas.volumeSchema)
-export const states = defineRecords<
-  typeof schemas.unitStateSchema,
-  [machineId: string, unit: string]
->('states', schemas.unitStateSchema)
+export const placements = defineRecords<typeof placementSchema, [machineId: string, unit: string]>(
+  'placements',
+  placementSchema,
+)
+export const leavingUnits = defineRecords<typeof leavingSchema, [machineId: string, unit: string]>(
+  'leaving',
+  leavingSchema,
+)
+export const volumes = defineRecords<typeof volumeSchema, [name: string, machineId: string]>(
+  'volumes',
+  volumeSchema,
+)
+export const states = defineRecords<typeof unitStateSchema, [machineId: string, unit: string]>(
+  'states',
+  unitStateSchema,
+)
 export const overlaySubnets = defineRecords<typeof overlaySubnetSchema, [machineId: string]>(
   'overlay-subnets',
   overlaySubnetSchema,
@@ -113,39 +146,33 @@ export const permits = defineRecords<typeof permitSchema, [machineId: string, un
   'permits',
   permitSchema,
 )
-export const crashes = defineRecords<typeof schemas.crashSchema, [unit: string]>(
-  'crashes',
-  schemas.crashSchema,
+export const crashes = defineRecords<typeof crashSchema, [unit: string]>('crashes', crashSchema)
+export const bindingsByMachine = defineRecords<typeof bindingSchema, [mac: string, subnet: string]>(
+  'bindings/by-machine',
+  bindingSchema,
 )
-export const bindingsByMachine = defineRecords<
-  typeof schemas.bindingSchema,
-  [mac: string, subnet: string]
->('bindings/by-machine', schemas.bindingSchema)
-export const bindingsByAddress = defineRecords<typeof schemas.bindingSchema, [address: string]>(
+export const bindingsByAddress = defineRecords<typeof bindingSchema, [address: string]>(
   'bindings/by-address',
-  schemas.bindingSchema,
+  bindingSchema,
 )
 /** Converts a subnet such as `10.77.0.0/24` to a key part, which must not contain a slash. */
 export const subnetKeyPart = (subnet: string): string => subnet.replace('/', '-')
-export const subnets = defineRecords<typeof schemas.subnetSchema, [subnet: string]>(
-  'subnets',
-  schemas.subnetSchema,
-)
-export const profiles = defineRecords<typeof schemas.profileSchema, [name: string]>(
+export const subnets = defineRecords<typeof subnetSchema, [subnet: string]>('subnets', subnetSchema)
+export const profiles = defineRecords<typeof profileSchema, [name: string]>(
   'profiles',
-  schemas.profileSchema,
+  profileSchema,
 )
-export const profileChanges = defineRecords<typeof schemas.profileChangeSchema, [name: 'last']>(
+export const profileChanges = defineRecords<typeof profileChangeSchema, [name: 'last']>(
   'profile-changes',
-  schemas.profileChangeSchema,
+  profileChangeSchema,
 )
-export const systemImages = defineRecords<typeof schemas.systemImageSchema, [name: string]>(
+export const systemImages = defineRecords<typeof systemImageSchema, [name: string]>(
   'images',
-  schemas.systemImageSchema,
+  systemImageSchema,
 )
-export const bootFiles = defineRecords<typeof schemas.bootFilesSchema, [machineId: string]>(
+export const bootFiles = defineRecords<typeof bootFilesSchema, [machineId: string]>(
   'boot-files',
-  schemas.bootFilesSchema,
+  bootFilesSchema,
 )
 export const upgrades = defineRecords<typeof upgradeSchema, [name: 'current']>(
   'upgrade',
@@ -155,58 +182,49 @@ export const upgradedMachines = defineRecords<typeof upgradedSchema, [machineId:
   'upgraded',
   upgradedSchema,
 )
-export const admissions = defineRecords<typeof schemas.admissionSchema, [machineId: string]>(
+export const admissions = defineRecords<typeof admissionSchema, [machineId: string]>(
   'admissions',
-  schemas.admissionSchema,
+  admissionSchema,
 )
-export const tokens = defineRecords<typeof schemas.tokenSchema, [id: string]>(
-  'tokens',
-  schemas.tokenSchema,
-)
-export const users = defineRecords<typeof schemas.userSchema, [name: string]>(
-  'users',
-  schemas.userSchema,
-)
-export const nonces = defineRecords<typeof schemas.nonceSchema, [hash: string]>(
-  'nonces',
-  schemas.nonceSchema,
-)
-export const members = defineRecords<typeof schemas.memberSchema, [memberId: string]>(
+export const tokens = defineRecords<typeof tokenSchema, [id: string]>('tokens', tokenSchema)
+export const users = defineRecords<typeof userSchema, [name: string]>('users', userSchema)
+export const nonces = defineRecords<typeof nonceSchema, [hash: string]>('nonces', nonceSchema)
+export const members = defineRecords<typeof memberSchema, [memberId: string]>(
   'members',
-  schemas.memberSchema,
+  memberSchema,
 )
-export const votingPreferences = defineRecords<typeof schemas.votingSchema, [machineId: string]>(
+export const votingPreferences = defineRecords<typeof votingSchema, [machineId: string]>(
   'voting',
-  schemas.votingSchema,
+  votingSchema,
 )
-export const caCertificate = defineRecords<typeof schemas.caCertificateSchema, [name: 'authority']>(
+export const caCertificate = defineRecords<typeof caCertificateSchema, [name: 'authority']>(
   'trust',
-  schemas.caCertificateSchema,
+  caCertificateSchema,
 )
 /** The range that contains only the record of the CA. Other records have the same prefix. */
 export const caRange = {
   key: caCertificate.key('authority'),
   rangeEnd: `${caCertificate.key('authority')}\0`,
 }
-export const sealedKeys = defineRecords<
-  typeof schemas.sealedSchema,
-  [name: string, machineId: string]
->('trust/sealed', schemas.sealedSchema)
-export const registries = defineRecords<typeof schemas.registrySchema, [registry: string]>(
+export const sealedKeys = defineRecords<typeof sealedSchema, [name: string, machineId: string]>(
+  'trust/sealed',
+  sealedSchema,
+)
+export const registries = defineRecords<typeof registrySchema, [registry: string]>(
   'trust/registries',
-  schemas.registrySchema,
+  registrySchema,
 )
-export const secrets = defineRecords<typeof schemas.secretSchema, [name: string]>(
+export const secrets = defineRecords<typeof secretSchema, [name: string]>(
   'trust/secrets',
-  schemas.secretSchema,
+  secretSchema,
 )
-export const cloudConfigs = defineRecords<typeof schemas.cloudConfigSchema, [profile: string]>(
+export const cloudConfigs = defineRecords<typeof cloudConfigSchema, [profile: string]>(
   'trust/cloud-configs',
-  schemas.cloudConfigSchema,
+  cloudConfigSchema,
 )
-export const events = defineRecords<typeof schemas.eventSchema, [timeAndRandom: string]>(
+export const events = defineRecords<typeof eventSchema, [timeAndRandom: string]>(
   'events',
-  schemas.eventSchema,
+  eventSchema,
 )
 export const alerts = defineRecords<typeof alertSchema, [rule: string, subject: string]>(
   'alerts',
@@ -228,17 +246,17 @@ export const deliveries = defineRecords<typeof deliverySchema, [receiver: string
   'deliveries',
   deliverySchema,
 )
-export const clusterSettings = defineRecords<
-  typeof schemas.clusterSettingsSchema,
-  [name: 'cluster']
->('settings', schemas.clusterSettingsSchema)
-export const quotaLimit = defineRecords<typeof schemas.quotaLimitSchema, [name: 'limit']>(
-  'quota',
-  schemas.quotaLimitSchema,
+export const clusterSettings = defineRecords<typeof clusterSettingsSchema, [name: 'cluster']>(
+  'settings',
+  clusterSettingsSchema,
 )
-export const quotaAlarm = defineRecords<typeof schemas.quotaAlarmSchema, [name: 'alarm']>(
+export const quotaLimit = defineRecords<typeof quotaLimitSchema, [name: 'limit']>(
   'quota',
-  schemas.quotaAlarmSchema,
+  quotaLimitSchema,
+)
+export const quotaAlarm = defineRecords<typeof quotaAlarmSchema, [name: 'alarm']>(
+  'quota',
+  quotaAlarmSchema,
 )
 
 /** The tree of etcd's v2 API. `etcd-v2-keys.ts` builds the keys below this prefix. */
@@ -253,13 +271,13 @@ export const isUserData = (key: string): boolean =>
   !key.startsWith(systemPrefix) || key.startsWith(etcdV2Nodes.prefix)
 
 /** A placement's generation is the revision that created its key (see `placementSchema`). */
-export const generationOf = (placement: Stored<schemas.PlacementRecord>): Generation =>
+export const generationOf = (placement: Stored<PlacementRecord>): Generation =>
   generation(placement.createRevision)
 
 const refusalSuffix = '-refused'
 const routineSuffix = '-routine'
 
-type EventClass = Pick<schemas.EventRecord, 'kind' | 'severity'>
+type EventClass = Pick<EventRecord, 'kind' | 'severity'>
 
 /**
  * The key of an event. Keys sort by time. 48 random bits distinguish two events of the same millisecond. A suffix

@@ -1,4 +1,4 @@
-/** The schemas of the records of upgrades. The rules of `schemas.ts` apply. */
+/** The schemas of the records of upgrades. Fields may be added, but their meaning never changes. */
 import * as Type from 'typebox'
 import { count, digest, hexId, text, timeMs, version } from './fields.ts'
 

@@ -11,7 +11,8 @@ import { sameJson } from '../../base/encoding/same-json.ts'
 import * as keyspace from './keyspace.ts'
 import { powerAfterRegistration } from './power-schemas.ts'
 import type { RecordKind, Stored } from './record.ts'
-import { type EventRecord, type MachineRecord, withOverrides } from './schemas.ts'
+import type { EventRecord } from './event-schemas.ts'
+import { type MachineRecord, withOverrides } from './machine-schemas.ts'
 import type { Command, Compare, KeyValue, Operation, RangeOutcome } from '../store/types.ts'
 
 /** The current records of the store. */

@@ -4,7 +4,7 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import type { StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
-import type { UnitStateRecord } from '../records/schemas.ts'
+import type { UnitStateRecord } from '../records/unit-schemas.ts'
 import type { PermitRecord } from '../records/service-schemas.ts'
 
 /** A unit whose desired state is `launched`. */

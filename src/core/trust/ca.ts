@@ -1,6 +1,7 @@
 /** The certificates of the cluster's CA, and the rules for its rotation. */
 import { previousCasMax } from '../../base/previous-cas.ts'
-import type { CaCertificateRecord, MachineRecord } from '../records/schemas.ts'
+import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { CaCertificateRecord } from '../records/trust-schemas.ts'
 
 /** One PEM file with several certificates. */
 export const joinPem = (certificates: readonly string[]): string =>

@@ -11,7 +11,7 @@
  */
 import { JangadaError } from '../../base/errors.ts'
 import { type ImageManifest, isImageName, rootImageOf } from '../../base/machines/image-manifest.ts'
-import type { MachineRecord } from '../records/schemas.ts'
+import type { MachineRecord } from '../records/machine-schemas.ts'
 import type { Release, UpgradeRecord } from '../records/upgrade-schemas.ts'
 
 const versionKinds = ['current', 'next', 'previous'] as const

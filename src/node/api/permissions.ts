@@ -6,7 +6,8 @@ import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { SenderPermissions } from '../../core/records/autoscale-schemas.ts'
 import type { JobRecord } from '../../core/records/job-schemas.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
-import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { UnitRecord } from '../../core/records/unit-schemas.ts'
 import {
   coversMachine,
   coversName,

@@ -5,7 +5,11 @@
 import * as Type from 'typebox'
 import { authorKinds } from '../../base/author.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
-import * as records from '../../core/records/schemas.ts'
+import { clusterSettingsSchema } from '../../core/records/cluster-schemas.ts'
+import { eventSchema } from '../../core/records/event-schemas.ts'
+import { diskSchema as diskRecordSchema } from '../../core/records/machine-schemas.ts'
+import { tokenSchema, userSchema } from '../../core/records/trust-schemas.ts'
+import { unitStateSchema } from '../../core/records/unit-schemas.ts'
 import { boolean, component, fieldsOf, flag, integer, list, map } from './fields.ts'
 import { number, oneOf, string, strings, time } from './fields.ts'
 import { described, nullable, type Shape } from './responses.ts'
@@ -106,7 +110,7 @@ export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields
   machine: nullable(string('The id of the machine; null while the unit is not placed.')),
   machineName: nullable(machineNameField),
   machineAddress: nullable(addressField),
-  ...fieldsOf(records.unitStateSchema, { active: 'The active state, as in systemd.' }),
+  ...fieldsOf(unitStateSchema, { active: 'The active state, as in systemd.' }),
   sub: string(
     "systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, " +
       '`crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost.',
@@ -115,7 +119,7 @@ export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields
   job: jobField,
   hash: hashField,
   restarts: integer('How often the machine has restarted the unit.'),
-  ...fieldsOf(records.unitStateSchema, {
+  ...fieldsOf(unitStateSchema, {
     health: "The result of the container's health check; absent without a health check.",
     outOfMemory: 'The unit ran out of memory in its last finished run.',
   }),
@@ -147,7 +151,7 @@ export type UnitRow = Shape<typeof unitRowSchema>
 export const publicEventSchema = component('PublicEvent', 'An event of the cluster.', {
   atMs: time('When it happened.'),
   kind: string('For example `machine.lost`.'),
-  ...fieldsOf(records.eventSchema, { severity: 'An alarm needs an operator.' }),
+  ...fieldsOf(eventSchema, { severity: 'An alarm needs an operator.' }),
   message: string('A sentence for people: what happened, and why.'),
   code: string('An error code; may be empty.'),
   machine: string('The id of the machine that the event concerns; may be empty.'),
@@ -282,7 +286,7 @@ export type Amounts = Shape<typeof amountsSchema>
 const diskSchema = component(
   'Disk',
   'A disk of a machine that booted over the network.',
-  fieldsOf(records.diskSchema, {
+  fieldsOf(diskRecordSchema, {
     name: "The kernel's name, such as `sda`.",
     bytes: 'The size of the disk.',
     status: '`labelled`: the disk holds data of Jangada that this machine does not use.',
@@ -659,7 +663,7 @@ export const caRotatedSchema = component('CaRotated', 'The CA after a request to
 export type CaRotated = Shape<typeof caRotatedSchema>
 
 /** The permissions that a token or a user has in addition to the scope. */
-export const permissionsFields = fieldsOf(records.userSchema, {
+export const permissionsFields = fieldsOf(userSchema, {
   privileged: 'With the scope `deploy`: units with privileged settings may be submitted.',
   hostUnits: 'With the scope `deploy`: host units may be submitted.',
   units: 'Patterns of unit names. If set, access is limited to matching units.',
@@ -672,7 +676,7 @@ const lifetimeFields = {
 }
 
 const tokenRowSchema = component('TokenRow', 'A token, without its secret.', {
-  ...fieldsOf(records.tokenSchema, {
+  ...fieldsOf(tokenSchema, {
     id: 'The id of the token: 16 hex digits.',
     scope: '`machine`: a join token.',
     roleCeiling: 'For a join token: the highest role of the machines that join with it.',
@@ -698,7 +702,7 @@ export const tokenCreatedSchema = component('TokenCreated', 'A new token.', {
 export type TokenCreated = Shape<typeof tokenCreatedSchema>
 
 const userRowSchema = component('UserRow', 'A person or program with a certificate.', {
-  ...fieldsOf(records.userSchema, { name: 'The name of the user.', scope: 'The scope.' }),
+  ...fieldsOf(userSchema, { name: 'The name of the user.', scope: 'The scope.' }),
   ...permissionsFields,
   ...lifetimeFields,
 })
@@ -741,7 +745,7 @@ export const versionResponseSchema = component('VersionResponse', 'The release o
   cluster: statusHeadSchema.properties.cluster,
   settings: nullable(
     Type.Object(
-      fieldsOf(records.clusterSettingsSchema, {
+      fieldsOf(clusterSettingsSchema, {
         admission: 'How machines that boot over the network are admitted.',
         status: 'The part of `/status` that is shown without a credential.',
         voters: 'The desired number of voters.',

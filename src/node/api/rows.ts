@@ -7,20 +7,19 @@ import { type Capacity, noNeeds } from '../../base/units/resources.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
 import type { Stored } from '../../core/records/record.ts'
-import { peerAddressOf } from '../../core/records/schemas.ts'
+import { peerAddressOf } from '../../core/records/cluster-schemas.ts'
+import type { MemberRecord } from '../../core/records/cluster-schemas.ts'
+import type { EventRecord } from '../../core/records/event-schemas.ts'
+import type { ConditionRecord, MachineRecord } from '../../core/records/machine-schemas.ts'
 import type {
-  ConditionRecord,
   CrashRecord,
   DesiredState,
-  EventRecord,
-  MachineRecord,
-  MemberRecord,
   PlacementRecord,
   FinalStateRecord,
   UnitRecord,
   UnitStateRecord,
   VolumeRecord,
-} from '../../core/records/schemas.ts'
+} from '../../core/records/unit-schemas.ts'
 import type { EncryptionRecord } from '../../core/records/service-schemas.ts'
 import { capacityOf } from '../../core/units/capacity.ts'
 import { parseUnitName } from '../../core/units/names.ts'

@@ -6,16 +6,18 @@ import * as keyspace from '../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'
 import type {
   ClusterSettingsRecord,
+  MemberRecord,
+  QuotaAlarmRecord,
+} from '../../core/records/cluster-schemas.ts'
+import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type {
   CrashRecord,
   LeavingRecord,
-  MachineRecord,
-  MemberRecord,
   PlacementRecord,
-  QuotaAlarmRecord,
   UnitRecord,
   UnitStateRecord,
   VolumeRecord,
-} from '../../core/records/schemas.ts'
+} from '../../core/records/unit-schemas.ts'
 import type { OverlaySubnetRecord } from '../../core/records/service-schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'

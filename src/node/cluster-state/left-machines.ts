@@ -11,7 +11,9 @@ import {
   votingPreferences,
 } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { AdmissionRecord, MachineRecord, PlacementRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { AdmissionRecord } from '../../core/records/trust-schemas.ts'
+import type { PlacementRecord } from '../../core/records/unit-schemas.ts'
 import { confirmOffCommand } from '../../base/machines/argument.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { type EventWriter, putEvent } from './events.ts'

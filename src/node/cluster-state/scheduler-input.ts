@@ -18,14 +18,14 @@ import type {
   SchedulerVolume,
   Snapshot,
 } from '../../core/placement/types.ts'
+import type { MachineRecord } from '../../core/records/machine-schemas.ts'
 import type {
   CrashRecord,
   LeavingRecord,
-  MachineRecord,
   PlacementRecord,
   UnitRecord,
   VolumeRecord,
-} from '../../core/records/schemas.ts'
+} from '../../core/records/unit-schemas.ts'
 import { splitKey, placementKeyOf } from './placement-keys.ts'
 import {
   type DrainDeadline,

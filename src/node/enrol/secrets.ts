@@ -9,11 +9,11 @@ import { previousCasMax } from '../../base/previous-cas.ts'
 import { machineId as toMachineId, type MachineId } from '../../base/ids.ts'
 import { admissions, caCertificate, sealedKeys } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import {
-  type AdmissionRecord,
-  type CaCertificateRecord,
-  type SealedRecord,
-} from '../../core/records/schemas.ts'
+import type {
+  AdmissionRecord,
+  CaCertificateRecord,
+  SealedRecord,
+} from '../../core/records/trust-schemas.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { issuerChain } from '../../core/trust/ca.ts'
 import type { Crypto, KeyPair } from '../../ports/crypto.ts'

@@ -7,7 +7,7 @@ import { dependsOnVolumes, nextShutdownStep } from '../../core/power/next-step.t
 import { whyNotWakeable, whyStaysOn } from '../../core/power/stays-on.ts'
 import { machines, placements, units } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
-import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord } from '../../core/records/machine-schemas.ts'
 import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'

@@ -7,7 +7,8 @@ import { nextWakeStep } from '../../core/power/next-step.ts'
 import { WakeBackoff } from '../../core/power/wake-backoff.ts'
 import { admissions, machines } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/power-schemas.ts'
-import type { ClusterSettingsRecord, MachineRecord } from '../../core/records/schemas.ts'
+import type { ClusterSettingsRecord } from '../../core/records/cluster-schemas.ts'
+import type { MachineRecord } from '../../core/records/machine-schemas.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import {
   readClusterWithFiles,

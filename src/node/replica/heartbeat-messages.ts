@@ -1,11 +1,8 @@
 /** The messages that carry heartbeats between agents, voters and the leader, with their schemas. */
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
-import {
-  conditionsMax,
-  reportedConditionSchema,
-  unitStateSchema,
-} from '../../core/records/schemas.ts'
+import { conditionsMax, reportedConditionSchema } from '../../core/records/machine-schemas.ts'
+import { unitStateSchema } from '../../core/records/unit-schemas.ts'
 import { trackedMachinesMax, type HeartbeatStatus } from '../../core/liveness/heartbeat-table.ts'
 import type { BootIdentity } from '../../core/liveness/boot-identities.ts'
 import { checker } from './wire-schemas.ts'

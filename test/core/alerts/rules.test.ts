@@ -11,11 +11,9 @@ import { diskFillingUp, machineLost } from '../../../src/core/alerts/machine-rul
 import type { ClusterFacts, JobFacts, Problem, AlertRule } from '../../../src/core/alerts/rule.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
 import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
-import type {
-  MachineRecord,
-  UnitStateRecord,
-  UserRecord,
-} from '../../../src/core/records/schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { UserRecord } from '../../../src/core/records/trust-schemas.ts'
+import type { UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
 
 const dayMs = 86_400_000
 const wallMs = 1000 * dayMs

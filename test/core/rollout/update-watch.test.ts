@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { UnitStateRecord } from '../../../src/core/records/schemas.ts'
+import type { UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
 import { UpdateWatch } from '../../../src/core/rollout/update-watch.ts'
 
 const unit = (name: string, more: Partial<UnitStateRecord> = {}) => ({

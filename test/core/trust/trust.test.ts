@@ -1,11 +1,11 @@
 import t from 'tap'
 import { clusterId, machineId } from '../../../src/base/ids.ts'
+import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
 import type {
   AdmissionRecord,
-  MachineRecord,
   NonceRecord,
   TokenRecord,
-} from '../../../src/core/records/schemas.ts'
+} from '../../../src/core/records/trust-schemas.ts'
 import {
   admissionsByMac,
   approve,

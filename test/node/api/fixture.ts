@@ -9,11 +9,8 @@ import { machineId, type MachineId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
-import type {
-  MachineRecord,
-  PlacementRecord,
-  UnitStateRecord,
-} from '../../../src/core/records/schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { PlacementRecord, UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
 import { type Api, createApi } from '../../../src/node/api/api.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import type { ApiClient, ApiListener } from '../../../src/node/api/route.ts'

@@ -2,11 +2,8 @@ import t from 'tap'
 import { machineId, unitName } from '../../../src/base/ids.ts'
 import type { Decision } from '../../../src/core/placement/decisions.ts'
 import { violationsOf } from '../../../src/core/placement/verify.ts'
-import type {
-  MachineRecord,
-  PlacementRecord,
-  UnitRecord,
-} from '../../../src/core/records/schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { PlacementRecord, UnitRecord } from '../../../src/core/records/unit-schemas.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import {

@@ -6,7 +6,7 @@
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { deadlines } from '../../../core/liveness/deadlines.ts'
-import type { ReportedCondition } from '../../../core/records/schemas.ts'
+import type { ReportedCondition } from '../../../core/records/machine-schemas.ts'
 import { sleep, type Clock } from '../../../ports/clock.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'

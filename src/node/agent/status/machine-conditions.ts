@@ -42,7 +42,8 @@ import {
   testWriteEveryMs,
 } from '../../../core/conditions/readonly-filesystem.ts'
 import { bytesPercent, inodesPercent } from '../../../core/image-gc/choose-images.ts'
-import { healthyStatus, textMax, type ReportedCondition } from '../../../core/records/schemas.ts'
+import { textMax } from '../../../core/records/fields.ts'
+import { healthyStatus, type ReportedCondition } from '../../../core/records/machine-schemas.ts'
 import { type Clock, sleep, type Timer } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'

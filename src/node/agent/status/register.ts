@@ -4,11 +4,8 @@ import type { MachineId } from '../../../base/ids.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { admissions, labels, machines } from '../../../core/records/keyspace.ts'
 import { powerAfterRegistration } from '../../../core/records/power-schemas.ts'
-import {
-  type AdmissionRecord,
-  type MachineRecord,
-  withOverrides,
-} from '../../../core/records/schemas.ts'
+import { type MachineRecord, withOverrides } from '../../../core/records/machine-schemas.ts'
+import type { AdmissionRecord } from '../../../core/records/trust-schemas.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import type { Entropy } from '../../../ports/entropy.ts'

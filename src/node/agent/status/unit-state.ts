@@ -1,7 +1,8 @@
 /** Builds the state that a machine reports for one unit. */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../../core/reconcile/types.ts'
-import { textMax, type UnitStateRecord } from '../../../core/records/schemas.ts'
+import { textMax } from '../../../core/records/fields.ts'
+import type { UnitStateRecord } from '../../../core/records/unit-schemas.ts'
 import { containerAddressesMax } from '../../../core/records/service-schemas.ts'
 
 export interface StateContext {

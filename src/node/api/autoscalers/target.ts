@@ -13,7 +13,7 @@ import {
   type ServiceRecord,
 } from '../../../core/records/project-schemas.ts'
 import { prefixEnd, type Stored } from '../../../core/records/record.ts'
-import type { UnitRecord } from '../../../core/records/schemas.ts'
+import type { UnitRecord } from '../../../core/records/unit-schemas.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'

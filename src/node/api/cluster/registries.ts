@@ -1,7 +1,7 @@
 /** The credentials of container registries: stores them, lists them without passwords, removes them. */
 import { isRegistryName, registryName, registryOfImage } from '../../../base/units/registry-name.ts'
 import { registries } from '../../../core/records/keyspace.ts'
-import type { RegistryRecord } from '../../../core/records/schemas.ts'
+import type { RegistryRecord } from '../../../core/records/trust-schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { deleteRegistry, registryLoginSchema, saveRegistry } from '../../enrol/registries.ts'
 import { type RegistryRow, registryRowSchema } from '../response-schemas.ts'

@@ -14,7 +14,7 @@ import {
   upgradedMachines,
   upgrades,
 } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/schemas.ts'
+import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
 import type { Release, UpgradeRecord } from '../../../core/records/upgrade-schemas.ts'
 import {
   isUpgradableName,

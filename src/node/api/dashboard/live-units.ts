@@ -8,8 +8,12 @@ import {
 } from '../../../base/concurrency/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../../core/records/record.ts'
-import type { CrashRecord, LeavingRecord, PlacementRecord } from '../../../core/records/schemas.ts'
-import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas.ts'
+import type {
+  CrashRecord,
+  LeavingRecord,
+  PlacementRecord,
+} from '../../../core/records/unit-schemas.ts'
+import type { UnitRecord, UnitStateRecord } from '../../../core/records/unit-schemas.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import { forgetUnitFile, unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitRow } from '../response-schemas.ts'

@@ -12,7 +12,7 @@ import {
 import { machines } from '../../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../../core/records/power-schemas.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { MachineRecord } from '../../../core/records/schemas.ts'
+import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'

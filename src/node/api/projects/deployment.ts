@@ -23,7 +23,8 @@ import {
   type ServiceRecord,
 } from '../../../core/records/project-schemas.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { SecretRecord, UnitRecord } from '../../../core/records/schemas.ts'
+import type { SecretRecord } from '../../../core/records/trust-schemas.ts'
+import type { UnitRecord } from '../../../core/records/unit-schemas.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
 import { faultOfTransaction } from '../../../core/store/check.ts'
 import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'

@@ -4,7 +4,7 @@ import type { SenderPermissions } from '../../../core/records/autoscale-schemas.
 import { binaryFeatureLevel } from '../../../core/records/features.ts'
 import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { DesiredState, UnitRecord } from '../../../core/records/schemas.ts'
+import type { DesiredState, UnitRecord } from '../../../core/records/unit-schemas.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { secretUseRefusal, limitedTokenSecretRefusal } from '../../../core/trust/secret-access.ts'
 import { parseUnitName } from '../../../core/units/names.ts'

@@ -16,7 +16,7 @@ import {
   type MachineRecord,
   type ReportedCondition,
   healthyStatus,
-} from '../../../core/records/schemas.ts'
+} from '../../../core/records/machine-schemas.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'

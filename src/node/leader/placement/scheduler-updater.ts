@@ -4,12 +4,12 @@
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import type { Stored } from '../../../core/records/record.ts'
+import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
 import type {
   CrashRecord,
-  MachineRecord,
   PlacementRecord,
   UnitRecord,
-} from '../../../core/records/schemas.ts'
+} from '../../../core/records/unit-schemas.ts'
 import { backoffLeftMs } from '../../../core/placement/constraints/crash-loop.ts'
 import { Scheduler } from '../../../core/placement/scheduler.ts'
 import type { Decision } from '../../../core/placement/decisions.ts'

@@ -9,7 +9,8 @@ import { acceptEncryption } from '../../../core/network/encryption.ts'
 import { endpointsOf, portOwners } from '../../../core/network/endpoints.ts'
 import { assignSubnets } from '../../../core/network/subnets.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
-import type { MachineRecord, PlacementRecord, UnitRecord } from '../../../core/records/schemas.ts'
+import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { PlacementRecord, UnitRecord } from '../../../core/records/unit-schemas.ts'
 import type {
   DescriptionRecord,
   EndpointRecord,

@@ -10,7 +10,7 @@ import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
 import { bootDrivesOf } from '../../../core/disks/boot-drives.ts'
 import { bootFiles, machines, placements, upgrades } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { MachineRecord } from '../../../core/records/schemas.ts'
+import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
 import {
   awaitedUnitsMax,
   type ImageTurn,

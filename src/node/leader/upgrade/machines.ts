@@ -8,7 +8,8 @@ import {
   units,
   volumes,
 } from '../../../core/records/keyspace.ts'
-import type { MachineRecord, MemberRecord } from '../../../core/records/schemas.ts'
+import type { MemberRecord } from '../../../core/records/cluster-schemas.ts'
+import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
 import type {
   Release,
   UpgradedRecord,

@@ -17,12 +17,12 @@ import {
 } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type {
-  AdmissionRecord,
   ClusterSettingsRecord,
-  MachineRecord,
   MemberRecord,
   VotingRecord,
-} from '../../../core/records/schemas.ts'
+} from '../../../core/records/cluster-schemas.ts'
+import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { AdmissionRecord } from '../../../core/records/trust-schemas.ts'
 import { holdsFeatureLevelForRollback } from '../../../core/upgrade/requests.ts'
 import { decideVoters } from '../../../core/voters/decide.ts'
 import { failureDomain } from '../../../core/voters/domain.ts'

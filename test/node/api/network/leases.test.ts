@@ -1,6 +1,7 @@
 import t from 'tap'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
-import type { AdmissionRecord, BindingRecord } from '../../../../src/core/records/schemas.ts'
+import type { BindingRecord } from '../../../../src/core/records/boot-schemas.ts'
+import type { AdmissionRecord } from '../../../../src/core/records/trust-schemas.ts'
 import { makeNode, type Node } from '../fixture.ts'
 
 const subnet = '10.77.0.0/24'

@@ -1,0 +1,205 @@
+/** The records of admissions, tokens, users, the CA and secrets. */
+import * as Type from 'typebox'
+import { previousCasMax } from '../../base/previous-cas.ts'
+import { count, hexId, keyHash, labels, mac, text, timeMs, version } from './fields.ts'
+import { diskPermissionSchema, disksSchema } from './machine-schemas.ts'
+
+/** `/jangada/admissions/MACHINE`: the admission of a machine. */
+export const admissionSchema = Type.Object({
+  v: version,
+  machineId: hexId,
+  state: Type.Union([
+    Type.Literal('pending'),
+    Type.Literal('approved'),
+    Type.Literal('joined'),
+    Type.Literal('refused'),
+  ]),
+  /** The hash of the key that was admitted or waits for admission. */
+  keyHash,
+  /** The SubjectPublicKeyInfo of that key, in base64. The cluster's secrets are encrypted for it. */
+  publicKey: text,
+  /**
+   * Another key that asks for admission with this machine's id. Until an operator approves it, the admitted
+   * key stays valid. So a machine that was booted over the network by mistake can still join with the key on
+   * its disk.
+   */
+  newKeyRequest: Type.Optional(
+    Type.Object({
+      keyHash,
+      publicKey: text,
+      name: text,
+      address: text,
+      disks: Type.Optional(disksSchema),
+      requestedMs: timeMs,
+    }),
+  ),
+  name: text,
+  macs: Type.Array(mac, { maxItems: 64 }),
+  uuid: text,
+  /** The SMBIOS serial number. */
+  serial: Type.Optional(text),
+  address: text,
+  /**
+   * How the machine proved that it may join: with a join token, with a boot nonce, or as the first machine.
+   */
+  by: Type.Union([Type.Literal('token'), Type.Literal('nonce'), Type.Literal('init')]),
+  tokenId: text,
+  roleCeiling: Type.Union([Type.Literal('worker'), Type.Literal('voter')]),
+  /** The approval is also valid for later boots of the machine. */
+  sticky: Type.Boolean(),
+  /** The disks that the machine had when it asked for admission. */
+  disks: Type.Optional(disksSchema),
+  /** Absent when the machine is not allowed to use a disk. */
+  diskPermission: Type.Optional(diskPermissionSchema),
+  /** The labels of the machine's profile when it last booted over the network. */
+  profileLabels: Type.Optional(labels),
+  /**
+   * The machine's hardware at the time an operator admitted it. The cluster uses it to choose the profile when the
+   * machine joins, so a stolen machine cannot get another machine's cloud-config.
+   */
+  admittedHardware: Type.Optional(
+    Type.Object({
+      macs: Type.Array(mac, { maxItems: 64 }),
+      uuid: text,
+      serial: Type.Optional(text),
+    }),
+  ),
+  requestedMs: timeMs,
+  decidedMs: timeMs,
+})
+export type AdmissionRecord = Type.Static<typeof admissionSchema>
+
+/** The maximum number of patterns, of labels, and of values per label in a limited token. */
+export const tokenLimitsMax = 64
+
+const apiScopes = [
+  Type.Literal('monitor'),
+  Type.Literal('read'),
+  Type.Literal('deploy'),
+  Type.Literal('admin'),
+] as const
+
+/** The permissions of a token or a user, in addition to the scope. */
+const permissionsFields = {
+  /** With the scope `deploy`: units with privileged settings may be submitted. */
+  privileged: Type.Optional(Type.Literal(true)),
+  /** With the scope `deploy`: host units may be submitted. */
+  hostUnits: Type.Optional(Type.Literal(true)),
+  /** Patterns of unit names. If set, access is limited to matching units. */
+  units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: tokenLimitsMax })),
+  /**
+   * The allowed values of each machine label. If set, access is limited to matching machines, and to units that can
+   * run only on them.
+   */
+  machines: Type.Optional(
+    Type.Record(
+      Type.String({ maxLength: 256 }),
+      Type.Array(text, { minItems: 1, maxItems: tokenLimitsMax }),
+      { minProperties: 1, maxProperties: tokenLimitsMax },
+    ),
+  ),
+}
+
+/** `/jangada/tokens/ID`. The secret itself is never stored. */
+export const tokenSchema = Type.Object({
+  v: version,
+  id: text,
+  /** SHA-256 of the secret, hex. */
+  secretHash: keyHash,
+  /** The hash of the CA key that is pinned in the token's text. Earlier releases do not record it. */
+  pin: Type.Optional(keyHash),
+  /** `machine`: a join token. */
+  scope: Type.Union([Type.Literal('machine'), ...apiScopes]),
+  ...permissionsFields,
+  roleCeiling: Type.Union([Type.Literal('worker'), Type.Literal('voter')]),
+  usesLeft: count,
+  expiresMs: timeMs,
+  createdMs: timeMs,
+})
+export type TokenRecord = Type.Static<typeof tokenSchema>
+
+/**
+ * `/jangada/users/NAME`: a person or program with a certificate. The certificate is valid while this record
+ * lists its key.
+ */
+export const userSchema = Type.Object({
+  v: version,
+  name: text,
+  /** SHA-256 of the SPKI of the user's key. */
+  keyHash,
+  scope: Type.Union([...apiScopes]),
+  ...permissionsFields,
+  createdMs: timeMs,
+  expiresMs: timeMs,
+})
+export type UserRecord = Type.Static<typeof userSchema>
+
+/** `/jangada/nonces/HASH`: a redeemed boot nonce, with the key that redeemed it. */
+export const nonceSchema = Type.Object({
+  v: version,
+  keyHash,
+  machineId: hexId,
+  redeemedMs: timeMs,
+  expiresMs: timeMs,
+})
+export type NonceRecord = Type.Static<typeof nonceSchema>
+
+const certificatePem = Type.String({ maxLength: 16_384 })
+
+/** `/jangada/trust/authority`: the CA of the cluster. */
+export const caCertificateSchema = Type.Object({
+  v: version,
+  certificatePem,
+  createdMs: timeMs,
+  /** The earlier CAs, the newest first. Absent before the first rotation. */
+  previous: Type.Optional(
+    Type.Array(
+      Type.Object({
+        certificatePem,
+        /** A certificate for the key of the next CA, signed by this earlier CA. */
+        linkPem: certificatePem,
+      }),
+      { minItems: 1, maxItems: previousCasMax },
+    ),
+  ),
+  /** Secrets may still be encrypted for the key of the previous CA. The leader encrypts them again. */
+  secretsOutdated: Type.Optional(Type.Literal(true)),
+})
+export type CaCertificateRecord = Type.Static<typeof caCertificateSchema>
+
+/** `/jangada/trust/sealed/NAME/MACHINE`: a cluster secret, encrypted for the key of one voter, in base64. */
+export const sealedSchema = Type.Object({
+  v: version,
+  name: Type.Union([Type.Literal('ca-key'), Type.Literal('boot-key')]),
+  machineId: hexId,
+  keyHash,
+  sealed: Type.String({ maxLength: 16_384 }),
+})
+export type SealedRecord = Type.Static<typeof sealedSchema>
+
+/** `/jangada/trust/registries/REGISTRY`: credentials for pulls, encrypted for the CA's key, in base64. */
+export const registrySchema = Type.Object({
+  v: version,
+  registry: text,
+  username: text,
+  changedMs: timeMs,
+  sealed: Type.String({ maxLength: 16_384 }),
+})
+export type RegistryRecord = Type.Static<typeof registrySchema>
+
+/** The maximum size in bytes of a secret, such as a private key with its chain of certificates. */
+export const secretBytesMax = 65_536
+
+/** `/jangada/trust/secrets/NAME`: a secret for units, encrypted for the CA's key, in base64. */
+export const secretSchema = Type.Object({
+  v: version,
+  name: text,
+  changedMs: timeMs,
+  /** Patterns of the units that may use the secret, as in `tokenSchema`. If absent, every unit may use it. */
+  units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),
+  /** The project that has stored the secret. The secret is deleted when no revision of the project uses it. */
+  project: Type.Optional(text),
+  /** Contains the secret, its name and the encryption header. Base64 makes them a third longer. */
+  sealed: Type.String({ maxLength: 90_000 }),
+})
+export type SecretRecord = Type.Static<typeof secretSchema>

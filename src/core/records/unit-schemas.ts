@@ -1,0 +1,216 @@
+/** The records of units, and of their placements, volumes, states and crashes. */
+import * as Type from 'typebox'
+import { senderPermissionsSchema } from './autoscale-schemas.ts'
+import { count, hexId, text, timeMs, version } from './fields.ts'
+import { containerAddressesSchema } from './service-schemas.ts'
+
+/** The final state of a unit: `Restart=` does not start it again, only an operator can. */
+const finalStateSchema = Type.Object({
+  active: Type.Union([Type.Literal('inactive'), Type.Literal('failed')]),
+  /** The exit code as text. */
+  message: text,
+  atMs: timeMs,
+})
+export type FinalStateRecord = Type.Static<typeof finalStateSchema>
+
+/** `/jangada/units/NAME`. Only `desired` and `ended` ever change. */
+export const unitSchema = Type.Object({
+  v: version,
+  name: text,
+  /** The unit file as it was submitted. */
+  file: Type.String({ maxLength: 262_144 }),
+  /** SHA-1 of the options in fleet's serialization, in hex. */
+  hash: text,
+  desired: Type.Union([Type.Literal('inactive'), Type.Literal('loaded'), Type.Literal('launched')]),
+  submittedMs: timeMs,
+  /**
+   * The feature level of the release that accepted the file; absent before level 5. The unit starts by the
+   * rules of that release, even if a later release would refuse the file. The field is written at every level
+   * of the cluster: earlier releases ignore it, and keep it when they change `desired`.
+   */
+  acceptedLevel: Type.Optional(count),
+  /**
+   * The sender of the file was allowed to submit host units. A container unit then runs as a host unit on a machine
+   * where a timer, path or socket activates it.
+   */
+  mayRunOnHost: Type.Optional(Type.Literal(true)),
+  /**
+   * The permissions of the file's sender, unless the sender had all permissions. Instances and jobs that are made from the file
+   * stay within them. An instance does not have this field.
+   */
+  submitter: Type.Optional(senderPermissionsSchema),
+  /**
+   * The final state, and the machine where the unit ended. Deleted when `desired` changes. Never present for
+   * a global unit, because it ends on each machine separately.
+   */
+  ended: Type.Optional(Type.Object({ ...finalStateSchema.properties, machine: hexId })),
+})
+export type UnitRecord = Type.Static<typeof unitSchema>
+export type DesiredState = UnitRecord['desired']
+
+/** The resources that a unit reserves; see `base/units/resources.ts`. */
+const needs = Type.Object({
+  memoryBytes: Type.Number({ minimum: 0 }),
+  nanoCpus: Type.Number({ minimum: 0 }),
+  ports: Type.Array(Type.Object({ port: text, ip: text }), { maxItems: 65_536 }),
+})
+
+/**
+ * `/jangada/placements/MACHINE/UNIT`: assigns the unit to the machine. The generation of a placement is the
+ * create revision of its key. It grows with every placement, needs no counter, and is unique.
+ */
+export const placementSchema = Type.Object({
+  v: version,
+  unit: text,
+  machine: hexId,
+  desired: Type.Union([Type.Literal('loaded'), Type.Literal('launched')]),
+  /** The hash of the unit that was placed. */
+  hash: text,
+  placedMs: timeMs,
+  /**
+   * The revision at which a user last started or stopped the unit. Absent if `desired` has not changed since the unit was
+   * placed, or if the unit had ended before its stop.
+   */
+  desiredRevision: Type.Optional(count),
+  /** The unit should move away once a replacement runs. If none is found by `untilMs`, the unit stays. */
+  moving: Type.Optional(Type.Object({ untilMs: timeMs })),
+  /** Present when the unit must never run twice. */
+  fence: Type.Optional(
+    Type.Object({
+      /** The grace period that the fencer gives the unit to stop. */
+      graceMs: count,
+      /**
+       * The unit must stop on this machine permanently. The placement is deleted when the agent reports the
+       * stop.
+       */
+      leaving: Type.Optional(Type.Literal(true)),
+      /**
+       * While the unit was placed here, its file was changed to `Fencing=stop` or to a shorter `graceMs`. The fencer
+       * applies the change only after the agent has reported on the new unit file.
+       */
+      changed: Type.Optional(Type.Literal(true)),
+    }),
+  ),
+  /**
+   * The resources that the unit still holds on the machine after this placement ends, until its container is
+   * gone. Absent if it holds none.
+   */
+  needs: Type.Optional(needs),
+  /**
+   * The unit has ended permanently. The agent does not start it, even if the ended container no longer exists.
+   */
+  ended: Type.Optional(finalStateSchema),
+})
+export type PlacementRecord = Type.Static<typeof placementSchema>
+
+/**
+ * `/jangada/leaving/MACHINE/UNIT`: the unit is no longer placed on this machine, but still holds capacity
+ * there until the agent reports that its containers are gone. Written in the transaction that deletes the
+ * placement.
+ */
+export const leavingSchema = Type.Object({
+  v: version,
+  unit: text,
+  machine: hexId,
+  needs,
+  sinceMs: timeMs,
+})
+export type LeavingRecord = Type.Static<typeof leavingSchema>
+
+/**
+ * `/jangada/volumes/NAME/MACHINE`: the volume exists on this machine, because a unit that uses it was placed
+ * there. Units that use the volume are placed on no other machine. The record is written in the transaction
+ * that places the unit. Only `jangada volumes forget` deletes it.
+ */
+export const volumeSchema = Type.Object({
+  v: version,
+  name: text,
+  machine: hexId,
+  driver: text,
+  /** The first unit with this volume that was placed on the machine. */
+  unit: text,
+  sinceMs: timeMs,
+  /**
+   * The disk on which the machine's engine keeps the volume; absent until a container has used the volume.
+   */
+  disk: Type.Optional(text),
+})
+export type VolumeRecord = Type.Static<typeof volumeSchema>
+
+/** `/jangada/states/MACHINE/UNIT`: the last unit state that the machine's agent reported. */
+export const unitStateSchema = Type.Object({
+  v: version,
+  unit: text,
+  machine: hexId,
+  generation: count,
+  hash: text,
+  load: Type.Union([Type.Literal('loaded'), Type.Literal('not-found'), Type.Literal('error')]),
+  active: Type.Union([
+    Type.Literal('active'),
+    Type.Literal('activating'),
+    Type.Literal('deactivating'),
+    Type.Literal('inactive'),
+    Type.Literal('failed'),
+    Type.Literal('unknown'),
+  ]),
+  /** systemd's sub state, or `pulling` or `waiting` while the unit prepares to start. */
+  sub: text,
+  /** The machine's systemd runs the unit. */
+  isHostUnit: Type.Optional(Type.Literal(true)),
+  /** Identifies the latest run; empty before it. For a host unit, this is systemd's invocation id. */
+  containerId: text,
+  image: text,
+  imageDigest: text,
+  restarts: count,
+  sinceMs: timeMs,
+  /** Why the unit is not running or not healthy; may be empty. */
+  message: text,
+  /** The result of the container's health check; absent without a health check. */
+  health: Type.Optional(
+    Type.Union([Type.Literal('starting'), Type.Literal('healthy'), Type.Literal('unhealthy')]),
+  ),
+  /** The last run ran out of memory. Stays set after the unit has restarted. */
+  outOfMemory: Type.Optional(Type.Literal(true)),
+  /**
+   * The unit has failed so often in a row that another machine should try it. `run`: its container failed.
+   * `image`: its image could not be pulled.
+   */
+  crashLoop: Type.Optional(Type.Union([Type.Literal('run'), Type.Literal('image')])),
+  /**
+   * The placement of this generation is leaving. None of its containers runs here any more, and none will
+   * start.
+   */
+  released: Type.Optional(Type.Literal(true)),
+  /**
+   * The old container is still running, and the machine has repeatedly failed to fetch the image or files for the new
+   * one.
+   */
+  isUpdateBlocked: Type.Optional(Type.Literal(true)),
+  /** Absent unless a container of the unit runs in the overlay. */
+  addresses: Type.Optional(containerAddressesSchema),
+  /** The id of the boot during which the unit got its `addresses`, or became `active (exited)`. */
+  bootId: Type.Optional(text),
+  /** The container has ended, and `Restart=` does not start it again. The leader must record that. */
+  final: Type.Optional(Type.Literal(true)),
+})
+export type UnitStateRecord = Type.Static<typeof unitStateSchema>
+
+/**
+ * `/jangada/crashes/NAME`: the machines where a unit was recently in a crash loop, and the time of the next
+ * try.
+ */
+export const crashSchema = Type.Object({
+  v: version,
+  unit: text,
+  /** The hash of the unit that failed. The record does not apply to a unit with another hash. */
+  hash: text,
+  /** Oldest first; at most one for each placement. */
+  failures: Type.Array(Type.Object({ machine: hexId, atMs: timeMs }), { maxItems: 64 }),
+  /** The unit is not placed again before this time. */
+  untilMs: timeMs,
+  /** The unit is not started again until an operator starts it. */
+  startLimitHit: Type.Boolean(),
+  /** The message from the last machine that tried the unit. */
+  message: text,
+})
+export type CrashRecord = Type.Static<typeof crashSchema>
