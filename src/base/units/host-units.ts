@@ -55,9 +55,3 @@ export const hostUnitLabel = 'jangada.host-unit'
 
 /** The slice of a unit with `Fencing=stop`, which is also the parent cgroup of its containers. */
 export const fenceSliceOf = (fenceId: string): string => `jangada-${fenceId}.slice`
-
-/** Variables that every machine sets to its own address. Values in a unit or a file override them. */
-export const machineVariables: readonly string[] = ['COREOS_PRIVATE_IPV4', 'COREOS_PUBLIC_IPV4']
-
-/** A file for `docker run --env-file` with the names of `machineVariables`. Docker takes the values from its environment. */
-export const machineVariablesFile = '/run/jangada-addresses.env'

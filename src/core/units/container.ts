@@ -3,7 +3,7 @@
  * with placeholders for the machine's values. A line that can never start is therefore refused at submission.
  */
 import { assert } from '../../base/assert.ts'
-import { machineVariables } from '../../base/units/host-units.ts'
+import { machineVariables } from '../../base/units/machine-variables.ts'
 import type { Needs } from '../../base/units/resources.ts'
 import { fileBudget, wordBudget } from './syntax/budget.ts'
 import type { Budget } from './syntax/budget.ts'

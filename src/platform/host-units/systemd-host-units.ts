@@ -10,9 +10,8 @@ import {
   type HostUnitStart,
   type HostUnitStatus,
   type InstalledHostUnit,
-  machineVariables,
-  machineVariablesFile,
 } from '../../base/units/host-units.ts'
+import { machineVariables, machineVariablesFile } from '../../base/units/machine-variables.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { HostUnits } from '../../ports/host/host-units.ts'
 import { readJournal, watchJournal } from './journal.ts'

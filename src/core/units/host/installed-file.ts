@@ -1,9 +1,6 @@
 /** Writes the unit file that systemd gets for a host unit. `docs/host-units.md` lists the changes. */
-import {
-  hostUnitLabel,
-  machineVariables,
-  machineVariablesFile,
-} from '../../../base/units/host-units.ts'
+import { hostUnitLabel } from '../../../base/units/host-units.ts'
+import { machineVariables, machineVariablesFile } from '../../../base/units/machine-variables.ts'
 import { unitTypeOf } from '../names.ts'
 import { formatOptions } from '../syntax/options.ts'
 import { servicesOnEveryMachine } from '../sections/service.ts'

@@ -5,7 +5,7 @@
  * Quadlet writes such a line. Where Podman's defaults differ from Docker's, Podman's apply.
  */
 import { explainMissingColumn, instanceVariables, readJobInstance } from './job-instance.ts'
-import { machineVariables } from '../../../base/units/host-units.ts'
+import { machineVariables } from '../../../base/units/machine-variables.ts'
 import { readBoolean } from './placement.ts'
 import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
 import { valuesOfKey } from './service.ts'
