@@ -6,11 +6,17 @@ export const missingServiceMessage = (service: string): string =>
 export const containerServiceMessage = (service: string): string =>
   `cannot activate the container unit ${service}: add RunAs=host to it`
 
+/** Unit states in the store contain this text, and an agent of a later release reads them. So it must not change. */
+const stoppedRequirementMarker = ', which was stopped: '
+
 export const stoppedRequirementMessage = (unit: string): string =>
-  `needs ${unit}, which was stopped: start that unit`
+  `needs ${unit}${stoppedRequirementMarker}start that unit`
+
+/** Whether the message says that a user has stopped a unit that this unit requires. */
+export const isStoppedRequirementMessage = (message: string): boolean =>
+  message.startsWith('needs ') && message.includes(stoppedRequirementMarker)
 
 /** Whether an agent has reported one of these messages. Agents of older releases report the same texts. */
 export const waitsForOperator = (message: string): boolean =>
-  /^(?:needs \S+ (?:on this machine|which was stopped)|cannot activate the container unit \S+): /.test(
-    message,
-  )
+  isStoppedRequirementMessage(message) ||
+  /^(?:needs \S+ on this machine|cannot activate the container unit \S+): /.test(message)

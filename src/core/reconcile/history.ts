@@ -2,7 +2,7 @@
  * The history of a unit on this machine: its last run, its restarts and its failures. It is updated at each
  * reconciliation.
  */
-import { waitsForOperator } from '../../base/units/waiting-messages.ts'
+import { isStoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { Ownership } from './labels.ts'
 import { isFailedRun, restartDelayMs, steadyRunMs } from './restart.ts'
@@ -109,7 +109,11 @@ function restoreHistory(
 ): UnitHistory | undefined {
   const isOfThisPlacement =
     reported?.generation === desired.generation && reported.hash === desired.hash
-  if (isOfThisPlacement && reported.sub === 'stop' && waitsForOperator(reported.message)) {
+  if (
+    isOfThisPlacement &&
+    reported.sub === 'stop' &&
+    isStoppedRequirementMessage(reported.message)
+  ) {
     return { ...newHistory(desired), stoppedOnPurpose: [reported.containerId] }
   }
   if (!isOfThisPlacement || reported.sub !== 'exited' || reported.bootId !== bootId) {
