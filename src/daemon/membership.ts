@@ -94,7 +94,7 @@ export async function initCluster(
   const { voters, admission } = config
   const settings = { voters, admission, status: 'full', featureLevel: binaryFeatureLevel } as const
   const created = await createCluster(deps, { machineId, facts, settings })
-  // A random value that distinguishes this data directory from a later one of the same machine.
+  // A random value that distinguishes this log directory from a later one of the same machine.
   const incarnation = toHex(deps.entropy.bytes(16))
   const address = `${facts.address}:${config.ports.peer}`
   const addedMs = deps.clock.wallMs()

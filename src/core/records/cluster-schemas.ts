@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { count, hexId, text, timeMs, version } from './fields.ts'
 import type { MachineRecord } from './machine-schemas.ts'
 
-/** `/jangada/members/MEMBER`: the machine and the data directory of a Raft member id. */
+/** `/jangada/members/MEMBER`: the machine and the log directory of a Raft member id. */
 export const memberSchema = Type.Object({
   v: version,
   memberId: Type.Integer({ minimum: 1 }),
@@ -13,7 +13,7 @@ export const memberSchema = Type.Object({
    * host is in the machine's own record.
    */
   address: text,
-  /** A random value that was created together with the data directory. */
+  /** A random value that was created together with the log directory. */
   incarnation: text,
   addedMs: timeMs,
 })

@@ -1,10 +1,10 @@
-/** The errors of a log directory, each with a hint for what to do next. */
+/** The errors of a log directory (`wal` in the state directory), each with a hint for what to do next. */
 import { type ErrorCode, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { DiskError } from '../../ports/files/disk.ts'
 
-const setAsideHint =
-  'Rename the data directory and start again: the machine joins as a new member and receives ' +
-  'the state from the others. If no other voter remains, keep the directory as it is.'
+const renameAndRejoinHint =
+  'Rename the log directory ("wal" in the state directory) and start again: the machine joins as a new member and ' +
+  'receives the state from the others. If no other voter remains, keep the directory as it is.'
 
 export const newerVersionHint = 'Run the version of Jangada that wrote it, or a newer one.'
 
@@ -16,8 +16,8 @@ const intactLogCodes: ReadonlySet<ErrorCode> = new Set([
   'JGD_DISK_READ_ONLY',
   'JGD_DISK_REFUSED',
 ])
-/** Errors that concern this process and not the disk. */
-const refusedReasons: ReadonlySet<string> = new Set([
+/** These errors come from a resource limit or a missing permission, not from the disk. */
+const limitOrPermissionErrnos: ReadonlySet<string> = new Set([
   'EMFILE',
   'ENFILE',
   'ENOMEM',
@@ -29,8 +29,8 @@ export const leavesLogIntact = (error: unknown): boolean =>
   isJangadaError(error) && intactLogCodes.has(error.code)
 
 /**
- * After these errors the content of the log is not known, and the log is set aside. After any other
- * error the log is kept.
+ * After these errors the content of the log is not known, so the log is set aside: its directory is renamed to
+ * `wal.aside-TIME`. After any other error the log is kept.
  */
 const unusableLogCodes: ReadonlySet<ErrorCode> = new Set([
   'JGD_WAL_DAMAGED',
@@ -50,17 +50,17 @@ const closedFileReason = 'EBADF'
 export const isDiskFailure = (error: unknown): error is DiskError =>
   error instanceof DiskError && error.reason !== closedFileReason
 
-/** `file` is relative to the data directory. `offset` is the byte in it where the damage begins. */
-export function damagedLogError(file: string, offset: number, what: string): JangadaError {
-  return new JangadaError('JGD_WAL_DAMAGED', `${file} is damaged at byte ${offset}: ${what}`, {
-    hint: setAsideHint,
+/** `file` is relative to the state directory. `offset` is the byte in it where the damage begins. */
+export function damagedLogError(file: string, offset: number, problem: string): JangadaError {
+  return new JangadaError('JGD_WAL_DAMAGED', `${file} is damaged at byte ${offset}: ${problem}`, {
+    hint: renameAndRejoinHint,
     details: { file, offset },
   })
 }
 
-export function foreignLogError(file: string, what: string): JangadaError {
-  return new JangadaError('JGD_WAL_FOREIGN', `${file} belongs to another member: ${what}`, {
-    hint: 'Start with the data directory of this member, or with an empty one.',
+export function foreignLogError(file: string, problem: string): JangadaError {
+  return new JangadaError('JGD_WAL_FOREIGN', `${file} belongs to another member: ${problem}`, {
+    hint: 'Put this member\'s own log directory ("wal" in the state directory) back, or start with an empty one.',
     details: { file },
   })
 }
@@ -69,7 +69,7 @@ export function foreignLogError(file: string, what: string): JangadaError {
 export function missingLogError(directory: string, memberId: number): JangadaError {
   const message = `there is no log in ${directory}, although this machine was member ${memberId}`
   return new JangadaError('JGD_WAL_FOREIGN', message, {
-    hint: 'Start with the data directory of this member, or let the machine join as a new member.',
+    hint: 'Put this member\'s log directory ("wal" in the state directory) back, or let the machine join as a new member.',
     details: { file: directory },
   })
 }
@@ -83,38 +83,48 @@ export function unknownVersionError(file: string, version: number, known: number
 }
 
 /**
- * Gives a disk error its error code. A full or read-only disk has not lost anything, because
- * all acknowledged data was synced before. A failed sync is worse, even if the reason is a lack of
- * space: later reads may return data that never reached the medium (PostgreSQL's post-mortem,
- * 2018). A failed sync on a read-only file system is an exception, because the file system must be
- * mounted again anyway. When the system does not let this process open a file, no file has changed.
+ * Gives a disk error its error code. `operation` is what failed, such as "opening the log".
+ * - `JGD_DISK_FULL`: the log is intact, because all acknowledged data was synced before.
+ * - `JGD_DISK_READ_ONLY`: the log is intact, even if a sync failed, because the file system must be mounted again
+ *   anyway.
+ * - `JGD_DISK_REFUSED`: the log is intact, because the system refused the call before any file changed.
+ * - `JGD_DISK_FAILED`: the log cannot be trusted. This includes every other failed sync, even on a full disk:
+ *   later reads may return cached data that never reached the disk (PostgreSQL's "fsyncgate", 2018).
  */
-export function diskErrorOf(what: string, cause: DiskError): JangadaError {
+export function diskErrorOf(operation: string, cause: DiskError): JangadaError {
   const { reason, isSyncFailure } = cause
   if (!isSyncFailure && (reason === 'ENOSPC' || reason === 'EDQUOT')) {
-    return new JangadaError('JGD_DISK_FULL', `the disk is full: ${what} failed`, {
+    return new JangadaError('JGD_DISK_FULL', `the disk is full: ${operation} failed`, {
       hint: 'Free space on the file system of the state directory. The log is intact.',
       cause,
     })
   }
   if (reason === 'EROFS') {
-    return new JangadaError('JGD_DISK_READ_ONLY', `the file system is read-only: ${what} failed`, {
-      hint:
-        'Read the kernel log, check the file system, and mount it for writing again, or ' +
-        'restart the machine. The log is intact.',
-      cause,
-    })
+    return new JangadaError(
+      'JGD_DISK_READ_ONLY',
+      `the file system is read-only: ${operation} failed`,
+      {
+        hint:
+          'Read the kernel log, check the file system, and mount it for writing again, or ' +
+          'restart the machine. The log is intact.',
+        cause,
+      },
+    )
   }
-  if (!isSyncFailure && refusedReasons.has(reason)) {
-    return new JangadaError('JGD_DISK_REFUSED', `the system returned ${reason} while ${what}`, {
-      hint:
-        'Check the limits of this process for open files (LimitNOFILE) and memory, and ' +
-        'the owner of the state directory. The log is intact.',
-      cause,
-    })
+  if (!isSyncFailure && limitOrPermissionErrnos.has(reason)) {
+    return new JangadaError(
+      'JGD_DISK_REFUSED',
+      `the system returned ${reason} while ${operation}`,
+      {
+        hint:
+          'Check the limits of this process for open files (LimitNOFILE) and memory, and ' +
+          'the owner of the state directory. The log is intact.',
+        cause,
+      },
+    )
   }
-  return new JangadaError('JGD_DISK_FAILED', `the disk failed while ${what}`, {
-    hint: 'Check the free space and the kernel log of this machine. The operation was not repeated.',
+  return new JangadaError('JGD_DISK_FAILED', `the disk failed while ${operation}`, {
+    hint: 'Check the free space and the kernel log of this machine. Jangada did not retry the failed disk operation.',
     cause,
   })
 }

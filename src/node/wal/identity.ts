@@ -14,7 +14,7 @@ export interface WalIdentity {
   readonly clusterId: ClusterId
   readonly memberId: MemberId
   /**
-   * 32 random hex digits, new for each data directory, so that an old copy of a directory that is
+   * 32 random hex digits, new for each log directory, so that an old copy of a directory that is
    * restored later is recognised.
    */
   readonly incarnation: string

@@ -135,7 +135,7 @@ t.test('an error names file and byte, and what to do', async (t) => {
   t.equal(error?.code, 'JGD_WAL_DAMAGED')
   t.same(error?.details, { file: firstSegment, offset: 512 })
   t.match(error?.message, 'damaged at byte 512')
-  t.match(error?.hint, 'Rename the data directory')
+  t.match(error?.hint, 'Rename the log directory')
 })
 
 t.test('a missing segment is detected, whichever it is', async (t) => {
