@@ -81,7 +81,7 @@ import {
   kernelArgument,
   rebootMachine,
 } from './machine/machine.ts'
-import { dhcpSubnetsOf, followNodeNetwork } from './machine/node-network.ts'
+import { dhcpSubnetsOf, pollGatewaysAndNameServers } from './machine/node-network.ts'
 import type { InstalledProgram } from './upgrade/program.ts'
 import { readSavedAddress, readSavedName, openStateDirectory } from './membership.ts'
 import { bootOthersWhileAllowed, ownBootLink } from './boot/own-link.ts'
@@ -149,7 +149,7 @@ export class RunningNode {
   readonly #power: MachinePower
   #closeStreams: () => void = () => undefined
   /** This machine's default gateway on a link, and its name servers. */
-  readonly #networkOf = followNodeNetwork({
+  readonly #networkOf = pollGatewaysAndNameServers({
     host: this.#host,
     clock: this.#clock,
     signal: this.#stopController.signal,

@@ -722,7 +722,7 @@ export class ClusterCore {
       ...{ ...context, leaderTerm, blobs, crypto, machineId: ownMachineId },
       machine: (id) => this.machine(id),
       machines: () => this.machineRecords,
-      processors: () =>
+      schedulableCpuCount: () =>
         this.machineRecords
           .filter((machine) => isReady(machine) && machine.drain === undefined)
           .reduce((sum, { cpus }) => sum + cpus, 0),

@@ -4,20 +4,20 @@ import type { BootFilesRecord } from '../records/boot-schemas.ts'
 import { nonceLifetimeSeconds } from './nonce.ts'
 
 /**
- * During an upgrade, the boot nodes run two versions. A node does not copy more binaries than this, because each is
- * over 100 MB.
+ * The maximum number of `jangada` binaries that a node copies from other boot nodes. An upgrade needs only one. The
+ * limit is low because each binary is over 100 MB.
  */
 export const otherBinariesMax = 3
 
 /**
- * A machine may still download a file that was replaced or deleted. A boot must finish while its nonce is
- * valid. The additional minute is for a boot script that another node has just created.
+ * How long a replaced or deleted file is kept, because a boot in progress might still download it. A boot must finish
+ * while its nonce is valid. The additional minute is for a boot script that another node has just created.
  */
 export const keepUnusedMs = (nonceLifetimeSeconds + 60) * 1000
 
 /**
- * The files of all images, and the binaries of the other boot nodes, the most common ones first. Each file
- * occurs once. The list does not contain the binary that this node runs, which has the digest `runningBinary`.
+ * All files of the images, and then the binaries that most other boot nodes run. Each file occurs once. The list does
+ * not contain the binary that this node runs, which has the digest `runningBinary`.
  */
 export function wantedFiles(
   images: readonly ImageManifest[],
@@ -41,14 +41,14 @@ export function wantedFiles(
 export const hasFile = ({ files, binary }: BootFilesRecord, sha256: string): boolean =>
   binary?.sha256 === sha256 || files.includes(sha256)
 
-/** The number of the image's bytes that a node has. */
-export const bytesOfImage = ({ files }: ImageManifest, node: BootFilesRecord): number => {
+/** How many bytes of the image a node has stored so far. */
+export const storedBytesOfImage = ({ files }: ImageManifest, node: BootFilesRecord): number => {
   const { copying } = node
-  const bytesOf = ({ sha256, size }: ImageFile): number => {
+  const storedBytesOf = ({ sha256, size }: ImageFile): number => {
     if (hasFile(node, sha256)) return size
     return copying?.sha256 === sha256 ? copying.bytes : 0
   }
-  return files.reduce((sum, file) => sum + bytesOf(file), 0)
+  return files.reduce((sum, file) => sum + storedBytesOf(file), 0)
 }
 
 export interface UnusedFile {
@@ -58,21 +58,24 @@ export interface UnusedFile {
 }
 
 /**
- * Decides which of the stored files that are not in `used` can be deleted (`expired`). `earlier` is the `kept` list
- * that the previous call returned.
+ * Splits the unused files into those that can be deleted now and those that must stay for a while. Pass `stillUnused`
+ * to the next call as `previouslyUnused`.
  */
 export function partitionUnusedFiles(
-  stored: readonly string[],
-  used: ReadonlySet<string>,
-  earlier: readonly UnusedFile[],
+  storedFiles: readonly string[],
+  usedFiles: ReadonlySet<string>,
+  previouslyUnused: readonly UnusedFile[],
   nowMs: number,
-): { readonly expired: readonly string[]; readonly kept: readonly UnusedFile[] } {
-  const unused = stored
-    .filter((sha256) => !used.has(sha256))
-    .map((sha256) => earlier.find((file) => file.sha256 === sha256) ?? { sha256, sinceMs: nowMs })
+): { readonly toDelete: readonly string[]; readonly stillUnused: readonly UnusedFile[] } {
+  const unused = storedFiles
+    .filter((sha256) => !usedFiles.has(sha256))
+    .map(
+      (sha256) =>
+        previouslyUnused.find((file) => file.sha256 === sha256) ?? { sha256, sinceMs: nowMs },
+    )
   const isExpired = ({ sinceMs }: UnusedFile): boolean => nowMs - sinceMs >= keepUnusedMs
   return {
-    expired: unused.filter(isExpired).map(({ sha256 }) => sha256),
-    kept: unused.filter((file) => !isExpired(file)),
+    toDelete: unused.filter(isExpired).map(({ sha256 }) => sha256),
+    stillUnused: unused.filter((file) => !isExpired(file)),
   }
 }

@@ -7,13 +7,13 @@ export const etcdV2NodeSchema = Type.Object({
   /** Absent for a directory. */
   value: Type.Optional(Type.String()),
   /**
-   * Absent if this write created the node. The store's `createRevision` cannot replace this field, because a v2
-   * `set` of an existing key resets `createdIndex`.
+   * Absent if the latest write created the key or directory. The store's `createRevision` cannot replace this field,
+   * because a v2 `set` of an existing key resets `createdIndex`.
    */
   createdIndex: Type.Optional(count),
   /** Used to show the expiry time to clients; a lease does the actual expiry. `writtenMs` is on the writer's clock. */
   ttl: Type.Optional(Type.Object({ seconds: count, writtenMs: timeMs })),
-  /** The event that waiting clients get for this write. Absent for a refresh, and for a parent that a write has created. */
+  /** The action that watchers see. Absent for a TTL refresh, and for an implicitly created parent directory. */
   action: Type.Optional(Type.Enum(['set', 'create', 'update', 'compareAndSwap'])),
 })
 export type EtcdV2NodeRecord = Type.Static<typeof etcdV2NodeSchema>

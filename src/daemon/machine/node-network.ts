@@ -1,6 +1,6 @@
 /**
- * The default gateway and the name servers of this machine. Machines on its boot links get them too, unless an
- * operator has set others.
+ * The default gateway and the name servers of this machine. DHCP passes them on to the machines that boot from this
+ * node, unless an operator overrides them.
  */
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { formatIpv4, formatSubnet, isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
@@ -15,7 +15,7 @@ import { findLink } from './machine.ts'
 /** The gateway and the name servers can change with a new DHCP lease, or when an administrator edits a file. */
 const readEveryMs = 30_000
 
-/** More than the three that the C library uses. */
+/** The limit of `nameServers` in the machine's record. glibc uses only the first three. */
 const nameServersMax = 8
 
 export interface NodeNetworkOptions {
@@ -30,7 +30,9 @@ export interface NodeNetworkOptions {
  * values, and returns the same object until they change. Before the first read has ended, the result
  * has neither a gateway nor name servers.
  */
-export function followNodeNetwork(options: NodeNetworkOptions): (link: string) => NodeNetwork {
+export function pollGatewaysAndNameServers(
+  options: NodeNetworkOptions,
+): (link: string) => NodeNetwork {
   const { host, clock, signal, onChange } = options
   let gateways: ReadonlyMap<string, string> = new Map()
   let nameServers: readonly string[] = []
@@ -63,7 +65,7 @@ export function followNodeNetwork(options: NodeNetworkOptions): (link: string) =
   }
 }
 
-/** The subnets of these boot links, as in the machine's record. */
+/** The subnets of these boot links, in the format of the machine's record. */
 export const dhcpSubnetsOf = (
   links: readonly string[],
   networkOf: (link: string) => NodeNetwork,

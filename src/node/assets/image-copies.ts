@@ -381,9 +381,14 @@ export class ImageCopies {
     const files = [...images.flatMap(({ manifest }) => manifest.files), ...this.#wantedFiles()]
     const used = new Set(files.map(({ sha256 }) => sha256))
     const nowMs = clock.monotonicMs()
-    const { expired, kept } = partitionUnusedFiles(await assets.files(), used, this.#unused, nowMs)
-    this.#unused = kept
-    await assets.removeFiles(expired, used)
+    const { toDelete, stillUnused } = partitionUnusedFiles(
+      await assets.files(),
+      used,
+      this.#unused,
+      nowMs,
+    )
+    this.#unused = stillUnused
+    await assets.removeFiles(toDelete, used)
   }
 
   /** Writes what this node has, if that has changed. */

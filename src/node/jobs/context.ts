@@ -18,8 +18,8 @@ export interface JobsContext extends Omit<ControllerContext, 'store'> {
   readonly machineId: string
   readonly machine: (id: string) => MachineRecord | undefined
   readonly machines: () => readonly MachineRecord[]
-  /** The processors of all machines that take new units. */
-  readonly processors: () => number
+  /** The total number of CPUs of the machines that are ready and not drained. */
+  readonly schedulableCpuCount: () => number
   /** The number of members whose machines are ready. */
   readonly readyMembers: () => number
   /** Throws JGD_FORBIDDEN if a user with these permissions may not submit the file. */

@@ -564,7 +564,7 @@ export class JobRound {
   }
 
   async #startRows(transaction: Transaction): Promise<void> {
-    const { clock, processors } = this.#context
+    const { clock, schedulableCpuCount } = this.#context
     if (this.#nextRow === undefined && this.#instances.size + this.#writer.length === 0) {
       // No row is left to start, but some rows have no result. Their units were deleted, or they failed without a unit
       // just before the leader changed.
@@ -573,7 +573,7 @@ export class JobRound {
     }
     const retryAtMs = this.#tableProblem?.retryAtMs ?? 0
     if (clock.monotonicMs() < retryAtMs) return this.#stepAt(retryAtMs)
-    const parallel = this.#job.spec.parallel ?? Math.max(1, processors())
+    const parallel = this.#job.spec.parallel ?? Math.max(1, schedulableCpuCount())
     const slices = new TimeSlices(clock)
     const bytesOfOthers = this.#options.unitBytes() - this.unitBytes
     while (!transaction.isFull && this.#writer.problem === undefined && this.hasRoomForReports) {

@@ -11,8 +11,8 @@ export interface Syslog {
 
 export interface SyslogConnection {
   /**
-   * Sends messages without framing, and resolves when the kernel has accepted them. The protocol has no
-   * acknowledgements, so they may still be lost. Rejects when the connection has broken.
+   * Adds the framing to each message and sends it. Resolves when the kernel has accepted the messages. The protocol has
+   * no acknowledgements, so they may still be lost. Rejects when the connection has broken.
    */
   send(messages: readonly string[]): Promise<void>
 }

@@ -1,7 +1,7 @@
 import t from 'tap'
 import type { ImageFile, ImageManifest } from '../../../src/base/machines/image-manifest.ts'
 import {
-  bytesOfImage,
+  storedBytesOfImage,
   keepUnusedMs,
   partitionUnusedFiles,
   wantedFiles,
@@ -45,19 +45,23 @@ t.test('an unused file is kept until no boot can still need it', (t) => {
   const stored = ['1', '2', '3'].map((digit) => digit.repeat(64))
   const used = new Set(stored.slice(0, 1))
   const first = partitionUnusedFiles(stored, used, [], 1000)
-  t.same(first.expired, [])
-  const second = partitionUnusedFiles(stored, new Set(stored.slice(0, 2)), first.kept, 2000)
-  t.same(second.kept, [{ sha256: stored[2], sinceMs: 1000 }], 'one of the files is used again')
-  const third = partitionUnusedFiles(stored, used, second.kept, 1000 + keepUnusedMs)
-  t.same(third.expired, [stored[2]])
-  t.same(third.kept, [{ sha256: stored[1], sinceMs: 1000 + keepUnusedMs }])
+  t.same(first.toDelete, [])
+  const second = partitionUnusedFiles(stored, new Set(stored.slice(0, 2)), first.stillUnused, 2000)
+  t.same(
+    second.stillUnused,
+    [{ sha256: stored[2], sinceMs: 1000 }],
+    'one of the files is used again',
+  )
+  const third = partitionUnusedFiles(stored, used, second.stillUnused, 1000 + keepUnusedMs)
+  t.same(third.toDelete, [stored[2]])
+  t.same(third.stillUnused, [{ sha256: stored[1], sinceMs: 1000 + keepUnusedMs }])
   t.end()
 })
 
 t.test('the progress of a node includes the file that it is copying', (t) => {
   const manifest = image(file('1', 100), file('2', 200), file('3', 400))
-  t.equal(bytesOfImage(manifest, bootFilesOfNode('a', ['1'])), 100)
+  t.equal(storedBytesOfImage(manifest, bootFilesOfNode('a', ['1'])), 100)
   const copying = { sha256: '3'.repeat(64), bytes: 50 }
-  t.equal(bytesOfImage(manifest, { ...bootFilesOfNode('a', ['1', '2']), copying }), 350)
+  t.equal(storedBytesOfImage(manifest, { ...bootFilesOfNode('a', ['1', '2']), copying }), 350)
   t.end()
 })

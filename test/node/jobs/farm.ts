@@ -134,7 +134,7 @@ export class Farm {
         return { name: `m${Number(id)}`, status, conditions: this.conditions } as MachineRecord
       },
       machines: () => this.workers ?? [],
-      processors: () => 2 * this.machines.length,
+      schedulableCpuCount: () => 2 * this.machines.length,
       readyMembers: () => (this.workers === undefined ? 3 : 1),
       authorizeSubmit: requireInstanceAllowed,
     })

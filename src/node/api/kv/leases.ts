@@ -14,12 +14,12 @@ import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 
 /** A shorter lease would expire at each leader change, because keep-alives are lost for a moment. */
-const ttlMsMin = 1000
+const minLeaseTtlMs = 1000
 
 const grantSchema = Type.Object(
   {
     ttlMs: Type.Integer({
-      minimum: ttlMsMin,
+      minimum: minLeaseTtlMs,
       maximum: maxLeaseTtlMs,
       description: 'The lease ends this long after its last renewal.',
     }),
@@ -68,7 +68,7 @@ export const kvLeaseRoutes = ({ store }: ApiContext): Route[] => [
     isAudited: false,
     schema: {
       operationId: 'renewKvLease',
-      summary: 'Renews a lease for its full time',
+      summary: 'Resets the TTL of a lease',
       responses: { 200: kvLeaseIdSchema },
     },
     handler: async ({ params }) => {

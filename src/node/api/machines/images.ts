@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { type ImageManifest, isImageName, isSha256 } from '../../../base/machines/image-manifest.ts'
 import { statusOf } from '../../../base/machines/status.ts'
-import { bytesOfImage } from '../../../core/netboot/boot-files.ts'
+import { storedBytesOfImage } from '../../../core/netboot/boot-files.ts'
 import { bootFiles, machines, profiles, systemImages } from '../../../core/records/keyspace.ts'
 import type { BootFilesRecord } from '../../../core/records/boot-schemas.ts'
 import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
@@ -108,7 +108,7 @@ function nodeRow(
   machinesById: ReadonlyMap<string, MachineRecord>,
 ): ImageNodeRow | undefined {
   const machine = machinesById.get(node.machine)
-  const bytes = bytesOfImage(manifest, node)
+  const bytes = storedBytesOfImage(manifest, node)
   if (machine === undefined || (bytes === 0 && node.binary === undefined)) return undefined
   return { id: machine.id, name: machine.name, status: statusOf(machine), bytes }
 }

@@ -3578,7 +3578,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'POST', path: `/v1/kv/leases`, body })
   }
 
-  /** Renews a lease for its full time. */
+  /** Resets the TTL of a lease. */
   renewKvLease(id: string): Promise<KvLeaseId> {
     return this.requestJson({
       method: 'POST',
