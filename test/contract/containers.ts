@@ -388,11 +388,11 @@ function survivesCrash(t: Test, tester: EngineTester): void {
       await tester.run(tester.fixture.crash())
       await tester.run(ended)
       t.notOk(listener.events.some(({ kind }) => kind === 'die'))
-      t.equal(await tester.run(tester.engine.findUnansweredCommand()), 'docker version')
+      t.equal(await tester.run(tester.engine.probeEngine()), 'docker version')
       await t.rejects(tester.run(tester.engine.info()), { code: 'JGD_ENGINE_DOWN' })
       await t.rejects(tester.run(tester.engine.list(label, 'crash')), { code: 'JGD_ENGINE_DOWN' })
       await tester.run(tester.fixture.restart())
-      t.equal(await tester.run(tester.engine.findUnansweredCommand()), undefined)
+      t.equal(await tester.run(tester.engine.probeEngine()), undefined)
       t.match(await tester.facts('crash', id), {
         state: 'running',
         startedAtMs: before?.startedAtMs,

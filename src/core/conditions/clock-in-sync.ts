@@ -3,7 +3,7 @@
  * this from heartbeats. The leader's clock may be wrong too, so it counts no more than any other.
  */
 import type { MachineId } from '../../base/ids.ts'
-import type { Finding } from './finding.ts'
+import type { ActiveCondition } from './active-condition.ts'
 
 /**
  * Far above the error that a heartbeat's travel time adds, and low enough that logs and tokens stay usable.
@@ -70,7 +70,7 @@ export function updateClockErrors(
 }
 
 /** `name`: the machine's name in the message. */
-export const clockFinding = (errorMs: number, name: string): Finding => ({
+export const clockCondition = (errorMs: number, name: string): ActiveCondition => ({
   type: 'ClockInSync',
   reason: errorMs > 0 ? 'ClockAhead' : 'ClockBehind',
   message:

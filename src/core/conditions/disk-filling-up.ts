@@ -4,12 +4,12 @@
  */
 import type { DiskUse } from './disk-pressure.ts'
 import {
-  type Finding,
+  type ActiveCondition,
   initialLevel,
   type LevelState,
   type Threshold,
   updateLevel,
-} from './finding.ts'
+} from './active-condition.ts'
 
 /** In percent of bytes or inodes. It is above the level at which the agent removes unused images by default. */
 export const fillingThreshold: Threshold = {
@@ -21,10 +21,10 @@ export const fillingThreshold: Threshold = {
 
 export interface FillingState {
   readonly level: LevelState
-  readonly finding: Finding | undefined
+  readonly condition: ActiveCondition | undefined
 }
 
-export const initialFillingState: FillingState = { level: initialLevel, finding: undefined }
+export const initialFillingState: FillingState = { level: initialLevel, condition: undefined }
 
 /** `name`: the machine's name in the message. */
 export function updateDiskFilling(
@@ -35,7 +35,7 @@ export function updateDiskFilling(
 ): FillingState {
   const percent = Math.max(bytesPercent, inodesPercent)
   const level = updateLevel(previous.level, percent, fillingThreshold, nowMs)
-  if (!level.isHigh) return { level, finding: undefined }
+  if (!level.isHigh) return { level, condition: undefined }
   const [resource, options] =
     inodesPercent > bytesPercent ? ['inodes', '--inodes -xs'] : ['space', '-xsh']
   const message =
@@ -43,6 +43,6 @@ export function updateDiskFilling(
     `Next: run "df ${path}" and "du ${options} ${path}/*" on that machine, and delete files or enlarge the disk`
   return {
     level,
-    finding: previous.finding ?? { type: 'DiskFillingUp', reason: 'LittleSpaceLeft', message },
+    condition: previous.condition ?? { type: 'DiskFillingUp', reason: 'LittleSpaceLeft', message },
   }
 }

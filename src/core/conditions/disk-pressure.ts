@@ -4,12 +4,12 @@
  * conditions mean that it could not free enough.
  */
 import {
-  type Finding,
+  type ActiveCondition,
   updateLevel,
   type LevelState,
   initialLevel,
   type Threshold,
-} from './finding.ts'
+} from './active-condition.ts'
 
 /** In percent, for bytes and for inodes. Above this level, pulls and writes of containers begin to fail. */
 export const diskThreshold: Threshold = {
@@ -31,13 +31,13 @@ export interface DiskUse {
 export interface DiskState {
   readonly bytes: LevelState
   readonly inodes: LevelState
-  readonly findings: readonly Finding[]
+  readonly conditions: readonly ActiveCondition[]
 }
 
 export const initialDiskState: DiskState = {
   bytes: initialLevel,
   inodes: initialLevel,
-  findings: [],
+  conditions: [],
 }
 
 /** `name`: the machine's name in the message. */
@@ -49,16 +49,16 @@ export function updateDiskPressure(
 ): DiskState {
   const bytes = updateLevel(previous.bytes, use.bytesPercent, diskThreshold, nowMs)
   const inodes = updateLevel(previous.inodes, use.inodesPercent, diskThreshold, nowMs)
-  const previousFinding = (type: Finding['type']): Finding | undefined =>
-    previous.findings.find((finding) => finding.type === type)
-  const findings = [
-    ...(bytes.isHigh ? [previousFinding('DiskPressure') ?? diskFull(use, name)] : []),
-    ...(inodes.isHigh ? [previousFinding('InodePressure') ?? inodesUsedUp(use, name)] : []),
+  const previousCondition = (type: ActiveCondition['type']): ActiveCondition | undefined =>
+    previous.conditions.find((condition) => condition.type === type)
+  const conditions = [
+    ...(bytes.isHigh ? [previousCondition('DiskPressure') ?? diskFull(use, name)] : []),
+    ...(inodes.isHigh ? [previousCondition('InodePressure') ?? inodesUsedUp(use, name)] : []),
   ]
-  return { bytes, inodes, findings }
+  return { bytes, inodes, conditions }
 }
 
-const diskFull = ({ path, bytesPercent }: DiskUse, name: string): Finding => ({
+const diskFull = ({ path, bytesPercent }: DiskUse, name: string): ActiveCondition => ({
   type: 'DiskPressure',
   reason: 'DiskFull',
   message:
@@ -66,7 +66,7 @@ const diskFull = ({ path, bytesPercent }: DiskUse, name: string): Finding => ({
     `removed. Next: run "docker system df" and "du -xsh ${path}/*" on that machine to find what uses the space`,
 })
 
-const inodesUsedUp = ({ path, inodesPercent }: DiskUse, name: string): Finding => ({
+const inodesUsedUp = ({ path, inodesPercent }: DiskUse, name: string): ActiveCondition => ({
   type: 'InodePressure',
   reason: 'InodesUsedUp',
   message:

@@ -1,9 +1,9 @@
 /**
  * `EngineReady`: whether the machine's container engine can run containers. An engine may answer a ping while
  * everything else hangs. So the probe sends requests that need the container runtime
- * (`ports/Containers.findUnansweredCommand`).
+ * (`ports/Containers.probeEngine`).
  */
-import type { Finding } from './finding.ts'
+import type { ActiveCondition } from './active-condition.ts'
 
 /**
  * Time between two probes of a ready engine. It is long, so that an idle machine uses almost no resources.
@@ -26,8 +26,8 @@ export interface EngineProbe {
   /** When the probe was sent. This time and `nowMs` are monotonic. */
   readonly sentMs: number
   readonly nowMs: number
-  /** The request that the engine did not answer; undefined when it answered all. */
-  readonly unansweredRequest: string | undefined
+  /** The command of the probe that the engine did not answer; undefined when it answered all. */
+  readonly failedProbe: string | undefined
 }
 
 export interface EngineState {
@@ -37,7 +37,7 @@ export interface EngineState {
   /** The number of consecutive outages, each of which began within `engineFailureResetMs` of the previous recovery. */
   readonly failures: number
   readonly readySinceMs: number
-  readonly finding: Finding | undefined
+  readonly condition: ActiveCondition | undefined
 }
 
 export const initialEngineState: EngineState = {
@@ -45,7 +45,7 @@ export const initialEngineState: EngineState = {
   changingSinceMs: undefined,
   failures: 0,
   readySinceMs: -Infinity,
-  finding: undefined,
+  condition: undefined,
 }
 
 /**
@@ -61,8 +61,8 @@ export function updateEngineState(
   probe: EngineProbe,
   name: string,
 ): EngineState {
-  const { sentMs, nowMs, unansweredRequest } = probe
-  const hasAnswered = unansweredRequest === undefined
+  const { sentMs, nowMs, failedProbe } = probe
+  const hasAnswered = failedProbe === undefined
   if (previous.isReady === hasAnswered) return { ...previous, changingSinceMs: undefined }
   // An engine that did not answer a probe has been silent since the probe was sent.
   const sinceMs = previous.changingSinceMs ?? (hasAnswered ? nowMs : sentMs)
@@ -74,7 +74,7 @@ export function updateEngineState(
       isReady: true,
       changingSinceMs: undefined,
       readySinceMs: nowMs,
-      finding: undefined,
+      condition: undefined,
     }
   }
   const isRelapse = sinceMs - previous.readySinceMs < engineFailureResetMs
@@ -83,15 +83,15 @@ export function updateEngineState(
     isReady: false,
     changingSinceMs: undefined,
     failures: isRelapse ? previous.failures + 1 : 1,
-    finding: notReady(unansweredRequest, name),
+    condition: notReady(failedProbe, name),
   }
 }
 
-const notReady = (unansweredRequest: string, name: string): Finding => ({
+const notReady = (failedProbe: string, name: string): ActiveCondition => ({
   type: 'EngineReady',
   reason: 'EngineUnresponsive',
   message:
-    `the container engine of ${name} has not answered "${unansweredRequest}" for ${engineResponseTimeoutMs / 1000} s. ` +
+    `the container engine of ${name} has not answered "${failedProbe}" for ${engineResponseTimeoutMs / 1000} s. ` +
     'Its containers keep running; units that have not started there move to other machines. ' +
     'Next: run "systemctl restart docker" on that machine',
 })

@@ -1,5 +1,5 @@
 /** `ForeignDhcpServer`: a DHCP server outside the cluster answers on a subnet where this node gave the addresses. */
-import type { Finding } from './finding.ts'
+import type { ActiveCondition } from './active-condition.ts'
 
 export interface ForeignServer {
   /** The server's IPv4 address. */
@@ -9,7 +9,10 @@ export interface ForeignServer {
 }
 
 /** `name`: the machine's name in the message. */
-export const foreignServerFinding = ({ server, subnet }: ForeignServer, name: string): Finding => ({
+export const foreignServerCondition = (
+  { server, subnet }: ForeignServer,
+  name: string,
+): ActiveCondition => ({
   type: 'ForeignDhcpServer',
   reason: 'OtherServerAnswers',
   message:

@@ -4,12 +4,12 @@
  * processor, memory and disk are free.
  */
 import {
-  type Finding,
+  type ActiveCondition,
   updateLevel,
   type LevelState,
   initialLevel,
   type Threshold,
-} from './finding.ts'
+} from './active-condition.ts'
 
 /** The levels are in percent of the size of the table. */
 export const tableThreshold: Threshold = {
@@ -29,12 +29,12 @@ export interface TableUse {
 
 export interface TablesState {
   readonly levels: ReadonlyMap<TableUse['kind'], LevelState>
-  readonly findings: readonly Finding[]
+  readonly conditions: readonly ActiveCondition[]
 }
 
-export const initialTablesState: TablesState = { levels: new Map(), findings: [] }
+export const initialKernelTablesState: TablesState = { levels: new Map(), conditions: [] }
 
-const findingTexts = {
+const conditionTexts = {
   processes: {
     type: 'PIDPressure',
     reason: 'ProcessesUsedUp',
@@ -75,7 +75,7 @@ const findingTexts = {
 
 /**
  * `name`: the machine's name in the message. A table that is missing in `tables` does not exist on the
- * machine, so its finding ends.
+ * machine, so its condition ends.
  */
 export function updateKernelTables(
   previous: TablesState,
@@ -84,15 +84,15 @@ export function updateKernelTables(
   name: string,
 ): TablesState {
   const levels = new Map<TableUse['kind'], LevelState>()
-  const findings: Finding[] = []
+  const conditions: ActiveCondition[] = []
   for (const table of tables) {
     const previousLevel = previous.levels.get(table.kind) ?? initialLevel
     const level = updateLevel(previousLevel, (100 * table.used) / table.max, tableThreshold, nowMs)
     levels.set(table.kind, level)
     if (!level.isHigh) continue
-    const { type, reason, text } = findingTexts[table.kind]
-    const existing = previous.findings.find((finding) => finding.type === type)
-    findings.push(existing ?? { type, reason, message: text(table, name) })
+    const { type, reason, text } = conditionTexts[table.kind]
+    const existing = previous.conditions.find((condition) => condition.type === type)
+    conditions.push(existing ?? { type, reason, message: text(table, name) })
   }
-  return { levels, findings }
+  return { levels, conditions }
 }

@@ -4,12 +4,12 @@
  * pressure stall information.
  */
 import {
-  type Finding,
+  type ActiveCondition,
   updateLevel,
   type LevelState,
   initialLevel,
   type Threshold,
-} from './finding.ts'
+} from './active-condition.ts'
 
 /** Memory in use, in percent. Above this level the kernel reclaims the pages of running programs. */
 export const memoryThreshold: Threshold = {
@@ -43,13 +43,13 @@ export interface MemoryUse {
 export interface MemoryState {
   readonly use: LevelState
   readonly stall: LevelState
-  readonly finding: Finding | undefined
+  readonly condition: ActiveCondition | undefined
 }
 
 export const initialMemoryState: MemoryState = {
   use: initialLevel,
   stall: initialLevel,
-  finding: undefined,
+  condition: undefined,
 }
 
 /** `name`: the machine's name in the message. */
@@ -63,18 +63,18 @@ export function updateMemoryPressure(
   const usedPercent = totalBytes === 0 ? 0 : 100 * (1 - availableBytes / totalBytes)
   const use = updateLevel(previous.use, usedPercent, memoryThreshold, nowMs)
   const stall = updateLevel(previous.stall, stalledPercent, stallThreshold, nowMs)
-  const finding =
+  const condition =
     use.isHigh || stall.isHigh
-      ? (previous.finding ?? lowMemory(memory, use.isHigh, name))
+      ? (previous.condition ?? lowMemory(memory, use.isHigh, name))
       : undefined
-  return { use, stall, finding }
+  return { use, stall, condition }
 }
 
 function lowMemory(
   { availableBytes, stalledPercent = 0 }: MemoryUse,
   isUsedUp: boolean,
   name: string,
-): Finding {
+): ActiveCondition {
   const measurement = isUsedUp
     ? `${name} has ${Math.floor(availableBytes / 2 ** 20)} MiB of memory available`
     : `${name} spent ${Math.floor(stalledPercent)} % of the last minute waiting for memory`

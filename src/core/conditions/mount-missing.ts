@@ -4,7 +4,7 @@
  * data after the file system is mounted.
  */
 import { listNames } from '../../base/text/text.ts'
-import type { Finding } from './finding.ts'
+import type { ActiveCondition } from './active-condition.ts'
 
 /**
  * The deepest mount point in `points` that contains `path`; undefined when `path` is on the root file system.
@@ -35,17 +35,19 @@ export function mountPointsBelow(path: string, points: Iterable<string>): string
 
 /**
  * A mount point that held data at or below `path` and where nothing is mounted now; undefined when there is
- * none. `known`: all mount points that held data. `mounted`: all current mount points.
+ * none. `previouslyMounted` has only the mount points that held data.
  */
-export function missingMountOf(
+export function findMissingMount(
   path: string,
-  known: readonly string[],
-  mounted: readonly string[],
+  {
+    previouslyMounted,
+    mountedNow,
+  }: Readonly<Record<'previouslyMounted' | 'mountedNow', readonly string[]>>,
 ): string | undefined {
-  const mountBefore = mountPointOf(path, known)
-  const mountNow = mountPointOf(path, mounted)
+  const mountBefore = mountPointOf(path, previouslyMounted)
+  const mountNow = mountPointOf(path, mountedNow)
   if (mountBefore !== undefined && mountBefore.length > (mountNow?.length ?? 0)) return mountBefore
-  return mountPointsBelow(path, known).find((point) => !mounted.includes(point))
+  return mountPointsBelow(path, previouslyMounted).find((point) => !mountedNow.includes(point))
 }
 
 /** What an operator can do if the disk at `point` does not come back. */
@@ -53,7 +55,10 @@ export const abandonMountHint = (point: string): string =>
   `if you do not need its data any more, replace "${point}" by "/" in data-mounts.json in the state directory`
 
 /** `name`: the machine's name in the message. */
-export function missingMountFinding(missing: readonly string[], name: string): Finding | undefined {
+export function missingMountCondition(
+  missing: readonly string[],
+  name: string,
+): ActiveCondition | undefined {
   const [first] = missing
   if (first === undefined) return undefined
   return {

@@ -4,7 +4,7 @@
  * until it restarts.
  */
 import { listedNamesMax, listNames } from '../../base/text/text.ts'
-import type { Finding } from './finding.ts'
+import type { ActiveCondition } from './active-condition.ts'
 
 /**
  * Time between two checks. It is long because a check reads one file for each container, and users notice failed
@@ -30,7 +30,10 @@ export const isOutdated = (container: readonly string[], machine: readonly strin
   container.length > 0 && machine.length > 0 && !container.some((each) => machine.includes(each))
 
 /** `name`: the machine's name in the message. */
-export function nameServersFinding(units: readonly string[], name: string): Finding | undefined {
+export function nameServersCondition(
+  units: readonly string[],
+  name: string,
+): ActiveCondition | undefined {
   if (units.length === 0) return undefined
   return {
     type: 'NameServersOutdated',

@@ -5,12 +5,12 @@
  * already published still answer, through the engine's own proxy.
  */
 import {
-  type Finding,
+  type ActiveCondition,
   updateLevel,
   type LevelState,
   initialLevel,
   type Threshold,
-} from './finding.ts'
+} from './active-condition.ts'
 
 /** Time between two checks while the rules exist. It is long because each check spawns a process. */
 export const firewallCheckEveryMs = 60_000
@@ -27,10 +27,10 @@ export const firewallThreshold: Threshold = {
 
 export interface FirewallState {
   readonly missing: LevelState
-  readonly finding: Finding | undefined
+  readonly condition: ActiveCondition | undefined
 }
 
-export const initialFirewallState: FirewallState = { missing: initialLevel, finding: undefined }
+export const initialFirewallState: FirewallState = { missing: initialLevel, condition: undefined }
 
 /** `rulesExist`: undefined when the engine creates no rules. `name`: the machine's name in the message. */
 export function updateFirewallRules(
@@ -45,10 +45,13 @@ export function updateFirewallRules(
     firewallThreshold,
     nowMs,
   )
-  return { missing, finding: missing.isHigh ? (previous.finding ?? rulesMissing(name)) : undefined }
+  return {
+    missing,
+    condition: missing.isHigh ? (previous.condition ?? rulesMissing(name)) : undefined,
+  }
 }
 
-const rulesMissing = (name: string): Finding => ({
+const rulesMissing = (name: string): ActiveCondition => ({
   type: 'NetworkUnavailable',
   reason: 'FirewallRulesMissing',
   message:

@@ -3,7 +3,7 @@
  * mounts a file system read-only after a disk error. Then the engine still answers, but no container can
  * start.
  */
-import type { Finding } from './finding.ts'
+import type { ActiveCondition } from './active-condition.ts'
 
 /**
  * Time between two test writes. A test write costs a disk write and keeps a sleeping disk awake. If the kernel marks
@@ -21,14 +21,14 @@ export interface WriteFault {
 }
 
 /**
- * `previous`: the finding that the machine already has, if any. It is returned unchanged, because its message
+ * `previous`: the condition that the machine already has, if any. It is returned unchanged, because its message
  * is kept until the condition ends. `name`: the machine's name in the message.
  */
-export function readonlyFinding(
-  previous: Finding | undefined,
+export function readOnlyFilesystemCondition(
+  previous: ActiveCondition | undefined,
   fault: WriteFault | undefined,
   name: string,
-): Finding | undefined {
+): ActiveCondition | undefined {
   if (fault === undefined) return undefined
   return (
     previous ?? {

@@ -39,7 +39,7 @@ export const reportedConditionSchema = Type.Object(reportedConditionFields)
 export type ReportedCondition = Type.Static<typeof reportedConditionSchema>
 
 /** The conditions that this release knows, each with the status of a healthy machine. */
-export const healthyStatus = {
+export const statusWhenHealthy = {
   /** The container engine can run containers. */
   EngineReady: true,
   /** The file system of the engine or of the state directory will soon be full. */
@@ -76,7 +76,7 @@ export const healthyStatus = {
    */
   ClockInSync: true,
 } as const
-export type ConditionType = keyof typeof healthyStatus
+export type ConditionType = keyof typeof statusWhenHealthy
 
 const dhcpSubnetSchema = Type.Object({
   /** For example `10.77.0.0/24`. */

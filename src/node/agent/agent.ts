@@ -376,7 +376,7 @@ export class Agent {
     return new ImageGc({
       ...this.#options,
       containers: withBlobImages(containers, blobs),
-      onDiskMeasured: (disk) => this.#machineConditions.updateDisk(disk),
+      onDiskMeasured: (disk) => this.#machineConditions.updateEngineDisk(disk),
       name: this.#options.facts.name,
       placedUnits: this.#placedUnits,
       signal: this.#stop.signal,
@@ -753,7 +753,8 @@ export class Agent {
   #recordStart(action: StartAction, outcome: StartOutcome): void {
     const { metrics, clock } = this.#options
     metrics.count('jangada_unit_starts_total', { outcome: outcome.kind })
-    if (outcome.kind === 'failed' && !outcome.isImageFailure) this.#machineConditions.startFailed()
+    if (outcome.kind === 'failed' && !outcome.isImageFailure)
+      this.#machineConditions.onContainerStartFailed()
     const desired = this.#placedUnits.desired?.find(({ name }) => name === action.unit)
     const details = { action, outcome, desired, nowMs: clock.monotonicMs() }
     this.#updateHistory(action.unit, (history) => historyAfterStart(history, details))

@@ -170,7 +170,7 @@ class DockerEngine implements Containers {
     }
   }
 
-  async findUnansweredCommand(): Promise<string | undefined> {
+  async probeEngine(): Promise<string | undefined> {
     for (const { command, request } of probes) {
       try {
         await this.#connection.read(request)

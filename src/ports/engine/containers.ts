@@ -8,7 +8,7 @@ import type { ResourceUsage } from '../usage.ts'
 export interface Containers extends Images {
   /**
    * Rejects with `JGD_ENGINE_DOWN` when the engine does not respond. So do the other methods, except
-   * `findUnansweredCommand` and `usage`.
+   * `probeEngine` and `usage`.
    */
   info(): Promise<EngineInfo>
   /**
@@ -22,7 +22,7 @@ export interface Containers extends Images {
    * written as the command that an operator would run on the machine. Undefined when all requests got a response.
    * Never rejects.
    */
-  findUnansweredCommand(): Promise<string | undefined>
+  probeEngine(): Promise<string | undefined>
   /**
    * All containers whose `label` has `value`, running or not. Also rejects with `JGD_ENGINE_DOWN` while the
    * engine is shutting down: containers may then have exited only because of the shutdown.

@@ -3,7 +3,7 @@ import type { MachineId } from '../../../src/base/ids.ts'
 import {
   clockErrorDelayMs,
   clockErrorMsMax,
-  clockFinding,
+  clockCondition,
   updateClockErrors,
   commonOffsetMs,
 } from '../../../src/core/conditions/clock-in-sync.ts'
@@ -41,6 +41,6 @@ t.test('clock skew is reported, and cleared, only after a delay', async (t) => {
     clockErrorDelayMs + 1,
   )
   t.notOk(corrected.decided.has('m1' as MachineId))
-  t.match(clockFinding(yearMs, 'n1'), { reason: 'ClockAhead', message: /365 days ahead of/ })
-  t.match(clockFinding(-90_000, 'n1'), { reason: 'ClockBehind', message: /90 seconds behind/ })
+  t.match(clockCondition(yearMs, 'n1'), { reason: 'ClockAhead', message: /365 days ahead of/ })
+  t.match(clockCondition(-90_000, 'n1'), { reason: 'ClockBehind', message: /90 seconds behind/ })
 })

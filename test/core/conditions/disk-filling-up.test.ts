@@ -8,7 +8,7 @@ t.test('a disk fills up from 90 % until it is below 87 %, with one message', asy
   let state = initialFillingState
   const messageAt = (bytesPercent: number, inodesPercent = 0): string | undefined => {
     state = updateDiskFilling(state, { path: '/data', bytesPercent, inodesPercent }, 0, 'n1')
-    return state.finding?.message
+    return state.condition?.message
   }
   t.equal(messageAt(89), undefined)
   const first = messageAt(90)

@@ -20,7 +20,7 @@ class Engine {
       const { nowMs } = this
       this.state = updateEngineState(
         this.state,
-        { sentMs: nowMs, nowMs, unansweredRequest: undefined },
+        { sentMs: nowMs, nowMs, failedProbe: undefined },
         'n1',
       )
     }
@@ -31,7 +31,7 @@ class Engine {
     for (const endMs = this.nowMs + ms; this.nowMs < endMs;) {
       const sentMs = this.nowMs
       this.nowMs += 5000
-      const probe = { sentMs, nowMs: this.nowMs, unansweredRequest: 'docker version' }
+      const probe = { sentMs, nowMs: this.nowMs, failedProbe: 'docker version' }
       this.state = updateEngineState(this.state, probe, 'n1')
     }
     return this.state.isReady
@@ -51,13 +51,13 @@ t.test('an engine that restarts stays ready; an engine that hangs does not', asy
     'the earlier silence does not count',
   )
   t.notOk(engine.isReadyAfterHanging(5000))
-  t.match(engine.state.finding, {
+  t.match(engine.state.condition, {
     reason: 'EngineUnresponsive',
     message: /"docker version".*restart docker/,
   })
   t.notOk(engine.isReadyAfterAnswering(engineRecoveryMs / 2), 'it has not answered for long enough')
   t.ok(engine.isReadyAfterAnswering(engineRecoveryMs))
-  t.equal(engine.state.finding, undefined)
+  t.equal(engine.state.condition, undefined)
 })
 
 t.test('an engine that hangs repeatedly must answer for longer each time', async (t) => {

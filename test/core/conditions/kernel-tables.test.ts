@@ -1,14 +1,14 @@
 import t from 'tap'
 import {
   updateKernelTables,
-  initialTablesState,
+  initialKernelTablesState,
   tableThreshold,
 } from '../../../src/core/conditions/kernel-tables.ts'
 
 const { beginsAfterMs, endsAfterMs } = tableThreshold
 
 t.test('each full kernel table is reported after a delay, as a condition of its own', async (t) => {
-  let state = initialTablesState
+  let state = initialKernelTablesState
   const update = (processes: number, connections: number | undefined, nowMs: number): string[] => {
     const tables = [
       { kind: 'processes', used: processes, max: 100 } as const,
@@ -17,15 +17,15 @@ t.test('each full kernel table is reported after a delay, as a condition of its 
         : [{ kind: 'connections', used: connections, max: 65_536 } as const]),
     ]
     state = updateKernelTables(state, tables, nowMs, 'n1')
-    return state.findings.map(({ type }) => type)
+    return state.conditions.map(({ type }) => type)
   }
   t.same(update(95, 65_536, 0), [], 'a short burst is not reported')
   t.same(update(50, 65_536, beginsAfterMs), ['ConntrackPressure'])
-  t.match(state.findings[0]?.message, /n1 tracks 65536 .*nf_conntrack_max=131072/)
+  t.match(state.conditions[0]?.message, /n1 tracks 65536 .*nf_conntrack_max=131072/)
   t.same(update(95, 65_000, 100_000), ['ConntrackPressure'])
-  const [first] = state.findings
+  const [first] = state.conditions
   t.same(update(95, 65_000, 100_000 + beginsAfterMs), ['PIDPressure', 'ConntrackPressure'])
-  t.equal(state.findings[1], first, 'new figures do not change the finding')
+  t.equal(state.conditions[1], first, 'new figures do not change the condition')
   t.same(update(10, 100, 200_000), ['PIDPressure', 'ConntrackPressure'])
   t.same(update(10, 100, 200_000 + endsAfterMs), [])
   update(95, 65_536, 300_000)

@@ -1,12 +1,12 @@
 import t from 'tap'
 import {
   mountPointsBelow,
-  missingMountOf,
+  findMissingMount,
   mountPointOf,
-  missingMountFinding,
+  missingMountCondition,
 } from '../../../src/core/conditions/mount-missing.ts'
 
-t.test('data belongs to the deepest file system above its path', async (t) => {
+t.test('a path belongs to the mount point that is its longest prefix', async (t) => {
   const points = ['/', '/data', '/data/fast', '/srv']
   t.equal(mountPointOf('/data/db', points), '/data')
   t.equal(mountPointOf('/data', points), '/data')
@@ -17,15 +17,30 @@ t.test('data belongs to the deepest file system above its path', async (t) => {
 t.test(
   'data is missing while its file system is not mounted, unless it moved to another file system',
   async (t) => {
-    t.equal(missingMountOf('/data/db', ['/data'], ['/']), '/data')
-    t.equal(missingMountOf('/data/db', ['/data'], ['/', '/data']), undefined)
-    t.equal(missingMountOf('/srv/db', ['/data'], ['/']), undefined)
     t.equal(
-      missingMountOf('/data/db/1', ['/data'], ['/data/db']),
+      findMissingMount('/data/db', { previouslyMounted: ['/data'], mountedNow: ['/'] }),
+      '/data',
+    )
+    t.equal(
+      findMissingMount('/data/db', { previouslyMounted: ['/data'], mountedNow: ['/', '/data'] }),
+      undefined,
+    )
+    t.equal(
+      findMissingMount('/srv/db', { previouslyMounted: ['/data'], mountedNow: ['/'] }),
+      undefined,
+    )
+    t.equal(
+      findMissingMount('/data/db/1', { previouslyMounted: ['/data'], mountedNow: ['/data/db'] }),
       undefined,
       'another file system is there now',
     )
-    t.equal(missingMountOf('/data/db/1', ['/data', '/data/db'], ['/data']), '/data/db')
+    t.equal(
+      findMissingMount('/data/db/1', {
+        previouslyMounted: ['/data', '/data/db'],
+        mountedNow: ['/data'],
+      }),
+      '/data/db',
+    )
   },
 )
 
@@ -34,17 +49,23 @@ t.test('a path also needs the file systems that were mounted below it', async (t
   t.same(mountPointsBelow('/srv', points), ['/srv/db', '/srv/db/log'])
   t.same(mountPointsBelow('/srv/', points), ['/srv/db', '/srv/db/log'])
   t.same(mountPointsBelow('/', points), [], 'a unit that mounts "/" does not wait for disks')
-  t.same(mountPointsBelow('/proc', points), [], 'the system mounts these by itself')
-  t.equal(missingMountOf('/srv', ['/srv/db'], ['/']), '/srv/db')
-  t.equal(missingMountOf('/srv', ['/srv/db'], ['/', '/srv/db']), undefined)
-  t.equal(missingMountOf('/', ['/srv/db'], ['/']), undefined)
+  t.same(mountPointsBelow('/proc', points), [], 'mounts under /proc are ignored')
+  t.equal(
+    findMissingMount('/srv', { previouslyMounted: ['/srv/db'], mountedNow: ['/'] }),
+    '/srv/db',
+  )
+  t.equal(
+    findMissingMount('/srv', { previouslyMounted: ['/srv/db'], mountedNow: ['/', '/srv/db'] }),
+    undefined,
+  )
+  t.equal(findMissingMount('/', { previouslyMounted: ['/srv/db'], mountedNow: ['/'] }), undefined)
 })
 
 t.test('the condition names the file systems that are missing', async (t) => {
-  const single = missingMountFinding(['/data'], 'n1')
+  const single = missingMountCondition(['/data'], 'n1')
   t.match(single?.message, /^\/data on n1 is not mounted.*Next: mount \/data on that machine/)
-  t.match(missingMountFinding(['/data', '/srv'], 'n1')?.message, /^\/data, \/srv on n1 are not/)
-  t.equal(missingMountFinding([], 'n1'), undefined)
+  t.match(missingMountCondition(['/data', '/srv'], 'n1')?.message, /^\/data, \/srv on n1 are not/)
+  t.equal(missingMountCondition([], 'n1'), undefined)
   const many = Array.from({ length: 60 }, (_, index) => `/mnt/disk-${index}`)
-  t.match(missingMountFinding(many, 'n1')?.message, /disk-4 and 55 more on n1 are not mounted/)
+  t.match(missingMountCondition(many, 'n1')?.message, /disk-4 and 55 more on n1 are not mounted/)
 })

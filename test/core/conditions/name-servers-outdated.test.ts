@@ -1,7 +1,7 @@
 import t from 'tap'
 import {
   isOutdated,
-  nameServersFinding,
+  nameServersCondition,
   nameServersOf,
 } from '../../../src/core/conditions/name-servers-outdated.ts'
 
@@ -30,12 +30,12 @@ t.test('a container is outdated when the machine uses none of its name servers',
 t.test('the condition says which units to restart', async (t) => {
   const units = ['a', 'b', 'c', 'd', 'e', 'f'].map((letter) => `${letter}.service`)
   t.match(
-    nameServersFinding(units.slice(0, 2), 'n1')?.message,
+    nameServersCondition(units.slice(0, 2), 'n1')?.message,
     /^the name servers of n1 .*Next: run "jangada restart a.service b.service"$/,
   )
   t.match(
-    nameServersFinding(units, 'n1')?.message,
+    nameServersCondition(units, 'n1')?.message,
     /e.service and 1 more. Next: .* d.service e.service"$/,
   )
-  t.equal(nameServersFinding([], 'n1'), undefined)
+  t.equal(nameServersCondition([], 'n1'), undefined)
 })

@@ -9,14 +9,14 @@ t.test('missing firewall rules are reported, but not during an engine restart', 
   let state = initialFirewallState
   const update = (rulesExist: boolean | undefined, nowMs: number): string | undefined => {
     state = updateFirewallRules(state, rulesExist, nowMs, 'n1')
-    return state.finding?.reason
+    return state.condition?.reason
   }
   const { beginsAfterMs } = firewallThreshold
   t.equal(update(false, 0), undefined)
   t.equal(update(true, 5_000), undefined, 'the engine was starting')
   t.equal(update(false, 10_000), undefined)
   t.equal(update(false, 10_000 + beginsAfterMs), 'FirewallRulesMissing')
-  t.match(state.finding?.message, /missing on n1.*systemctl restart docker/)
+  t.match(state.condition?.message, /missing on n1.*systemctl restart docker/)
   t.equal(update(true, 60_000), undefined)
   update(false, 70_000)
   update(false, 70_000 + beginsAfterMs)

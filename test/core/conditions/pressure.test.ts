@@ -16,14 +16,14 @@ t.test('a disk is full by bytes or inodes, and recovers only well below the limi
       0,
       'n1',
     )
-    return disk.findings.map(({ type }) => type)
+    return disk.conditions.map(({ type }) => type)
   }
   t.same(update(94, 94), [])
   t.same(update(4, 97), ['InodePressure'])
-  const [first] = disk.findings
+  const [first] = disk.conditions
   t.match(first?.message, /97 % of the inodes at \/var\/lib\/docker on n1.*du --inodes/)
   t.same(update(96, 92), ['DiskPressure', 'InodePressure'])
-  t.equal(disk.findings[1], first, 'new figures do not change the finding')
+  t.equal(disk.conditions[1], first, 'new figures do not change the condition')
   t.same(update(91, 89), ['DiskPressure'])
   t.same(update(89, 89), [])
 })
@@ -33,7 +33,7 @@ t.test('memory is short when little is available, or when processes stall on it'
   const update = (availablePercent: number, stalledPercent: number | undefined, atMs: number) => {
     const use = { totalBytes: 100, availableBytes: availablePercent, stalledPercent }
     memory = updateMemoryPressure(memory, use, atMs, 'n1')
-    return memory.finding?.reason
+    return memory.condition?.reason
   }
   const { beginsAfterMs, endsAfterMs } = memoryThreshold
   t.equal(update(3, undefined, 0), undefined)

@@ -30,7 +30,7 @@ function activityOf({ counters }: SimulatedMachine): Map<string, number> {
   const calls = new Map(counters.countsOf('jangada_engine_calls_total'))
   const periodic = reconciles.get('clock') ?? 0
   calls.set('list', (calls.get('list') ?? 0) - periodic)
-  calls.delete('findUnansweredCommand')
+  calls.delete('probeEngine')
   calls.delete('diskSpace')
   return new Map([...[...reconciles].filter(([by]) => by !== 'clock'), ...calls])
 }

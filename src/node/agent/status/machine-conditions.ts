@@ -16,19 +16,22 @@ import {
   engineProbeEveryMs,
   initialEngineState,
 } from '../../../core/conditions/engine-ready.ts'
-import type { Finding } from '../../../core/conditions/finding.ts'
+import type { ActiveCondition } from '../../../core/conditions/active-condition.ts'
 import {
   type ForeignServer,
-  foreignServerFinding,
+  foreignServerCondition,
 } from '../../../core/conditions/foreign-dhcp-server.ts'
-import { updateKernelTables, initialTablesState } from '../../../core/conditions/kernel-tables.ts'
+import {
+  updateKernelTables,
+  initialKernelTablesState,
+} from '../../../core/conditions/kernel-tables.ts'
 import {
   updateMemoryPressure,
   initialMemoryState,
 } from '../../../core/conditions/memory-pressure.ts'
-import { missingMountFinding } from '../../../core/conditions/mount-missing.ts'
+import { missingMountCondition } from '../../../core/conditions/mount-missing.ts'
 import {
-  nameServersFinding,
+  nameServersCondition,
   nameServersCheckEveryMs,
 } from '../../../core/conditions/name-servers-outdated.ts'
 import {
@@ -38,12 +41,12 @@ import {
 } from '../../../core/conditions/network-unavailable.ts'
 import {
   diskTimeoutMs,
-  readonlyFinding,
+  readOnlyFilesystemCondition,
   testWriteEveryMs,
 } from '../../../core/conditions/readonly-filesystem.ts'
 import { bytesPercent, inodesPercent } from '../../../core/image-gc/choose-images.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import { healthyStatus, type ReportedCondition } from '../../../core/records/machine-schemas.ts'
+import { statusWhenHealthy, type ReportedCondition } from '../../../core/records/machine-schemas.ts'
 import { type Clock, sleep, type Timer } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'
@@ -54,7 +57,7 @@ import type { Metrics } from '../../../ports/metrics.ts'
 export interface MachineConditionsOptions {
   /** The machine's name, for messages. */
   readonly name: string
-  readonly containers: Pick<Containers, 'findUnansweredCommand'>
+  readonly containers: Pick<Containers, 'probeEngine'>
   readonly host: Pick<Host, 'memory' | 'whyNotWritable' | 'kernelTables' | 'hasEngineFirewallRules'>
   readonly clock: Clock
   readonly log: Log
@@ -80,20 +83,20 @@ type DiskName = 'engine' | 'state'
 export class MachineConditions {
   readonly #options: MachineConditionsOptions
   #engine = initialEngineState
-  #disk = initialDiskState
-  readonly #filling = { engine: initialFillingState, state: initialFillingState }
+  #engineDiskPressure = initialDiskState
+  readonly #diskFillingUp = { engine: initialFillingState, state: initialFillingState }
   #memory = initialMemoryState
-  #kernelTables = initialTablesState
+  #kernelTables = initialKernelTablesState
   #firewallRules = initialFirewallState
-  #readonlyFinding: Finding | undefined
-  #mountsFinding: Finding | undefined
-  #nameServersFinding: Finding | undefined
+  #readOnlyFilesystemCondition: ActiveCondition | undefined
+  #mountsCondition: ActiveCondition | undefined
+  #nameServersCondition: ActiveCondition | undefined
   /** The times of the next checks, on the monotonic clock. */
   #nextFirewallCheckMs = -Infinity
   #nextNameServersCheckMs = -Infinity
   #nextTestWriteMs = -Infinity
   /** Unfinished checks. A check of a hung disk may never return. */
-  readonly #diskChecks = new Map<DiskName, { isLate: boolean; readonly timer: Timer }>()
+  readonly #diskChecks = new Map<DiskName, { hasTimedOut: boolean; readonly timer: Timer }>()
   /** True once the engine has answered, or has been silent for too long. */
   #isEngineStateKnown = false
   #reported: readonly ReportedCondition[] | undefined
@@ -117,18 +120,23 @@ export class MachineConditions {
   }
 
   /** Updates the condition of the engine's disk. `images/gc.ts` measures its space. */
-  updateDisk(disk: DiskSpace): void {
+  updateEngineDisk(disk: DiskSpace): void {
     const { clock, name } = this.#options
-    this.#disk = updateDiskPressure(this.#disk, useOf(disk), clock.monotonicMs(), name)
+    this.#engineDiskPressure = updateDiskPressure(
+      this.#engineDiskPressure,
+      toDiskUse(disk),
+      clock.monotonicMs(),
+      name,
+    )
     this.#updateFilling('engine', disk)
     this.#updateIfKnown()
   }
 
   #updateFilling(which: DiskName, disk: DiskSpace): void {
     const { clock, name } = this.#options
-    this.#filling[which] = updateDiskFilling(
-      this.#filling[which],
-      useOf(disk),
+    this.#diskFillingUp[which] = updateDiskFilling(
+      this.#diskFillingUp[which],
+      toDiskUse(disk),
       clock.monotonicMs(),
       name,
     )
@@ -138,29 +146,29 @@ export class MachineConditions {
    * Called when a container could not start. The next check then also makes a test write and checks the
    * firewall rules, to find out whether the machine is the cause.
    */
-  startFailed(): void {
+  onContainerStartFailed(): void {
     this.#nextTestWriteMs = -Infinity
     this.#nextFirewallCheckMs = -Infinity
   }
 
-  /** Checks the machine once. Resolves with false while the engine's state may be about to change. */
+  /** Checks the machine once. Resolves with true if the engine answered and is ready. Otherwise `run` probes again sooner. */
   async #check(): Promise<boolean> {
     const { containers, clock, name, onEngineUnresponsive } = this.#options
     const sentMs = clock.monotonicMs()
-    const unansweredRequest = await containers.findUnansweredCommand()
-    if (unansweredRequest !== undefined) onEngineUnresponsive()
+    const failedProbe = await containers.probeEngine()
+    if (failedProbe !== undefined) onEngineUnresponsive()
     const nowMs = clock.monotonicMs()
-    this.#engine = updateEngineState(this.#engine, { sentMs, nowMs, unansweredRequest }, name)
+    this.#engine = updateEngineState(this.#engine, { sentMs, nowMs, failedProbe }, name)
     await this.#checkHost(nowMs)
-    this.#isEngineStateKnown ||= unansweredRequest === undefined || !this.#engine.isReady
+    this.#isEngineStateKnown ||= failedProbe === undefined || !this.#engine.isReady
     this.#updateIfKnown()
-    return unansweredRequest === undefined && this.#engine.isReady
+    return failedProbe === undefined && this.#engine.isReady
   }
 
   /** A condition that cannot be measured keeps its previous state. */
   async #checkHost(nowMs: number): Promise<void> {
     const { host, name, missingMounts } = this.#options
-    const measures = [
+    const checks = [
       async () => {
         const memory = await host.memory()
         if (memory !== undefined)
@@ -178,39 +186,39 @@ export class MachineConditions {
     ]
     void this.#checkDisk('engine', async () => {
       await this.#checkWritable(nowMs)
-      // The name servers of containers are in files on this disk.
+      // Each container's resolv.conf is on this disk.
       await this.#checkNameServers(nowMs)
     })
     void this.#checkDisk('state', async () => {
-      this.#mountsFinding = missingMountFinding(await missingMounts(), name)
+      this.#mountsCondition = missingMountCondition(await missingMounts(), name)
       const space = await this.#options.stateDiskSpace?.()
       if (space !== undefined) this.#updateFilling('state', space)
     })
-    for (const measure of measures) await this.#safely(measure)
+    for (const check of checks) await this.#safely(check)
   }
 
   /**
-   * Runs `measure` for a disk. No other check waits for it, because a disk that hangs never answers. Each
+   * Runs `runCheck` for a disk. No other check waits for it, because a disk that hangs never answers. Each
    * disk has at most one check at a time, because a hung check ties up one of Node's few file I/O threads. Never rejects.
    */
-  async #checkDisk(disk: DiskName, measure: () => Promise<void>): Promise<void> {
+  async #checkDisk(disk: DiskName, runCheck: () => Promise<void>): Promise<void> {
     if (this.#diskChecks.has(disk)) return
     const timer = this.#options.clock.after(diskTimeoutMs, () => {
-      check.isLate = true
+      check.hasTimedOut = true
       if (disk === 'engine') this.#setWhyNotWritable(`no response in ${diskTimeoutMs / 1000} s`)
       this.#updateIfKnown()
     })
-    const check = { isLate: false, timer }
+    const check = { hasTimedOut: false, timer }
     this.#diskChecks.set(disk, check)
-    await this.#safely(measure)
+    await this.#safely(runCheck)
     timer.cancel()
     this.#diskChecks.delete(disk)
     this.#updateIfKnown()
   }
 
-  async #safely(measure: () => Promise<void>): Promise<void> {
+  async #safely(runCheck: () => Promise<void>): Promise<void> {
     try {
-      await measure()
+      await runCheck()
     } catch (error) {
       const cause = describeError(error)
       this.#options.log.debug('cannot measure a condition of this machine', { cause })
@@ -222,7 +230,8 @@ export class MachineConditions {
     const path = enginePath()
     if (path === undefined) return
     // After a failed test write, only another test write can show that the disk works again.
-    const shouldTestWrite = this.#readonlyFinding !== undefined || nowMs >= this.#nextTestWriteMs
+    const shouldTestWrite =
+      this.#readOnlyFilesystemCondition !== undefined || nowMs >= this.#nextTestWriteMs
     if (shouldTestWrite) this.#nextTestWriteMs = nowMs + testWriteEveryMs
     this.#setWhyNotWritable(await host.whyNotWritable(path, shouldTestWrite))
   }
@@ -230,7 +239,11 @@ export class MachineConditions {
   #setWhyNotWritable(reason: string | undefined): void {
     const { name, enginePath } = this.#options
     const fault = reason === undefined ? undefined : { path: enginePath() ?? '', reason }
-    this.#readonlyFinding = readonlyFinding(this.#readonlyFinding, fault, name)
+    this.#readOnlyFilesystemCondition = readOnlyFilesystemCondition(
+      this.#readOnlyFilesystemCondition,
+      fault,
+      name,
+    )
   }
 
   async #checkFirewallRules(nowMs: number): Promise<void> {
@@ -250,7 +263,7 @@ export class MachineConditions {
     if (nowMs < this.#nextNameServersCheckMs) return
     this.#nextNameServersCheckMs = nowMs + nameServersCheckEveryMs
     const { name, unitsWithOldNameServers } = this.#options
-    this.#nameServersFinding = nameServersFinding(await unitsWithOldNameServers(), name)
+    this.#nameServersCondition = nameServersCondition(await unitsWithOldNameServers(), name)
   }
 
   /**
@@ -258,29 +271,34 @@ export class MachineConditions {
    * knows.
    */
   #updateIfKnown(): void {
-    const areStatesKnown =
-      this.#isEngineStateKnown && [...this.#diskChecks.values()].every(({ isLate }) => isLate)
+    // A finished check has left the map, so this is true when each check has finished or timed out.
+    const noDiskCheckPending = [...this.#diskChecks.values()].every(
+      ({ hasTimedOut }) => hasTimedOut,
+    )
+    const areStatesKnown = this.#isEngineStateKnown && noDiskCheckPending
     if (this.#reported !== undefined || areStatesKnown) this.#update()
   }
 
   #update(): void {
     const { log, metrics, onChange, name } = this.#options
     const foreignServer = this.#options.foreignDhcpServer?.()
-    const filling = this.#filling.engine.finding ?? this.#filling.state.finding
-    const findings = [
-      this.#engine.finding,
-      this.#readonlyFinding,
-      this.#mountsFinding,
+    const filling = this.#diskFillingUp.engine.condition ?? this.#diskFillingUp.state.condition
+    const conditions = [
+      this.#engine.condition,
+      this.#readOnlyFilesystemCondition,
+      this.#mountsCondition,
       // The early warning adds nothing once the disk is under pressure.
-      ...(this.#disk.findings.length > 0 ? this.#disk.findings : [filling]),
-      this.#memory.finding,
-      ...this.#kernelTables.findings,
-      this.#firewallRules.finding,
-      this.#nameServersFinding,
-      foreignServer && foreignServerFinding(foreignServer, name),
+      ...(this.#engineDiskPressure.conditions.length > 0
+        ? this.#engineDiskPressure.conditions
+        : [filling]),
+      this.#memory.condition,
+      ...this.#kernelTables.conditions,
+      this.#firewallRules.condition,
+      this.#nameServersCondition,
+      foreignServer && foreignServerCondition(foreignServer, name),
     ]
-    const reported = findings.flatMap((finding) =>
-      finding === undefined ? [] : [toReported(finding)],
+    const reported = conditions.flatMap((condition) =>
+      condition === undefined ? [] : [toReported(condition)],
     )
     const previouslyReported = this.#reported ?? []
     this.#reported = reported
@@ -314,15 +332,15 @@ const measuredTypes = [
   'NameServersOutdated',
 ] as const
 
-const useOf = (disk: DiskSpace): DiskUse => ({
+const toDiskUse = (disk: DiskSpace): DiskUse => ({
   path: disk.path,
   bytesPercent: bytesPercent(disk),
   inodesPercent: inodesPercent(disk),
 })
 
-const toReported = ({ type, reason, message }: Finding): ReportedCondition => ({
+const toReported = ({ type, reason, message }: ActiveCondition): ReportedCondition => ({
   type,
-  status: !healthyStatus[type],
+  status: !statusWhenHealthy[type],
   reason,
   // Members reject a heartbeat with a longer text, and the machine would then count as lost.
   message: cutText(message, textMax),

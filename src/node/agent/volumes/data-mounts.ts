@@ -13,7 +13,7 @@ import type { UnitName } from '../../../base/ids.ts'
 import { templateOfJob } from '../../../base/units/jobs.ts'
 import {
   abandonMountHint,
-  missingMountOf,
+  findMissingMount,
   mountPointOf,
   mountPointsBelow,
 } from '../../../core/conditions/mount-missing.ts'
@@ -166,7 +166,7 @@ export class DataMounts {
       if (mounted === undefined) return
       const recorded = [...(await this.#read()).values()].flat()
       const missingMount = paths
-        .map((path) => missingMountOf(path, recorded, mounted))
+        .map((path) => findMissingMount(path, { previouslyMounted: recorded, mountedNow: mounted }))
         .find((point) => point !== undefined)
       if (missingMount === undefined) {
         return this.#remember(

@@ -6,7 +6,7 @@ import { describeError } from '../../../base/errors.ts'
 import { type MachineId, machineId } from '../../../base/ids.ts'
 import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
 import {
-  clockFinding,
+  clockCondition,
   updateClockErrors,
   type ClockStates,
 } from '../../../core/conditions/clock-in-sync.ts'
@@ -15,7 +15,7 @@ import {
   type ConditionRecord,
   type MachineRecord,
   type ReportedCondition,
-  healthyStatus,
+  statusWhenHealthy,
 } from '../../../core/records/machine-schemas.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { sleep } from '../../../ports/clock.ts'
@@ -157,7 +157,7 @@ export class MachineConditions {
     const clockConditions = this.#clockErrors.has(id)
       ? errorMs === undefined
         ? []
-        : [toRecord({ ...clockFinding(errorMs, name), status: !healthyStatus.ClockInSync })]
+        : [toRecord({ ...clockCondition(errorMs, name), status: !statusWhenHealthy.ClockInSync })]
       : conditions.filter(({ type }) => type === 'ClockInSync')
     return [...agentConditions, ...clockConditions]
   }

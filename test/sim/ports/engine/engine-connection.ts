@@ -42,7 +42,7 @@ export function connectEngine({ engine, untilRunning, onStop }: ConnectionOption
   return {
     info: () => call(engine.info()),
     instance: () => call(engine.instance()),
-    findUnansweredCommand: () => call(engine.findUnansweredCommand()),
+    probeEngine: () => call(engine.probeEngine()),
     list: (label, value) => call(engine.list(label, value)),
     events: (label, value, signal) => stream(engine.events(label, value, signal)),
     create: (name, spec) => call(engine.create(name, spec)),

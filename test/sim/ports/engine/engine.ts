@@ -304,7 +304,7 @@ export class SimulatedEngine implements Containers {
     return this.#execute(1, 3, () => String(this.#instance))
   }
 
-  findUnansweredCommand(): Promise<string | undefined> {
+  probeEngine(): Promise<string | undefined> {
     return this.#executeChange(1, 6, () => undefined).catch(() => 'docker version')
   }
 

@@ -1,12 +1,12 @@
-/** The type of a finding, and the thresholds that turn a measured level into a finding. */
+/** An active condition, and the thresholds at which a measured level activates a condition. */
 import type { ConditionType } from '../records/machine-schemas.ts'
 
 /** A condition of a machine that differs from its healthy status. */
-export interface Finding {
+export interface ActiveCondition {
   readonly type: ConditionType
   readonly reason: string
   /**
-   * Describes the finding and the next step. While the condition lasts, the text changes only if the next step
+   * Describes the condition and the next step. While the condition lasts, the text changes only if the next step
    * changes, so that a new measurement alone causes no write to the store.
    */
   readonly message: string
@@ -14,13 +14,13 @@ export interface Finding {
 }
 
 /**
- * When a finding begins and ends. The two limits usually differ, and a new state must last for a while before
+ * When a condition begins and ends. The two limits usually differ, and a new state must last for a while before
  * it counts, because each change moves units or alerts an operator.
  */
 export interface Threshold {
-  /** The finding begins at or above this level. */
+  /** The condition begins at or above this level. */
   readonly beginsAt: number
-  /** The finding ends below this level. Invariant: at most `beginsAt`. */
+  /** The condition ends below this level. Invariant: at most `beginsAt`. */
   readonly endsBelow: number
   readonly beginsAfterMs: number
   readonly endsAfterMs: number
