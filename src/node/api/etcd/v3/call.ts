@@ -93,7 +93,7 @@ export class V3Node {
    * for its copy in every write. Waiting in the reads that need it keeps writes fast. Without a quorum, the copy is
    * used as it is.
    */
-  async localRevision(): Promise<Revision> {
+  async waitForOwnWrites(): Promise<Revision> {
     const local = await this.revision('local')
     if (local >= this.#written) return local
     return this.revision('linearizable').catch((error: unknown) => {
@@ -113,7 +113,7 @@ export class ResponseBudget {
   }
 
   /** Throws `GrpcError` when this response, or all responses of the node, would be too large. */
-  add(item: KeyValue): void {
+  reserve(item: KeyValue): void {
     this.#change(sizeOf(item))
     if (this.#bytes > responseBytesMax) {
       const reason = `jangada: the response would exceed ${responseBytesMax} bytes; read it in pages, with a limit`
@@ -122,11 +122,11 @@ export class ResponseBudget {
     if (this.#node.buildingBytes > buildingBytesMax) throw etcdError('tooManyRequests')
   }
 
-  remove(item: KeyValue): void {
+  release(item: KeyValue): void {
     this.#change(-sizeOf(item))
   }
 
-  release(): void {
+  releaseAll(): void {
     this.#change(-this.#bytes)
   }
 
@@ -142,10 +142,10 @@ export interface Call {
   readonly node: V3Node
   readonly client: EtcdClient
   readonly caller: Caller
-  readonly budget: ResponseBudget
+  readonly responseBudget: ResponseBudget
 }
 
-export interface StreamCall<Response> extends Omit<Call, 'budget'> {
+export interface StreamCall<Response> extends Omit<Call, 'responseBudget'> {
   /** Resolves when the client has taken the response, or when the stream has ended. Responses stay in order. */
   readonly send: (response: Response) => Promise<void>
   /**
@@ -153,7 +153,7 @@ export interface StreamCall<Response> extends Omit<Call, 'budget'> {
    * undefined. `isLarge`: the response waits for `V3Node.inTurn`.
    */
   readonly sendLazily: (
-    build: (budget: ResponseBudget) => Promise<Response | undefined>,
+    build: (responseBudget: ResponseBudget) => Promise<Response | undefined>,
     isLarge: boolean,
   ) => Promise<void>
   /** Ends the stream with an error. */
@@ -167,4 +167,4 @@ export const currentHeader = async ({
   node,
   client,
 }: Pick<Call, 'node' | 'client'>): Promise<Decoded<typeof ResponseHeader>> =>
-  node.header(client, await node.localRevision())
+  node.header(client, await node.waitForOwnWrites())

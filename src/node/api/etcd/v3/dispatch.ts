@@ -27,7 +27,7 @@ export async function runUnary<Output>(
   input: Uint8Array,
 ): Promise<Output> {
   const { access, context } = node
-  const budget = new ResponseBudget(node)
+  const responseBudget = new ResponseBudget(node)
   try {
     if (method.scope === 'open' && input.length > openRequestBytesMax) throw etcdError('tooLarge')
     let caller = await identify(node, client, method)
@@ -37,7 +37,8 @@ export async function runUnary<Output>(
       caller = await authorize(node, client, method, 'deploy')
     }
     if (node.isTermOld) await node.readTerm()
-    const handle = (): Promise<object> => method.handle({ node, client, caller, budget }, request)
+    const handle = (): Promise<object> =>
+      method.handle({ node, client, caller, responseBudget }, request)
     // The writes of local clients are only counted, so their keys are not needed.
     const url = auditUrl(method, client.mode === 'local' ? undefined : write)
     const response = await (write === undefined
@@ -47,7 +48,7 @@ export async function runUnary<Output>(
   } catch (error) {
     throw toGrpcError(error, context.log)
   } finally {
-    budget.release()
+    responseBudget.releaseAll()
   }
 }
 
@@ -82,17 +83,17 @@ export async function* runStream<Output>(
     }
   }
   async function render(build: Unsent['build']): Promise<Output | undefined> {
-    const budget = new ResponseBudget(node)
+    const responseBudget = new ResponseBudget(node)
     try {
       const response = await node.slices.runPiece(() =>
-        signal.aborted ? undefined : build(budget),
+        signal.aborted ? undefined : build(responseBudget),
       )
       if (response === undefined) return undefined
       return await node.slices.runPiece(() =>
         encode(codec, method.response, response, node.context.clock),
       )
     } finally {
-      budget.release()
+      responseBudget.releaseAll()
     }
   }
   try {
@@ -130,7 +131,7 @@ async function keepRequiringLeader(node: V3Node, signal: AbortSignal): Promise<v
 
 /** See `StreamCall.sendLazily`. */
 interface Unsent {
-  readonly build: (budget: ResponseBudget) => Promise<object | undefined>
+  readonly build: (responseBudget: ResponseBudget) => Promise<object | undefined>
   readonly isLarge: boolean
 }
 

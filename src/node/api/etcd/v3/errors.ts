@@ -79,7 +79,7 @@ export function toGrpcError(error: unknown, log: Log): GrpcError {
  * The failure of a read after its transaction has been applied. With etcd's own errors, such as `no leader`, a
  * client would conclude that nothing was written, and write again.
  */
-export function committedError(revision: number, cause: unknown, log: Log): GrpcError {
+export function errorAfterCommit(revision: number, cause: unknown, log: Log): GrpcError {
   const reason = toGrpcError(cause, log).message.replace(/^\w+: /, '')
   const message = `jangada: the write was applied at revision ${revision}, but its reads failed: ${reason}`
   return new GrpcError(grpcCodes.unknown, message)

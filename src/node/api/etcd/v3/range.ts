@@ -17,9 +17,9 @@ export type RangeRequest = Decoded<typeof messages.RangeRequest>
 type RangeResponse = Init<Decoded<typeof messages.RangeResponse>>
 
 export async function range(call: Call, request: RangeRequest): Promise<RangeResponse> {
-  const { node, client, budget } = call
-  const rows = new RangeRows(request, budget)
-  if (request.serializable) await node.localRevision()
+  const { node, client, responseBudget } = call
+  const rows = new RangeRows(request, responseBudget)
+  if (request.serializable) await node.waitForOwnWrites()
   const consistency = request.serializable ? 'local' : 'linearizable'
   const at = await scan(node, rows.ranges, { revision: rows.revision, consistency }, rows)
   return { header: node.header(client, at), ...(await rows.toResponse(node.context.clock)) }
@@ -107,7 +107,7 @@ export class RangeRows implements RowSink {
   readonly ranges: readonly Selection[]
   readonly revision: Revision | undefined
   readonly #request: RangeRequest
-  readonly #budget: ResponseBudget
+  readonly #responseBudget: ResponseBudget
   readonly #limit: number
   /** Undefined for the order in which the keys are added. */
   readonly #order: Order | undefined
@@ -119,11 +119,11 @@ export class RangeRows implements RowSink {
   #matches = 0
 
   /** Throws `GrpcError` for an invalid request. */
-  constructor(request: RangeRequest, budget: ResponseBudget) {
+  constructor(request: RangeRequest, responseBudget: ResponseBudget) {
     this.ranges = userRanges(selectionOf(request))
     this.revision = revisionOf(request.revision)
     this.#request = request
-    this.#budget = budget
+    this.#responseBudget = responseBudget
     this.#limit = request.limit > 0n ? Number(request.limit) : Infinity
     const target = nameOf(messages.SortTarget, request.sortTarget)
     const ascending = orders[target]
@@ -150,7 +150,7 @@ export class RangeRows implements RowSink {
     if (!isWithin(item.createRevision, request.minCreateRevision, request.maxCreateRevision)) return
     this.#matches += 1
     if (this.#isComplete) return
-    this.#budget.add(item)
+    this.#responseBudget.reserve(item)
     this.#rows.push(item)
     if (this.#rows.length >= 2 * this.#limit) this.#sortAndCut()
   }
@@ -170,7 +170,7 @@ export class RangeRows implements RowSink {
   #sortAndCut(): void {
     if (this.#order === undefined) return
     this.#rows = this.#rows.toSorted(this.#order)
-    for (const item of this.#rows.splice(this.#limit)) this.#budget.remove(item)
+    for (const item of this.#rows.splice(this.#limit)) this.#responseBudget.release(item)
   }
 }
 

@@ -24,8 +24,8 @@ export interface Step {
   readonly sink: RowSink
   /** The keys that the step puts or deletes. */
   readonly writes: readonly Selection[]
-  /** The key whose current item `operations` needs. */
-  readonly needs?: string
+  /** `operations` needs the current item of this key, so the node must read it before the transaction. */
+  readonly keyToPrefetch?: string
   operations(current?: KeyValue): readonly Operation[]
   /** Call this after `sink` has received the rows of `reads`. */
   toResponse(header: Header, deleted: number): StepResponse | Promise<StepResponse>
@@ -40,8 +40,8 @@ export function stepOf(call: Call, operation: Decoded<typeof messages.RequestOp>
   throw unsupportedError('a transaction inside a transaction is not supported; send them in turn')
 }
 
-function rangeStep({ node, budget }: Call, request: RangeRequest): Step {
-  const rows = new RangeRows(request, budget)
+function rangeStep({ node, responseBudget }: Call, request: RangeRequest): Step {
+  const rows = new RangeRows(request, responseBudget)
   return {
     reads: rows.ranges,
     readRevision: rows.revision,
@@ -68,7 +68,7 @@ export function putStep(call: Call, request: PutRequest): Step {
     readRevision: undefined,
     sink: previous,
     writes: [{ key }],
-    ...(needsItem && { needs: key }),
+    ...(needsItem && { keyToPrefetch: key }),
     operations: (current) => {
       if (needsItem && current === undefined) throw etcdError('keyNotFound')
       const value = ignoreValue && current !== undefined ? current.value : request.value
@@ -100,10 +100,10 @@ export function deleteStep(call: Call, selection: Selection, withPrevious: boole
   }
 }
 
-function collectRows({ budget }: Call): RowSink & { readonly rows: readonly KeyValue[] } {
+function collectRows({ responseBudget }: Call): RowSink & { readonly rows: readonly KeyValue[] } {
   const rows: KeyValue[] = []
   const add = (item: KeyValue): void => {
-    budget.add(item)
+    responseBudget.reserve(item)
     rows.push(item)
   }
   return { rows, needsValues: true, add }
@@ -120,7 +120,7 @@ export const operationsOf = (
       kind: 'range',
       range: { ...range, ...at, keysOnly: !step.sink.needsValues },
     }))
-    return [...reads, ...step.operations(items?.get(step.needs ?? ''))]
+    return [...reads, ...step.operations(items?.get(step.keyToPrefetch ?? ''))]
   })
 
 /**

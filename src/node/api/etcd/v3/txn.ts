@@ -1,4 +1,7 @@
-/** `Txn`, `Put` and `DeleteRange`. Each write is one transaction of the store. */
+/**
+ * `Txn`, `Put` and `DeleteRange`. Each write is one transaction of the store. A step is one parsed operation of an etcd
+ * request; it becomes zero or more operations of the store.
+ */
 import { isJangadaError } from '../../../../base/errors.ts'
 import type { Revision } from '../../../../base/ids.ts'
 import { faultOfTransaction } from '../../../../core/store/check.ts'
@@ -12,7 +15,7 @@ import type { Consistency, TransactionResult } from '../../../replica/store-acce
 import type { Selection } from '../../kv/shapes.ts'
 import type { Call } from './call.ts'
 import { type Condition, conditionOf } from './compares.ts'
-import { committedError, etcdError } from './errors.ts'
+import { errorAfterCommit, etcdError } from './errors.ts'
 import { covers, selectionOf, userRanges } from './keys.ts'
 import type * as messages from './messages.ts'
 import { scan } from './range.ts'
@@ -33,9 +36,9 @@ type DeleteResponse = Init<Decoded<typeof messages.DeleteRangeResponse>>
 
 /** etcd's default for `--max-txn-ops`: the compares of a transaction, and the operations of each branch. */
 const operationsMax = 128
-/** How often a transaction is evaluated again because another client has changed one of its keys. */
+/** The maximum number of attempts when other clients keep changing the transaction's keys. */
 const attemptsMax = 32
-/** Leaves room for keys that are created between listing a part and deleting it. */
+/** Large ranges are deleted in batches of this size. The margin allows for keys created after a batch was listed. */
 const keysPerDeletion = maxKeysDeletedTogether - 1000
 
 interface Outcome {
@@ -56,22 +59,24 @@ export async function txn(
     throw etcdError('tooManyOperations')
   }
   const conditions = compare.map(conditionOf)
-  const [then, otherwise] = [stepsOf(call, success), stepsOf(call, failure)]
-  const reads = [...success, ...failure]
-  const isSerializable = reads.length > 0 && reads.every((each) => each.requestRange?.serializable)
+  const [then, otherwise] = [parseSteps(call, success), parseSteps(call, failure)]
+  const operations = [...success, ...failure]
+  const isSerializable =
+    operations.length > 0 && operations.every((each) => each.requestRange?.serializable)
   const { revision, ...outcome } = await (isReadOnly(request)
     ? read(call, conditions, then, otherwise, isSerializable ? 'local' : 'linearizable')
     : write(call, conditions, then, otherwise))
   return { header: call.node.header(call.client, revision), ...outcome }
 }
 
-function stepsOf(call: Call, operations: TxnRequest['success']): readonly Step[] {
+/** Throws `duplicateKey` if a step puts a key that another step also writes. */
+function parseSteps(call: Call, operations: TxnRequest['success']): readonly Step[] {
   const steps = operations.map((operation) => stepOf(call, operation))
-  for (const [position, own] of steps.entries()) {
-    const key = operations[position]?.requestPut && own.writes[0]?.key
+  for (const [index, step] of steps.entries()) {
+    const key = operations[index]?.requestPut && step.writes[0]?.key
     if (key === undefined) continue
-    const writesKey = (step: Step): boolean => step.writes.some((range) => covers(range, key))
-    if (steps.some((step) => step !== own && writesKey(step))) throw etcdError('duplicateKey')
+    const writesKey = (other: Step): boolean => other.writes.some((range) => covers(range, key))
+    if (steps.some((other) => other !== step && writesKey(other))) throw etcdError('duplicateKey')
   }
   return steps
 }
@@ -82,7 +87,7 @@ export async function put(
 ): Promise<Init<Decoded<typeof messages.PutResponse>>> {
   const step = putStep(call, request)
   // Most puts have nothing to read or to return.
-  if (step.reads.length === 0 && step.needs === undefined) {
+  if (step.reads.length === 0 && step.keyToPrefetch === undefined) {
     const { revision } = await transact(call, [], step.operations(), [])
     return { header: call.node.header(call.client, revision) }
   }
@@ -90,45 +95,45 @@ export async function put(
   return { ...responses[0]?.responsePut, header: call.node.header(call.client, revision) }
 }
 
-/** A range with more keys than the store deletes at once is deleted in parts, each at a revision of its own. */
+/** A range with more keys than the store deletes at once is deleted in batches, each at a revision of its own. */
 export async function deleteRange(
   call: Call,
   request: Decoded<typeof messages.DeleteRangeRequest>,
 ): Promise<DeleteResponse> {
-  const parts: DeleteResponse[] = []
-  const deletePart = async (part: Selection): Promise<void> => {
-    const step = deleteStep(call, part, request.prevKv)
+  const batches: DeleteResponse[] = []
+  const deleteBatch = async (batch: Selection): Promise<void> => {
+    const step = deleteStep(call, batch, request.prevKv)
     const { revision, responses } = await write(call, [], [step], [])
     const header = call.node.header(call.client, revision)
-    parts.push({ ...responses[0]?.responseDeleteRange, header })
+    batches.push({ ...responses[0]?.responseDeleteRange, header })
   }
   const selection = selectionOf(request)
   try {
-    await deletePart(selection)
+    await deleteBatch(selection)
   } catch (error) {
     if (!isJangadaError(error, 'JGD_TOO_LARGE')) throw error
-    for (const part of await splitForDeletion(call, selection)) await deletePart(part)
+    for (const batch of await splitForDeletion(call, selection)) await deleteBatch(batch)
   }
   return {
-    header: parts.at(-1)?.header,
-    deleted: parts.reduce((sum, { deleted = 0n }) => sum + deleted, 0n),
-    prevKvs: parts.flatMap(({ prevKvs = [] }) => prevKvs),
+    header: batches.at(-1)?.header,
+    deleted: batches.reduce((sum, { deleted = 0n }) => sum + deleted, 0n),
+    prevKvs: batches.flatMap(({ prevKvs = [] }) => prevKvs),
   }
 }
 
 async function splitForDeletion({ node }: Call, selection: Selection): Promise<Selection[]> {
-  const parts: Selection[] = []
+  const batches: Selection[] = []
   let { key: start } = selection
   let count = 0
   const add = ({ key }: KeyValue): void => {
     count += 1
     if (count % keysPerDeletion !== 0) return
-    parts.push({ key: start, rangeEnd: key })
+    batches.push({ key: start, rangeEnd: key })
     start = key
   }
   const options = { revision: undefined, consistency: 'linearizable' } as const
   await scan(node, userRanges(selection), options, { needsValues: false, add })
-  return [...parts, { ...selection, key: start }]
+  return [...batches, { ...selection, key: start }]
 }
 
 /** Runs a transaction without writes at one revision. It does not enter the log. */
@@ -140,7 +145,7 @@ async function read(
   consistency: Consistency,
 ): Promise<Outcome> {
   const { node } = call
-  if (consistency === 'local') await node.localRevision()
+  if (consistency === 'local') await node.waitForOwnWrites()
   const { items, revision } = await readKeys(call, conditions, consistency)
   const succeeded = conditions.every((each) => each.holds(items.get(each.key)))
   const responses: StepResponse[] = []
@@ -158,40 +163,43 @@ async function write(
   then: readonly Step[],
   otherwise: readonly Step[],
 ): Promise<Outcome> {
-  const isForStore =
+  const storeCanEvaluate =
     conditions.every(({ compares }) => compares !== undefined) &&
-    [...then, ...otherwise].every(({ needs }) => needs === undefined)
-  if (isForStore) {
+    [...then, ...otherwise].every(({ keyToPrefetch }) => keyToPrefetch === undefined)
+  if (storeCanEvaluate) {
     const compare = conditions.flatMap(({ compares = [] }) => compares)
     return commit(call, compare, then, otherwise)
   }
-  // The compares are evaluated here. The store only checks that none of their keys has changed since.
-  const needed = [...then, ...otherwise].flatMap(({ needs }) => (needs ? [{ key: needs }] : []))
-  const keys = [...conditions, ...needed]
+  // The store cannot evaluate this transaction. So this node reads the keys, evaluates the conditions, and commits
+  // only if none of the keys has changed since.
+  const prefetched = [...then, ...otherwise].flatMap(({ keyToPrefetch }) =>
+    keyToPrefetch ? [{ key: keyToPrefetch }] : [],
+  )
+  const keys = [...conditions, ...prefetched]
   for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
     const { items } = await readKeys(call, keys, 'linearizable')
-    const succeeded = conditions.every((each) => each.holds(items.get(each.key)))
-    const unchanged = keys.map(({ key }): Compare => ({
+    const conditionsHold = conditions.every((each) => each.holds(items.get(each.key)))
+    const keysUnchanged = keys.map(({ key }): Compare => ({
       target: 'modRevision',
       key,
       is: '=',
       to: items.get(key)?.modRevision ?? 0,
     }))
-    const outcome = await commit(call, unchanged, succeeded ? then : otherwise, [], items)
-    if (outcome.succeeded) return { ...outcome, succeeded }
-    for (const item of items.values()) call.budget.remove(item)
+    const outcome = await commit(call, keysUnchanged, conditionsHold ? then : otherwise, [], items)
+    if (outcome.succeeded) return { ...outcome, succeeded: conditionsHold }
+    for (const item of items.values()) call.responseBudget.release(item)
   }
   throw etcdError('tooManyRequests')
 }
 
 async function readKeys(
-  { node, budget }: Call,
+  { node, responseBudget }: Call,
   keys: readonly { readonly key: string }[],
   consistency: Consistency,
 ): Promise<{ readonly items: ReadonlyMap<string, KeyValue>; readonly revision: Revision }> {
   const items = new Map<string, KeyValue>()
   const add = (item: KeyValue): void => {
-    budget.add(item)
+    responseBudget.reserve(item)
     items.set(item.key, item)
   }
   const ranges = [...new Set(keys.map(({ key }) => key))].map((key) => ({ key }))
@@ -213,9 +221,9 @@ async function commit(
     ifHolds.flat(),
     ifFails.flat(),
   )
-  const unread = [...results]
+  const remainingResults = [...results]
   const resultsByStep = (succeeded ? ifHolds : ifFails).map(({ length }) =>
-    unread.splice(0, length),
+    remainingResults.splice(0, length),
   )
   const steps = succeeded ? then : otherwise
   try {
@@ -226,7 +234,7 @@ async function commit(
     }
   } catch (error) {
     if (steps.every(({ writes }) => writes.length === 0)) throw error
-    throw committedError(revision, error, call.node.context.log)
+    throw errorAfterCommit(revision, error, call.node.context.log)
   }
 }
 
@@ -238,7 +246,7 @@ async function transact(
 ): Promise<TransactionResult> {
   const transaction = { compare, then, otherwise }
   const fault = faultOfTransaction(transaction)
-  // Everything else about the keys is checked already.
+  // The keys were validated earlier, so the message can only be about the size or the number of operations.
   if (fault !== undefined)
     throw etcdError(fault.endsWith('bytes') ? 'tooLarge' : 'tooManyOperations')
   const result = await node.context.store.transact(transaction)

@@ -66,7 +66,7 @@ export class WatchStream {
     // An empty key means the smallest key here.
     const key = request.key.length === 0 ? utf8('\0') : request.key
     const selection = selectionOf({ ...request, key })
-    const now = await node.localRevision()
+    const now = await node.waitForOwnWrites()
     const created = { header: node.header(client, now), created: true }
     const cancelReason = this.#refusalOf(request.watchId, selection)
     if (cancelReason !== undefined) {
@@ -109,7 +109,7 @@ export class WatchStream {
     if (watch === undefined) return
     watch.stop()
     await watch.ended
-    const header = node.header(client, await node.localRevision())
+    const header = node.header(client, await node.waitForOwnWrites())
     await this.#send({ header, watchId, canceled: true })
   }
 
@@ -126,7 +126,7 @@ export class WatchStream {
   /** Clients resume after the revision of this response. So it is sent only after all events up to it. */
   async #sendProgress(watches: readonly Watch[], isForAll: boolean): Promise<void> {
     const { node, client } = this.#call
-    const now = await node.localRevision()
+    const now = await node.waitForOwnWrites()
     for (const watch of watches) {
       await node.slices.yieldToEventLoop()
       await watch.catchUp(now)
@@ -205,7 +205,7 @@ class Watch {
   async sendProgress(): Promise<void> {
     const { node, client, send } = this.#call
     // A watch may start at a revision that the store has not reached.
-    const at = Math.min(this.#next - 1, await node.localRevision())
+    const at = Math.min(this.#next - 1, await node.waitForOwnWrites())
     if (!this.#isStopped) await send({ header: node.header(client, at), watchId: this.#id })
   }
 
@@ -221,7 +221,7 @@ class Watch {
       const request = { ...this.#selection, fromRevision: this.#next }
       for await (const batch of store.watch(request, this.#pass.signal)) {
         const { length } = batch.events
-        const build = (budget: ResponseBudget) => this.#responseOf(batch, budget)
+        const build = (responseBudget: ResponseBudget) => this.#responseOf(batch, responseBudget)
         if (length > 0) await this.#call.sendLazily(build, length > eventsOfSmallResponseMax)
         this.#next = revision(batch.revision + 1)
         this.#wake()
@@ -230,7 +230,10 @@ class Watch {
   }
 
   /** Undefined if the client wants none of the events. */
-  async #responseOf(batch: EventBatch, budget: ResponseBudget): Promise<WatchResponse | undefined> {
+  async #responseOf(
+    batch: EventBatch,
+    responseBudget: ResponseBudget,
+  ): Promise<WatchResponse | undefined> {
     const { node, client } = this.#call
     const slices = new TimeSlices(node.context.clock)
     const events: Event[] = []
@@ -239,7 +242,7 @@ class Watch {
       const key = keyOfEvent(event)
       if (isSystemKey(key) || this.#omitted.has(event.kind)) continue
       const previous = this.#withPrevious ? await this.#itemBefore(key, batch.revision) : undefined
-      if (previous !== undefined) budget.add(previous)
+      if (previous !== undefined) responseBudget.reserve(previous)
       events.push({ ...toEvent(event), prevKv: previous && toKeyValue(previous) })
     }
     if (events.length === 0) return undefined
