@@ -8,7 +8,7 @@ import { formatOptions, parseOptions, unitHash } from '../../src/core/units/synt
 import { parseTimeSpan } from '../../src/core/units/syntax/time-span.ts'
 import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { splitWords } from '../../src/core/units/syntax/words.ts'
-import { onMachine } from '../core/units/helpers.ts'
+import { expandContainer } from '../core/units/helpers.ts'
 import fc from '../support/fast-check.ts'
 
 /** Enough runs to reach every branch. */
@@ -61,13 +61,13 @@ t.test('any text is either a valid unit or has a list of problems', async () => 
       if (name === 'web@.service') return true
       // The unit may need host files, and these may name more files. After that, there
       // must be a result.
-      const first = onMachine(result.spec)
+      const first = expandContainer(result.spec)
       if (first.kind !== 'needs-files') return true
       const files = Object.fromEntries(first.paths.map((path) => [path, 'A=--init /x\n']))
-      const second = onMachine(result.spec, files)
+      const second = expandContainer(result.spec, files)
       if (second.kind !== 'needs-files') return true
       const more = Object.fromEntries(second.paths.map((path) => [path, null]))
-      return onMachine(result.spec, { ...files, ...more }).kind !== 'needs-files'
+      return expandContainer(result.spec, { ...files, ...more }).kind !== 'needs-files'
     }),
     fuzzOptions,
   )
@@ -80,7 +80,7 @@ t.test('a new unit that is accepted and needs no files can start on a machine', 
       const result = parseContainerUnit('web.service', `[Service]\n${run}`, { isNew: true })
       if (!result.ok) return true
       accepted += 1
-      return onMachine(result.spec).kind !== 'problem'
+      return expandContainer(result.spec).kind !== 'problem'
     }),
     fuzzOptions,
   )

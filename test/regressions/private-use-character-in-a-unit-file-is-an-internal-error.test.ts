@@ -5,7 +5,7 @@
 import t from 'tap'
 import { privilegedSettings } from '../../src/core/units/privileged-settings.ts'
 import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
-import { onMachine, refusals } from '../core/units/helpers.ts'
+import { expandContainer, refusals } from '../core/units/helpers.ts'
 
 const lines = ['-e A=\uE000 busybox true', 'busybox \uE000', '-v \uE000:/data busybox true']
 
@@ -15,7 +15,7 @@ for (const [at, line] of lines.entries()) {
     t.match(refusals(file), ['2: ExecStart=: the characters U+E000'])
     const stored = parseContainerUnit('web.service', file)
     if (!stored.ok) throw new Error('the parser refused a stored unit')
-    t.match(onMachine(stored.spec), { kind: 'problem', problems: [{ reason: /U\+E000/ }] })
+    t.match(expandContainer(stored.spec), { kind: 'problem', problems: [{ reason: /U\+E000/ }] })
     t.match(privilegedSettings(stored), [{ effect: /cannot be checked/ }])
   })
 }

@@ -36,7 +36,7 @@ import {
 } from './sections/quadlet.ts'
 import * as service from './sections/service.ts'
 import type {
-  ContainerPlan,
+  UnexpandedRunCommand,
   LocatedOption,
   ParsedUnitName,
   ContainerParseResult,
@@ -123,9 +123,14 @@ function parseWith(
   refuseQuadletFiles(options, diagnostics.errorOnSubmit)
   refuseImpossibleNames(options, diagnostics.errorOnSubmit)
   const spec = parsed.ok ? readSpec(parsed.name, options, file, diagnostics) : undefined
-  const { problems, warnings, features, firstNeedingSystemd: needsSystemd } = diagnostics
+  const { problems, warnings, features, firstProblemNeedingSystemd } = diagnostics
   if (spec === undefined || problems.length > 0) {
-    return { ok: false, problems, warnings, ...(needsSystemd && { needsSystemd }) }
+    return {
+      ok: false,
+      problems,
+      warnings,
+      ...(firstProblemNeedingSystemd && { firstProblemNeedingSystemd }),
+    }
   }
   return { ok: true, spec, options: written, warnings, features }
 }
@@ -187,7 +192,7 @@ function readSpec(
     links: run.links,
     needs,
     forwardedPorts: readForwardedPorts(options, needs, diagnostics),
-    ...(check.hasMachineVolume === true && { hasMachineVolume: true }),
+    ...(check.hasPerMachineVolume === true && { hasPerMachineVolume: true }),
     secrets: [...new Set(run.secrets.map((use) => use.name))],
     blobs: [...new Set(blobs.flat())],
     steps,
@@ -284,7 +289,7 @@ function readContainer(
   options: readonly LocatedOption[],
   file: string,
   diagnostics: Diagnostics,
-): ContainerPlan | undefined {
+): UnexpandedRunCommand | undefined {
   const report = diagnostics.error
   const [start, second] = service.valuesOfKey(options, 'Service', 'ExecStart')
   if (hasContainerSection(options)) {

@@ -16,7 +16,7 @@ import type { RunLine } from './docker/run.ts'
 import { problemsMax } from './syntax/options.ts'
 import { nameKeyOfFlag } from './sections/quadlet.ts'
 import { stopRule } from './sections/service.ts'
-import type { ContainerResult, MachineFacts, UnitProblem, ContainerUnitSpec } from './types.ts'
+import type { ExpansionResult, MachineFacts, UnitProblem, ContainerUnitSpec } from './types.ts'
 import { expandValue, placeholderReason } from './syntax/words.ts'
 import type { Resolver } from './syntax/words.ts'
 
@@ -30,7 +30,7 @@ export type PlannedUnit = Pick<
   | 'kind'
   | 'timeoutStopMs'
   | 'killMode'
-  | 'mayUseEmptyVariables'
+  | 'allowsUnsafeEmptyVariables'
 >
 
 /**
@@ -44,7 +44,7 @@ type Specifiers = Resolver['specifier']
  * Builds the body of the engine's create request for `unit` on the machine that `facts` describes. Expands `%m`, `%H`,
  * variables and environment files. The agent adds its labels and the container's name. Not for templates.
  */
-export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerResult {
+export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionResult {
   assert(unit.kind !== 'template', 'only an instance of a template has a container')
   const specifier: Specifiers = (letter) =>
     letter === 'm' ? facts.machineId : letter === 'H' ? facts.hostname : undefined
@@ -83,7 +83,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ContainerR
   }
   if (missing.size > 0) return { kind: 'needs-files', paths: [...missing] }
   const { container, pullPolicy, secrets, blobMounts, unsafeEmptyVariables } = result.run
-  if (unsafeEmptyVariables.length > 0 && unit.mayUseEmptyVariables !== true) {
+  if (unsafeEmptyVariables.length > 0 && unit.allowsUnsafeEmptyVariables !== true) {
     return { kind: 'problem', problems: problemsOf(unit, unsafeEmptyVariables) }
   }
   if (container === undefined) {
@@ -113,7 +113,7 @@ export const sleepsBeforeStart = ({ steps, container }: PlannedUnit): readonly n
 const pullsBeforeStart = (
   unit: PlannedUnit,
   resolver: Resolver,
-): Extract<ContainerResult, { readonly kind: 'ready' }>['pulls'] =>
+): Extract<ExpansionResult, { readonly kind: 'ready' }>['pulls'] =>
   unit.steps.flatMap(({ phase, action, ignoreFailure }) =>
     phase === 'start-pre' && action.kind === 'pull'
       ? [{ image: expandValue(action.image, resolver), ignoreFailure }]
@@ -219,8 +219,8 @@ export interface SubmitCheck {
   readonly resolver: Resolver
   readonly result: { readonly ok: true; readonly run: RunLine } | { readonly ok: false }
   readonly problems: readonly UnitProblem[]
-  /** See `ContainerUnitSpec.hasMachineVolume`. */
-  readonly hasMachineVolume?: boolean
+  /** See `ContainerUnitSpec.hasPerMachineVolume`. */
+  readonly hasPerMachineVolume?: boolean
 }
 
 /** Checks the `docker run` line as far as possible before a machine is chosen. */
@@ -234,8 +234,8 @@ export function checkAtSubmit(unit: Omit<PlannedUnit, 'steps'>): SubmitCheck {
     needs: withoutMachineVolumes(letters.result.run.needs, digits.result.run.needs),
     hasUnknownSecret: letters.result.run.hasUnknownSecret || differInSecrets(letters, digits),
   }
-  const hasMachineVolume = run.needs.volumes?.length !== letters.result.run.needs.volumes?.length
-  return { ...letters, result: { ok: true, run }, hasMachineVolume }
+  const hasPerMachineVolume = run.needs.volumes?.length !== letters.result.run.needs.volumes?.length
+  return { ...letters, result: { ok: true, run }, hasPerMachineVolume }
 }
 
 /**

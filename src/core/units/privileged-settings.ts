@@ -18,7 +18,12 @@ import { containerFor } from './container.ts'
 import { isUserDefinedNetwork } from './docker/setters.ts'
 import { createdNetworks } from './docker/network-create.ts'
 import { valuesOfKey } from './sections/service.ts'
-import type { ContainerPlan, ContainerResult, LocatedOption, ContainerUnitSpec } from './types.ts'
+import type {
+  UnexpandedRunCommand,
+  ExpansionResult,
+  LocatedOption,
+  ContainerUnitSpec,
+} from './types.ts'
 import { parseContainerOptions } from './container-unit.ts'
 import { formatUnexpanded, expandValue } from './syntax/words.ts'
 import type { Resolver } from './syntax/words.ts'
@@ -358,8 +363,8 @@ function anyInstance(
 }
 
 /** An empty variable may remove a part of a value. The rest of the value is still checked. */
-const engineRequest = (spec: ContainerUnitSpec, files: ReadFiles): ContainerResult =>
-  containerFor({ ...spec, mayUseEmptyVariables: true }, { ...anyMachine, files })
+const engineRequest = (spec: ContainerUnitSpec, files: ReadFiles): ExpansionResult =>
+  containerFor({ ...spec, allowsUnsafeEmptyVariables: true }, { ...anyMachine, files })
 
 function usesOf({ HostConfig: host = {}, NetworkingConfig }: ContainerSpec): readonly Use[] {
   const fields = Object.keys(rules) as (keyof Fields)[]
@@ -412,7 +417,11 @@ function fileFlags(
   })
 }
 
-const describeKey = ({ key, value, line }: NonNullable<ContainerPlan['keys']>[number]) => ({
+const describeKey = ({
+  key,
+  value,
+  line,
+}: NonNullable<UnexpandedRunCommand['flagOrigins']>[number]) => ({
   line,
   setting: `${key}=${value}`,
 })
@@ -422,9 +431,9 @@ const describeKey = ({ key, value, line }: NonNullable<ContainerPlan['keys']>[nu
  */
 function locate(
   { flag, value, effect }: Use,
-  { keys = [], line }: ContainerPlan,
+  { flagOrigins = [], line }: UnexpandedRunCommand,
 ): PrivilegedSetting {
-  const all = keys.filter((key) => key.flag === flag)
+  const all = flagOrigins.filter((key) => key.flag === flag)
   const found = all.find((key) => value !== '' && key.value.includes(value)) ?? all.at(-1)
   if (found !== undefined) return { ...describeKey(found), ...effect }
   const text = value.replaceAll(anyMachine.hostname, '%H').replaceAll(anyMachine.machineId, '%m')

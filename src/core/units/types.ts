@@ -29,7 +29,7 @@ export interface LocatedOption extends UnitOption {
    * The original text of a value that spans several lines, with its backslashes and newlines. fleet uses this
    * original form in unit hashes and in its API.
    */
-  readonly written?: string
+  readonly rawValue?: string
 }
 
 /** Why a unit was refused or cannot start on this machine. Line 0: the problem belongs to no single line. */
@@ -47,32 +47,32 @@ export interface UnitProblem {
 export type UnitWarning = Omit<UnitProblem, 'code'>
 
 /**
- * A token of a value: literal text, a specifier or a variable. Specifiers and variables are expanded later:
+ * A part of a value: literal text, a specifier or a variable. Specifiers and variables are expanded later:
  * - `%m` and `%H` depend on the machine.
  * - `%n`, `%N` and `%i` remain unexpanded only in a template, because they depend on the instance.
  * - Variables come from `Environment=` and `EnvironmentFile=`. An unbraced variable that is a whole word is
  *   split at spaces, as in systemd.
  */
-export type Part =
+export type ValuePart =
   | { readonly kind: 'text'; readonly text: string }
   | { readonly kind: 'specifier'; readonly letter: 'm' | 'H' | 'n' | 'N' | 'i' }
   | { readonly kind: 'variable'; readonly name: string; readonly braced: boolean }
 
 /** The parts of one word or one value, in order. */
-export type UnexpandedText = readonly Part[]
+export type UnexpandedText = readonly ValuePart[]
 
 /** A `docker run` line whose words are not expanded yet. */
-export interface ContainerPlan {
+export interface UnexpandedRunCommand {
   readonly words: readonly UnexpandedText[]
   /** The line starts with `-`: a container that exits with an error counts as finished, not as failed. */
   readonly ignoreFailure: boolean
-  /** The times of the `sleep` commands before `docker run` in the same line. */
+  /** The durations of the `sleep` commands before `docker run` in the same line. */
   readonly sleepsMs?: readonly number[]
   /** The file and line of the command, for reporting problems that are only found on the machine. */
   readonly file: string
   readonly line: number
   /** For a `[Container]` section: the key from which each flag comes. */
-  readonly keys?: readonly FlagOrigin[]
+  readonly flagOrigins?: readonly FlagOrigin[]
 }
 
 /** The `[Container]` key that produced a flag. Error messages about the flag refer to this key. */
@@ -98,8 +98,8 @@ export type PullPolicy = 'always' | 'missing' | 'never'
 
 /**
  * A parsed `ExecStartPre=`, `ExecStartPost=`, `ExecStop=` or `ExecStopPost=` line. `kill`, `rm` and `stop`
- * always refer to the unit's own container. They have no effect before the start, because the agent itself
- * removes old containers.
+ * always refer to the unit's own container. In `ExecStartPre=`, these three commands do nothing, because the agent
+ * itself removes old containers.
  */
 export interface Step {
   readonly phase: 'start-pre' | 'start-post' | 'stop' | 'stop-post'
@@ -110,7 +110,7 @@ export interface Step {
     /** With `ignoreFailure`, an existing network of this name is used even if it has other settings. */
     | { readonly kind: 'create-network'; readonly network: NetworkSpec }
     | { readonly kind: 'kill'; readonly signal: string }
-    /** Undefined means the container's stop timeout, or Docker's default of 10 s. */
+    /** Without `graceMs`, the container's stop timeout applies, or else Docker's default of 10 s. */
     | { readonly kind: 'stop'; readonly graceMs: number | undefined }
     | { readonly kind: 'remove' }
     | { readonly kind: 'sleep'; readonly sleepMs: number }
@@ -140,10 +140,10 @@ export interface Dependencies {
   readonly wants: readonly string[]
   readonly bindsTo: readonly string[]
   /**
-   * The entries of `requires` and `bindsTo` that may belong to the machine, such as `etcd.service` or a mount. A
-   * unit waits for such a unit only if the cluster has a unit with this name.
+   * The entries of `requires` and `bindsTo` that the machine's own systemd may provide, such as `etcd.service` or a
+   * mount. They are ignored unless the cluster has a unit of that name.
    */
-  readonly hostServices: readonly string[]
+  readonly systemServices: readonly string[]
 }
 
 export interface ParsedUnitName {
@@ -170,14 +170,14 @@ export type UnitSpec = ContainerUnitSpec | HostUnitSpec
 /** A unit that the systemd of its machine runs. */
 export interface HostUnitSpec extends ParsedUnitName {
   readonly runsAs: 'host'
-  /** Why the unit does not run as a container. */
-  readonly cause: Omit<UnitWarning, 'file'>
+  /** The line that makes this a host unit, and the reason. */
+  readonly whyNotContainer: Omit<UnitWarning, 'file'>
   /** All lines of the file. */
   readonly options: readonly LocatedOption[]
   readonly description: string
   /** The value of `Restart=`, as written. */
   readonly restart: string
-  /** `RestartPreventExitStatus=` is set: the service can end in a way that `Restart=` does not undo. */
+  /** `RestartPreventExitStatus=` is set, so some exit statuses do not trigger a restart. */
   readonly mayStayStopped: boolean
   readonly isOneshot: boolean
   readonly remainsAfterExit: boolean
@@ -199,7 +199,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
    * `ContainerSpec.Image`.
    */
   readonly image: string
-  readonly container: ContainerPlan
+  readonly container: UnexpandedRunCommand
   readonly pullPolicy: PullPolicy
   readonly restart: RestartPolicy
   /** The time between the end of a container and its restart. */
@@ -208,8 +208,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   /** Undefined means no limit. */
   readonly timeoutStartMs: number | undefined
   /**
-   * True only when the file sets `TimeoutStartSec=`. Otherwise a slow pull does not count as a failure of the
-   * unit.
+   * Whether the time of image pulls counts towards `timeoutStartMs`. True only if the file sets `TimeoutStartSec=`, so
+   * that by default a slow pull does not fail the unit.
    */
   readonly timeoutCoversPulls: boolean
   /** Undefined means no limit. */
@@ -232,6 +232,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly startConditions: readonly StartCondition[]
   /** `UpdateParallelism=`, `UpdateDelay=` and `UpdateOrder=`. Undefined when the file has none of them. */
   readonly update: UpdateRule | undefined
+  /** `OrderScope=`: whether the start order and the update order apply per machine or across the cluster. */
   readonly orderScope: OrderScope
   /** `KeepAnonymousVolumes=`: the unit's next container on the same machine inherits the anonymous volumes. */
   readonly keepsAnonymousVolumes: boolean
@@ -250,8 +251,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly environmentFiles: readonly EnvironmentFile[]
   readonly placement: PlacementRules
   readonly needs: Needs
-  /** The name of a volume contains the machine's id or host name. `needs` leaves such volumes out. */
-  readonly hasMachineVolume?: true
+  /** Set if the name of a volume contains `%m` or `%H`. `needs` leaves such volumes out. */
+  readonly hasPerMachineVolume?: true
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit mounts, and of the blob that holds its image. */
@@ -259,11 +260,14 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   /** Set if the unit is an instance of a job. */
   readonly job?: JobInstance
   /**
-   * Set when an earlier release accepted the file. The unit may then start even if an empty variable makes a
-   * flag more permissive than intended. Without this field, such a unit is refused.
+   * An empty variable can make a flag more permissive: with an empty `IP`, `-p ${IP}:80:80` publishes the port on every
+   * address. Such a unit is refused, unless this field is set. It is set when an earlier release accepted the file.
    */
-  readonly mayUseEmptyVariables?: true
-  /** Copied from the unit's record: its sender had the permission to submit host units. */
+  readonly allowsUnsafeEmptyVariables?: true
+  /**
+   * The user who submitted the file had the permission `host-units`. The unit may then start the host units that it
+   * requires, and runs as a host unit where a timer, path or socket activates it.
+   */
   readonly mayRunOnHost?: true
 }
 
@@ -276,8 +280,8 @@ export type ParseResult<Spec = UnitSpec> =
       readonly options: readonly LocatedOption[]
       readonly warnings: readonly UnitWarning[]
       /**
-       * The features that every member must have before this file may be submitted, in addition to
-       * `featureOfKey`.
+       * The features that every member must have before this file may be submitted, in addition to the features
+       * that `featureOfKey` returns for its keys.
        */
       readonly features: readonly Feature[]
     }
@@ -285,8 +289,8 @@ export type ParseResult<Spec = UnitSpec> =
       readonly ok: false
       /** All errors, in the order of the file. */
       readonly problems: readonly UnitProblem[]
-      /** The first of `problems` that a host unit would not have. */
-      readonly needsSystemd?: UnitProblem
+      /** The first problem that would go away if the unit ran as a host unit. */
+      readonly firstProblemNeedingSystemd?: UnitProblem
       readonly warnings: readonly UnitWarning[]
     }
 
@@ -301,11 +305,13 @@ export interface MachineFacts {
 }
 
 /**
- * `needs-files`: the caller reads these files, adds them to `files` and calls again. This can happen twice,
+ * The result of `containerFor`, which expands a unit for one machine.
+ *
+ * With `needs-files`, the caller reads these files, adds them to `files` and calls again. This can happen twice,
  * because a variable in one file may give the path of another file. The loop always terminates, because each
  * round asks only for files that are missing from `files`.
  */
-export type ContainerResult =
+export type ExpansionResult =
   | {
       readonly kind: 'ready'
       readonly container: ContainerSpec
@@ -324,7 +330,7 @@ export type ContainerResult =
       readonly sensitiveValues: readonly string[]
       /**
        * Messages about empty variables that make a flag more permissive than intended. Empty unless the unit
-       * has `mayUseEmptyVariables`, because any other unit is refused in that case.
+       * has `allowsUnsafeEmptyVariables`, because any other unit is refused in that case.
        */
       readonly unsafeEmptyVariables: readonly string[]
     }

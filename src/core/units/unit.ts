@@ -31,19 +31,20 @@ export function parseUnit(name: string, text: string, given: ParseOptions = {}):
     ? parseContainerOptions(name, options, given)
     : parseContainerUnit(name, text, given)
   const mustBeContainer = runAs !== undefined || options.some(isContainerSection)
-  if (container.ok || container.needsSystemd === undefined || mustBeContainer) return container
-  const { line, reason } = container.needsSystemd
+  if (container.ok || container.firstProblemNeedingSystemd === undefined || mustBeContainer)
+    return container
+  const { line, reason } = container.firstProblemNeedingSystemd
   return parseHostUnit(name, text, { line, reason }, given)
 }
 
 const isContainerSection = ({ section }: LocatedOption): boolean =>
   section === 'Container' || section === 'X-Compose'
 
-/** Parses the file as a host unit, even if it could run as a container. `cause` says why. */
+/** Parses the file as a host unit, even if it could run as a container. `whyNotContainer` says why. */
 export function parseHostUnit(
   nameText: string,
   text: string,
-  cause: Omit<UnitWarning, 'file'>,
+  whyNotContainer: Omit<UnitWarning, 'file'>,
   { file = nameText, isNew = false }: ParseOptions = {},
 ): ParseResult<HostUnitSpec> {
   const diagnostics = new Diagnostics({ file, isNew })
@@ -54,7 +55,7 @@ export function parseHostUnit(
   const name = parseUnitName(nameText)
   if (!name.ok) diagnostics.add(0, name.reason, 'JGD_UNIT_NAME')
   const { options } = parsed
-  const spec = name.ok ? readHostUnit(name.name, options, cause, diagnostics) : undefined
+  const spec = name.ok ? readHostUnit(name.name, options, whyNotContainer, diagnostics) : undefined
   const { problems, warnings } = diagnostics
   if (spec === undefined || problems.length > 0) return { ok: false, problems, warnings }
   return { ok: true, spec, options, warnings, features: ['hostUnits'] }

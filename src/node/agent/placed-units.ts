@@ -249,7 +249,7 @@ export class PlacedUnits implements RangeCopy {
       const isFromOlderRelease = record.acceptedLevel === undefined
       const spec: ContainerUnitSpec = {
         ...parsed.spec,
-        ...(isFromOlderRelease && { mayUseEmptyVariables: true }),
+        ...(isFromOlderRelease && { allowsUnsafeEmptyVariables: true }),
         ...(record.mayRunOnHost && { mayRunOnHost: true }),
       }
       // Docker's own client does not know secrets and blobs.
@@ -286,7 +286,7 @@ const dependencyRules = ({ dependencies }: UnitSpec) => ({
   requires: dependencies.requires,
   bindsTo: dependencies.bindsTo,
   before: dependencies.before,
-  mayBeAbsent: dependencies.hostServices,
+  mayBeAbsent: dependencies.systemServices,
 })
 
 /** systemd restarts a host unit and counts its failures. When systemd gives up, the unit moves. */

@@ -12,7 +12,7 @@ import { containerFor } from '../../core/units/container.ts'
 import { containerInMode } from '../../core/units/docker/setters.ts'
 import { environmentFileBytesMax } from '../../core/units/syntax/environment.ts'
 import { redactValues } from '../../core/units/redaction.ts'
-import type { ContainerResult, ContainerUnitSpec } from '../../core/units/types.ts'
+import type { ExpansionResult, ContainerUnitSpec } from '../../core/units/types.ts'
 import type { Host } from '../../ports/host/host.ts'
 
 /**
@@ -21,7 +21,7 @@ import type { Host } from '../../ports/host/host.ts'
  */
 const fileRoundsMax = 4
 
-export type ReadyContainer = Extract<ContainerResult, { kind: 'ready' }>
+export type ReadyContainer = Extract<ExpansionResult, { kind: 'ready' }>
 
 export interface ContainerContext {
   readonly clusterId: ClusterId

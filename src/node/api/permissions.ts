@@ -176,8 +176,10 @@ function requireMaySubmitHostUnit(
 }
 
 /** Says that the file is a host unit, and why. */
-export const describeHostUnit = ({ cause }: HostUnitSpec, fileName: string): string =>
-  `${fileName} is a host unit (${cause.line === 0 ? '' : `line ${cause.line}: `}${cause.reason})`
+export const describeHostUnit = (
+  { whyNotContainer: { line, reason } }: HostUnitSpec,
+  fileName: string,
+): string => `${fileName} is a host unit (${line === 0 ? '' : `line ${line}: `}${reason})`
 
 function requireMaySubmitContainer(
   permissions: Permissions,

@@ -29,8 +29,8 @@ export interface UnitFile {
   /** See `ContainerUnitSpec.image`. */
   readonly image: string
   readonly needs: Needs
-  /** See `ContainerUnitSpec.hasMachineVolume`. */
-  readonly hasMachineVolume?: true
+  /** See `ContainerUnitSpec.hasPerMachineVolume`. */
+  readonly hasPerMachineVolume?: true
   /** The names of the secrets that the unit uses. */
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses. */
@@ -74,13 +74,13 @@ function parseFile(name: string, text: string): UnitFile {
     const { description, needs, placement: rules } = parsed.spec
     return { description, isGlobal: rules.global, ...noUses, needs, rules }
   }
-  const { description, image, needs, secrets, blobs, placement, hasMachineVolume } = parsed.spec
+  const { description, image, needs, secrets, blobs, placement, hasPerMachineVolume } = parsed.spec
   const { overlay, forwardedPorts, orderScope, startConditions, update } = parsed.spec
   const networks = createdNetworks(parsed.spec).map(({ network }) => network.Name)
   return {
     ...{ description, isGlobal: placement.global, rules: placement },
     ...{ image, needs, secrets, blobs },
-    ...(hasMachineVolume && { hasMachineVolume }),
+    ...(hasPerMachineVolume && { hasPerMachineVolume }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(overlay && { overlay }),
     ...(parsed.spec.clusterSocket !== undefined && { hasClusterSocket: true }),

@@ -54,7 +54,8 @@ export function findUnitProblem(
     return parsed.problems.map(({ line, reason }) => `line ${line}: ${reason}`).join('; ')
   }
   const { spec, options } = parsed
-  if (spec.runsAs === 'host') return `a job runs only containers, but ${spec.cause.reason}`
+  if (spec.runsAs === 'host')
+    return `a job runs only containers, but ${spec.whyNotContainer.reason}`
   try {
     authorizeSubmit(permissions, { spec, options })
     return undefined

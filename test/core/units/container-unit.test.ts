@@ -7,7 +7,7 @@ import {
 } from '../../../src/core/units/container-unit.ts'
 import {
   containerOf,
-  onMachine,
+  expandContainer,
   problemsOf,
   refusals,
   someMachine,
@@ -77,9 +77,9 @@ t.test('a unit file from CoreOS is read', async (t) => {
 
 t.test('the unit file from CoreOS becomes a container on a machine', async (t) => {
   const spec = specOf(fromCoreOs, 'app@7.service')
-  t.same(onMachine(spec), { kind: 'needs-files', paths: ['/etc/environment'] })
+  t.same(expandContainer(spec), { kind: 'needs-files', paths: ['/etc/environment'] })
   const file = { '/etc/environment': 'COREOS_PRIVATE_IPV4=10.0.0.4\nTAG=1.36\n' }
-  t.same(onMachine(spec, file), {
+  t.same(expandContainer(spec, file), {
     kind: 'ready',
     stop: { before: [], signal: undefined, graceMs: 3000 },
     pullPolicy: 'missing',
@@ -95,7 +95,7 @@ t.test('the unit file from CoreOS becomes a container on a machine', async (t) =
     sensitiveValues: [],
     unsafeEmptyVariables: [],
   })
-  const bad = onMachine(spec, { '/etc/environment': null })
+  const bad = expandContainer(spec, { '/etc/environment': null })
   t.match(bad, { kind: 'problem', problems: [{ line: 14, file: 'app@7.service' }] })
 })
 
@@ -113,15 +113,15 @@ t.test('files that must be read on the machine are requested round by round', as
   const spec = specOf(`[Service]
 EnvironmentFile=/etc/%H.env
 ExecStart=docker run --env-file \${DIR}/web.env -e FROM_UNIT b`)
-  t.same(onMachine(spec), { kind: 'needs-files', paths: ['/etc/alpha.env'] })
+  t.same(expandContainer(spec), { kind: 'needs-files', paths: ['/etc/alpha.env'] })
   const first = { '/etc/alpha.env': 'DIR=/srv\nFROM_UNIT=1\n' }
-  t.same(onMachine(spec, first), { kind: 'needs-files', paths: ['/srv/web.env'] })
+  t.same(expandContainer(spec, first), { kind: 'needs-files', paths: ['/srv/web.env'] })
   t.same(containerOf(spec, { ...first, '/srv/web.env': 'A=b c\n' }).Env, ['A=b c', 'FROM_UNIT=1'])
-  t.match(onMachine(spec, { '/etc/alpha.env': null }), {
+  t.match(expandContainer(spec, { '/etc/alpha.env': null }), {
     kind: 'problem',
     problems: [{ reason: /EnvironmentFile=\/etc\/alpha.env: the file does not exist/ }],
   })
-  t.match(onMachine(spec, { ...first, '/srv/web.env': null }), {
+  t.match(expandContainer(spec, { ...first, '/srv/web.env': null }), {
     kind: 'problem',
     problems: [{ reason: /--env-file: \/srv\/web.env: the file does not exist/, line: 3 }],
   })
@@ -215,7 +215,7 @@ Memory=lots`
 
 t.test('stop commands and timeouts determine how a container is stopped', async (t) => {
   const stopOf = (text: string): unknown => {
-    const result = onMachine(specOf(text))
+    const result = expandContainer(specOf(text))
     return result.kind === 'ready' ? result.stop : result
   }
   const stop = (...lines: readonly string[]): unknown => stopOf(withService(...lines))

@@ -8,7 +8,7 @@ import type { ContainerParseResult } from '../../../src/core/units/types.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { readSources } from '../../tidy/source.ts'
 import { withoutBackquotes, keyRows, unitWith } from './doc-rows.ts'
-import { onMachine } from './helpers.ts'
+import { expandContainer } from './helpers.ts'
 
 /**
  * Settings that need no effect: they state the default behaviour, or do not concern the cluster.
@@ -67,7 +67,7 @@ function effectsOf(result: ContainerParseResult): string {
     const known = Object.entries(value).filter(([key]) => key === (field ?? key) && isNamed(key))
     return [path, Object.fromEntries(known)]
   })
-  const container = spec.kind === 'template' ? undefined : onMachine(spec)
+  const container = spec.kind === 'template' ? undefined : expandContainer(spec)
   return JSON.stringify({ fields, container, warnings: warnings.map(({ reason }) => reason) })
 }
 
@@ -108,7 +108,7 @@ t.test(
         'web.service',
         `[Service]\nExecStart=docker run ${flags} busybox`,
       )
-      const ready = parsed.ok ? onMachine(parsed.spec) : undefined
+      const ready = parsed.ok ? expandContainer(parsed.spec) : undefined
       return ready?.kind === 'ready' ? ready.stop : undefined
     }
     t.match(stopOf('--stop-timeout 120'), { graceMs: 120_000 })

@@ -7,7 +7,14 @@ import { sleepsBeforeStart } from '../../../src/core/units/container.ts'
 import { containerFor } from '../../../src/core/units/container.ts'
 import { ignoredKeys } from '../../../src/core/units/sections/ignored-keys.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
-import { containerOf, onMachine, refusals, someMachine, specOf, withService } from './helpers.ts'
+import {
+  containerOf,
+  expandContainer,
+  refusals,
+  someMachine,
+  specOf,
+  withService,
+} from './helpers.ts'
 
 const warnings = (text: string, name = 'web.service'): readonly string[] =>
   parseContainerUnit(name, text, { isNew: true }).warnings.map(
@@ -254,7 +261,7 @@ t.test('dependencies on standard CoreOS host services do not delay a unit', asyn
   const text =
     '[Unit]\nRequires=etcd.service docker.service\nBindsTo=flanneld.service\n' + withService()
   const { dependencies } = specOf(text)
-  t.same(dependencies.hostServices, ['etcd.service', 'flanneld.service'])
+  t.same(dependencies.systemServices, ['etcd.service', 'flanneld.service'])
   t.match(warnings(text), [/^2: Requires=etcd.service: .*settings etcd=local/, /^3: BindsTo/])
   const order =
     '[Unit]\nAfter=srv.mount api@.service\nBefore=web-announce.service\n' + withService()
@@ -272,7 +279,7 @@ t.test('a unit waits for a mount only if that is a unit of the cluster', async (
   }
   const { dependencies } = specOf('[Unit]\nRequires=srv.mount db.service\n' + withService())
   t.same(dependencies.requires, ['srv.mount', 'db.service'])
-  t.same(dependencies.hostServices, ['srv.mount'])
+  t.same(dependencies.systemServices, ['srv.mount'])
   const template = '[Unit]\nRequires=srv-%i.mount\n' + withService()
   for (const name of ['web@.service', 'web@1.service']) t.same(refusals(template, name), [], name)
 })
@@ -335,7 +342,7 @@ t.test('an empty variable cannot make a flag more permissive', async (t) => {
       `at submit: ${words}`,
     )
     const withFile = specOf(serviceFile('EnvironmentFile=/x.env', `ExecStart=docker run ${words}`))
-    const start = onMachine(withFile, { '/x.env': 'Y=1\n' })
+    const start = expandContainer(withFile, { '/x.env': 'Y=1\n' })
     t.match(start, { kind: 'problem' }, `at the start: ${words}`)
   }
   const attached = containerOf(specOf(serviceFile('ExecStart=docker run -d${X} -e${X} A=1 b c')))

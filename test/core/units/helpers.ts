@@ -5,7 +5,7 @@ import { machineId } from '../../../src/base/ids.ts'
 import { containerFor } from '../../../src/core/units/container.ts'
 import { parseDockerRun } from '../../../src/core/units/docker/run.ts'
 import type {
-  ContainerResult,
+  ExpansionResult,
   ContainerParseResult,
   UnitProblem,
   ContainerUnitSpec,
@@ -36,10 +36,10 @@ export const refusals = (text: string, name = 'web.service'): readonly string[] 
     ({ line, reason }) => `${line}: ${reason}`,
   )
 
-export const onMachine = (
+export const expandContainer = (
   spec: ContainerUnitSpec,
   files: Readonly<Record<string, string | null>> = {},
-): ContainerResult =>
+): ExpansionResult =>
   containerFor(spec, {
     machineId: someMachine,
     hostname: 'alpha',
@@ -51,7 +51,7 @@ export function containerOf(
   spec: ContainerUnitSpec,
   files: Readonly<Record<string, string | null>> = {},
 ): ContainerSpec {
-  const result = onMachine(spec, files)
+  const result = expandContainer(spec, files)
   assert(result.kind === 'ready', JSON.stringify(result))
   return result.container
 }

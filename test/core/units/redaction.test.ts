@@ -6,7 +6,7 @@ import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker/flags.ts'
 import { redactValues } from '../../../src/core/units/redaction.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
-import { onMachine } from './helpers.ts'
+import { expandContainer } from './helpers.ts'
 
 const secret = 'Hunter2'
 const values = [
@@ -37,7 +37,7 @@ function reasonsAgainst(words: string, environment: string): string | undefined 
   const text = `[Service]\nEnvironmentFile=/e\nExecStart=docker run ${words}\n`
   const parsed = parseContainerUnit('web.service', text)
   if (!parsed.ok) return undefined
-  const result = onMachine(parsed.spec, {
+  const result = expandContainer(parsed.spec, {
     '/e': environment,
     '/f': environment,
     [`/${secret}`]: null,

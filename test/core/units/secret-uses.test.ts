@@ -1,7 +1,7 @@
 import t from 'tap'
 import { parseSecretUse } from '../../../src/core/units/secret-uses.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
-import { onMachine, refusals, specOf } from './helpers.ts'
+import { expandContainer, refusals, specOf } from './helpers.ts'
 
 const file = { kind: 'file', name: 'db', path: '/run/secrets/db', uid: 0, gid: 0, mode: 0o444 }
 
@@ -45,7 +45,9 @@ t.test('a unit names its secrets in a docker run line or a [Container] section',
   t.same(specOf(unit('--secret db --secret=db,type=env --secret key')).secrets, ['db', 'key'])
   const quadlet = '[Container]\nImage=busybox\nSecret=db,target=password'
   t.same(specOf(quadlet).secrets, ['db'])
-  t.match(onMachine(specOf(quadlet)), { secrets: [{ name: 'db', path: '/run/secrets/password' }] })
+  t.match(expandContainer(specOf(quadlet)), {
+    secrets: [{ name: 'db', path: '/run/secrets/password' }],
+  })
   const parsed = parseContainerUnit('web.service', quadlet)
   t.ok(parsed.ok && parsed.features.includes('secrets'), 'every member must know the flag')
   t.same(refusals(unit('--secret a --secret b,target=a')), [

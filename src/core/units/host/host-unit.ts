@@ -40,7 +40,7 @@ const sectionOf = (type: UnitType): string => type.charAt(0).toUpperCase() + typ
 export function readHostUnit(
   name: ParsedUnitName,
   optionsAsWritten: readonly LocatedOption[],
-  cause: HostUnitSpec['cause'],
+  whyNotContainer: HostUnitSpec['whyNotContainer'],
   diagnostics: Diagnostics,
 ): HostUnitSpec {
   const report = diagnostics.error
@@ -67,7 +67,7 @@ export function readHostUnit(
   return {
     ...name,
     runsAs: 'host',
-    cause,
+    whyNotContainer,
     options: optionsAsWritten,
     description: readDescription(options, name),
     restart: lastServiceValue('Restart') ?? 'no',
@@ -146,12 +146,12 @@ function checkService(options: readonly LocatedOption[], diagnostics: Diagnostic
 }
 
 function checkCommand(
-  { name, value, line, written = value }: LocatedOption,
+  { name, value, line, rawValue = value }: LocatedOption,
   { errorOnSubmit, warn }: Diagnostics,
 ): void {
   const split = splitWords(value)
   if (!split.ok && value.endsWith('\\')) {
-    const lastLine = line + written.split('\n').length - 1
+    const lastLine = line + rawValue.split('\n').length - 1
     errorOnSubmit(lastLine, `${name}=: ${split.reason}: remove the spaces after it`)
   } else if (!split.ok) {
     errorOnSubmit(line, `${name}=: ${split.reason}: correct the quotes and escapes`)
@@ -334,6 +334,8 @@ function readDependencies(
     wants: read('Wants'),
     requires,
     bindsTo,
-    hostServices: [...requires, ...bindsTo].filter((dependency) => coreosServices.has(dependency)),
+    systemServices: [...requires, ...bindsTo].filter((dependency) =>
+      coreosServices.has(dependency),
+    ),
   }
 }

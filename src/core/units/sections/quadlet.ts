@@ -10,11 +10,11 @@ import { readBoolean } from './placement.ts'
 import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
 import { valuesOfKey } from './service.ts'
 import type {
-  ContainerPlan,
+  UnexpandedRunCommand,
   FlagOrigin,
   LocatedOption,
   ParsedUnitName,
-  Part,
+  ValuePart,
   UnexpandedText,
 } from '../types.ts'
 import { formatUnexpanded, splitWords, parseUnexpanded } from '../syntax/words.ts'
@@ -159,7 +159,7 @@ export function readContainerSection(
   name: ParsedUnitName,
   file: string,
   diagnostics: Diagnostics,
-): ContainerPlan | undefined {
+): UnexpandedRunCommand | undefined {
   const report = diagnostics.error
   const reader = new SectionReader(options, name, diagnostics)
   const first = options.find(({ section }) => section === 'Container')
@@ -181,7 +181,7 @@ export function readContainerSection(
         ignoreFailure: false,
         file,
         line: image.line,
-        keys: reader.keys,
+        flagOrigins: reader.flagOrigins,
       }
     : undefined
 }
@@ -217,7 +217,7 @@ export function variablesOf(options: readonly LocatedOption[]): ReadonlySet<stri
 
 class SectionReader {
   readonly flags: UnexpandedText[] = []
-  readonly keys: FlagOrigin[] = []
+  readonly flagOrigins: FlagOrigin[] = []
   isValid = true
   readonly #options: readonly LocatedOption[]
   readonly #name: ParsedUnitName
@@ -337,7 +337,7 @@ class SectionReader {
    * their units `rm -rf ${CACHE}/*` must not become `rm -rf /*`. A newly submitted unit with an unset
    * variable is refused.
    */
-  #keepUnset(option: LocatedOption, part: Part): Part {
+  #keepUnset(option: LocatedOption, part: ValuePart): ValuePart {
     if (part.kind !== 'variable' || this.#variables?.has(part.name) !== false) return part
     const text = formatUnexpanded([part])
     const ofJob = explainMissingColumn(this.#options, part.name)
@@ -372,7 +372,7 @@ class SectionReader {
     const [start, ...rest] = this.word(option, `--${flag}=${value}`)
     if (start === undefined) return
     this.flags.push([start, ...rest])
-    this.keys.push({ flag, key: option.name, value: option.value, line: option.line })
+    this.flagOrigins.push({ flag, key: option.name, value: option.value, line: option.line })
   }
 
   #refuse({ name, value, line }: LocatedOption, reason: string): void {
@@ -384,10 +384,10 @@ class SectionReader {
 /** Rewrites an error from `docker/run.ts` so that it names the `[Container]` key instead of the flag. */
 export function nameKeyOfFlag(
   reason: string,
-  { keys = [], line }: ContainerPlan,
+  { flagOrigins = [], line }: UnexpandedRunCommand,
 ): { readonly reason: string; readonly line: number } {
   const [, flag, rest = ''] = /^--([a-z0-9-]+): (.*)$/s.exec(reason) ?? []
-  const all = keys.filter((origin) => origin.flag === flag)
+  const all = flagOrigins.filter((origin) => origin.flag === flag)
   const found = all.find(({ value }) => rest.includes(value)) ?? all.at(-1)
   if (found === undefined) return { reason, line }
   return { reason: `${found.key}=${found.value}: ${rest}`, line: found.line }

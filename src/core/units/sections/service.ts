@@ -317,7 +317,7 @@ export function readDependencies(
     requires,
     wants,
     bindsTo,
-    hostServices: [...new Set([...requires, ...bindsTo])].filter(
+    systemServices: [...new Set([...requires, ...bindsTo])].filter(
       (other) => coreosServices.has(other) || unitTypeOf(other) !== 'service',
     ),
   }
@@ -383,7 +383,9 @@ export function stopRule(
    */
   function graceWithoutCommand(): number | undefined {
     if (stopTimeoutMs === undefined || timeoutStopMs === undefined) return timeoutStopMs
-    return container.keys === undefined ? Math.max(stopTimeoutMs, timeoutStopMs) : stopTimeoutMs
+    return container.flagOrigins === undefined
+      ? Math.max(stopTimeoutMs, timeoutStopMs)
+      : stopTimeoutMs
   }
 }
 

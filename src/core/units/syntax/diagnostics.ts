@@ -67,7 +67,7 @@ export class Diagnostics {
     return this.#problems.toSorted((a, b) => a.line - b.line)
   }
 
-  get firstNeedingSystemd(): UnitProblem | undefined {
+  get firstProblemNeedingSystemd(): UnitProblem | undefined {
     return this.problems.find((problem) => this.#needingSystemd.has(problem))
   }
 

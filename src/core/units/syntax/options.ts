@@ -8,7 +8,7 @@ import { toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
 import type { LocatedOption, UnitOption } from '../types.ts'
 
-type WrittenOption = UnitOption & Pick<LocatedOption, 'written'>
+type WrittenOption = UnitOption & Pick<LocatedOption, 'rawValue'>
 
 /** Real unit files are far shorter. fleet's limit was 1.5 MiB, etcd's maximum request size. */
 export const unitTextBytesMax = 256 * 1024
@@ -39,7 +39,7 @@ export function parseOptions(text: string): OptionsResult {
   const options: LocatedOption[] = []
   const problems: SyntaxProblem[] = []
   let section: string | undefined
-  for (const { line, text: logical, written } of logicalLines(text)) {
+  for (const { line, text: logical, rawValue } of logicalLines(text)) {
     if (problems.length >= problemsMax) break
     const content = logical.trim()
     if (content === '') continue
@@ -60,7 +60,7 @@ export function parseOptions(text: string): OptionsResult {
       else {
         const name = content.slice(0, equals).trimEnd()
         const option = { section, name, value: content.slice(equals + 1).trimStart(), line }
-        options.push(written === undefined ? option : { ...option, written: valueOf(written) })
+        options.push(rawValue === undefined ? option : { ...option, rawValue: valueOf(rawValue) })
       }
     }
   }
@@ -89,8 +89,8 @@ function controlCharacter(text: string): string | undefined {
  * Returns a multi-line value in the form that fleet stores, with its backslashes and newlines. If the last
  * line is empty, its newline is kept too (go-systemd `lexOptionValueFunc`).
  */
-function valueOf(written: string): string {
-  const value = written.slice(written.indexOf('=') + 1)
+function valueOf(rawValue: string): string {
+  const value = rawValue.slice(rawValue.indexOf('=') + 1)
   return value.endsWith('\n') ? `${value.trim()}\n` : value.trim()
 }
 
@@ -99,7 +99,7 @@ interface LogicalLine {
   /** The joined lines, with a space for each backslash and newline. */
   readonly text: string
   /** The original text with backslashes and newlines. Present only when there were several lines. */
-  readonly written?: string
+  readonly rawValue?: string
 }
 
 /**
@@ -137,7 +137,7 @@ function isContinued(line: string): boolean {
 const joinLines = (line: number, parts: readonly string[]): LogicalLine => ({
   line,
   text: parts.join(' '),
-  ...(parts.length === 1 ? {} : { written: parts.map(blankAsEmpty).join('\\\n') }),
+  ...(parts.length === 1 ? {} : { rawValue: parts.map(blankAsEmpty).join('\\\n') }),
 })
 
 const blankAsEmpty = (part: string): string => (part.trim() === '' ? '' : part)
@@ -145,10 +145,10 @@ const blankAsEmpty = (part: string): string => (part.trim() === '' ? '' : part)
 /** Formats options as fleet does: grouped by section, with sections in the order of their first option. */
 export function formatOptions(options: readonly WrittenOption[]): string {
   const sections = new Map<string, string[]>()
-  for (const { section, name, value, written = value } of options) {
+  for (const { section, name, value, rawValue = value } of options) {
     const lines = sections.get(section)
-    if (lines === undefined) sections.set(section, [`${name}=${written}\n`])
-    else lines.push(`${name}=${written}\n`)
+    if (lines === undefined) sections.set(section, [`${name}=${rawValue}\n`])
+    else lines.push(`${name}=${rawValue}\n`)
   }
   return [...sections].map(([section, lines]) => `[${section}]\n${lines.join('')}`).join('\n')
 }
@@ -159,4 +159,4 @@ export const unitHash = (options: readonly WrittenOption[]): string =>
 
 /** Returns the options as fleet's API transfers them and as fleet hashes them. */
 export const asWritten = (options: readonly WrittenOption[]): UnitOption[] =>
-  options.map(({ section, name, value, written = value }) => ({ section, name, value: written }))
+  options.map(({ section, name, value, rawValue = value }) => ({ section, name, value: rawValue }))

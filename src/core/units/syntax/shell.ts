@@ -4,7 +4,7 @@
  * `%` specifiers and `${NAME}` in the text, and the shell then reads it. Source: POSIX.1-2017, Shell Command
  * Language, 2.2 to 2.9.
  */
-import type { ParsedUnitName, Part, UnexpandedText } from '../types.ts'
+import type { ParsedUnitName, ValuePart, UnexpandedText } from '../types.ts'
 import { formatUnexpanded, parseUnexpanded } from './words.ts'
 
 export interface ShellCommand {
@@ -43,7 +43,7 @@ class ScriptReader {
   readonly #commands: ShellCommand[] = []
   #words: UnexpandedText[] = []
   /** The parts of the current word. Undefined between words. */
-  #parts: Part[] | undefined
+  #parts: ValuePart[] | undefined
   #text = ''
   #joinedBy: ShellCommand['joinedBy']
   #at = 0
@@ -190,7 +190,7 @@ class ScriptReader {
     this.#at += written.length
   }
 
-  #addPart(part: Part): void {
+  #addPart(part: ValuePart): void {
     this.#endText()
     this.#parts?.push(part)
   }

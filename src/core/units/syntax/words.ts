@@ -7,7 +7,7 @@
 import { assertNever } from '../../../base/assert.ts'
 import type { Budget } from './budget.ts'
 import { stemOf } from '../names.ts'
-import type { ParsedUnitName, Part, UnexpandedText } from '../types.ts'
+import type { ParsedUnitName, ValuePart, UnexpandedText } from '../types.ts'
 
 /** Exceeds the number of words in any real line. Limits the cost of one line. */
 const wordsMax = 4096
@@ -197,10 +197,10 @@ export function parseUnexpanded(
     ? written.replace(/%[%i]/g, (match) => (match === '%i' ? '' : match))
     : written
   const hasBlank = /\s/.test(word)
-  const parts: Part[] = []
+  const parts: ValuePart[] = []
   let text = ''
   let errorOnSubmit: string | undefined
-  const push = (part: Part): void => {
+  const push = (part: ValuePart): void => {
     if (text !== '') parts.push({ kind: 'text', text })
     text = ''
     parts.push(part)
@@ -226,7 +226,7 @@ export function parseUnexpanded(
 }
 
 type SpecifierResult =
-  string | { readonly ok: true; readonly part: Part } | { readonly ok: false; reason: string }
+  string | { readonly ok: true; readonly part: ValuePart } | { readonly ok: false; reason: string }
 
 function specifier(letter: string | undefined, name: ParsedUnitName): SpecifierResult {
   const isTemplateUnit = name.kind === 'template'
@@ -256,7 +256,7 @@ function specifier(letter: string | undefined, name: ParsedUnitName): SpecifierR
 
 interface Variable {
   /** Undefined if the dollar is an ordinary character. */
-  readonly part?: Part
+  readonly part?: ValuePart
   /** The number of characters that the variable takes in the word. */
   readonly length: number
   readonly errorOnSubmit?: string
@@ -272,7 +272,7 @@ function variable(word: string, at: number, hasBlank: boolean): Variable {
   if (rest.startsWith('$$')) return { length: 2 }
   const braced = /^\$\{([A-Za-z_][A-Za-z0-9_]*)\}/.exec(rest)
   if (braced !== null) {
-    const part: Part = { kind: 'variable', name: braced[1] as string, braced: true }
+    const part: ValuePart = { kind: 'variable', name: braced[1] as string, braced: true }
     return { part, length: braced[0].length }
   }
   // A word with blanks is a script for a shell in the container, and that shell expands these variables.
@@ -330,7 +330,7 @@ export function expandValue(parts: UnexpandedText, resolver: Resolver): string {
   return value
 }
 
-function expandPart(part: Part, resolver: Resolver): string {
+function expandPart(part: ValuePart, resolver: Resolver): string {
   if (part.kind === 'text') return part.text
   if (part.kind === 'specifier') return resolver.specifier(part.letter) ?? unknownValue
   if (part.kind === 'variable') return resolver.variable(part.name) ?? unknownValue

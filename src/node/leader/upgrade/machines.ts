@@ -123,8 +123,8 @@ export async function findUnitVolume(
   for (const { value } of await listRecords(store, placements, 'local', { under: [machine] })) {
     const unit = await readLocalRecord(store, units, value.unit)
     if (unit === undefined) continue
-    const { needs, hasMachineVolume } = unitFileOf(unit.value)
-    const volume = hasMachineVolume ? `for ${value.unit}` : needs.volumes?.[0]
+    const { needs, hasPerMachineVolume } = unitFileOf(unit.value)
+    const volume = hasPerMachineVolume ? `for ${value.unit}` : needs.volumes?.[0]
     if (volume !== undefined) return volume
   }
   return undefined

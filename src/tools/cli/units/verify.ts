@@ -72,7 +72,7 @@ async function verifyFile(file: string, text: string) {
   const { spec, options } = parsed
   const accepted = { ...empty, hash: unitHash(options), runsAs: spec.runsAs }
   return spec.runsAs === 'host'
-    ? { ...accepted, cause: spec.cause }
+    ? { ...accepted, cause: spec.whyNotContainer }
     : { ...accepted, privileged: privilegedSettings({ spec, options }) }
 }
 

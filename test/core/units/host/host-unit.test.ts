@@ -8,7 +8,9 @@ const service = (...lines: string[]): string => ['[Service]', ...lines].join('\n
 function outcome(text: string, name = 'a.service'): string {
   const parsed = parseUnit(name, text, { isNew: true })
   if (!parsed.ok) return `refused: ${parsed.problems.map(({ reason }) => reason).join('; ')}`
-  return parsed.spec.runsAs === 'host' ? `host, line ${parsed.spec.cause.line}` : 'container'
+  return parsed.spec.runsAs === 'host'
+    ? `host, line ${parsed.spec.whyNotContainer.line}`
+    : 'container'
 }
 
 const warnings = (text: string): string =>

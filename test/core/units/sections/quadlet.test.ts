@@ -1,5 +1,5 @@
 import t from 'tap'
-import { containerOf, onMachine, refusals, specOf } from '../helpers.ts'
+import { containerOf, expandContainer, refusals, specOf } from '../helpers.ts'
 
 const container = (...lines: readonly string[]): string =>
   ['[Container]', 'Image=example/web:1.2', ...lines].join('\n')
@@ -99,7 +99,7 @@ t.test('the sections [Service] and [X-Fleet] apply alongside [Container]', async
     `${container('ContainerName=web')}\n[Service]\nRestart=on-failure\nExecStop=docker stop -t 5 web\n[X-Fleet]\nGlobal=true`,
   )
   t.match(spec, { restart: 'on-failure', placement: { global: true } })
-  t.match(onMachine(spec), { stop: { graceMs: 5000 } })
+  t.match(expandContainer(spec), { stop: { graceMs: 5000 } })
   t.equal(spec.image, 'example/web:1.2')
 })
 

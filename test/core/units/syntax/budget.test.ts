@@ -6,7 +6,7 @@ import {
   expandedCharactersMax,
   fileCharactersMax,
 } from '../../../../src/core/units/syntax/budget.ts'
-import { onMachine, refusals, specOf } from '../helpers.ts'
+import { expandContainer, refusals, specOf } from '../helpers.ts'
 
 const tooLong = new RegExp(`have at most ${expandedCharactersMax} characters`)
 const variable = `Environment=A=${'x'.repeat(50_000)}`
@@ -54,10 +54,13 @@ t.test('expansion by environment files is bounded on the machine', async (t) => 
   const grown = specOf(
     serviceFile('EnvironmentFile=/e', `ExecStart=docker run b ${'${A}'.repeat(1000)}`),
   )
-  t.match(onMachine(grown, file), { kind: 'problem', problems: [{ line: 3, reason: tooLong }] })
+  t.match(expandContainer(grown, file), {
+    kind: 'problem',
+    problems: [{ line: 3, reason: tooLong }],
+  })
   const repeated = specOf(serviceFile(`ExecStart=docker run ${'--env-file /e '.repeat(100)} b`))
   const reason = new RegExp(`have at most ${fileCharactersMax} characters`)
-  t.match(onMachine(repeated, file), { kind: 'problem', problems: [{ reason }] })
+  t.match(expandContainer(repeated, file), { kind: 'problem', problems: [{ reason }] })
 })
 
 t.test('an error quotes only a part of a long line', async (t) => {
