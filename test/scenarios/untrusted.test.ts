@@ -5,7 +5,7 @@
  * port.
  */
 import t from 'tap'
-import type { Graph } from '../../src/core/metrics/history.ts'
+import type { TimeSeries } from '../../src/core/metrics/history.ts'
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { jangada, readyMachines, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { onNetwork, requestNode, statusOf } from '../../src/tools/rack/demo/view.ts'
@@ -183,6 +183,6 @@ await t.test('anyone reads valid metrics, with names of units if the status is f
   t.match(await requestNode(rack, 'n1', 'GET', '/v1/machines/n3/metrics'), /unit="everywhere/)
   await waitFor(rack, 'the history has the usage of the worker', async () => {
     const text = await requestNode(rack, 'n1', 'GET', '/v1/machines/n3/metrics/history')
-    return (JSON.parse(text) as Graph).series['cpuCores']?.some((cores) => (cores ?? 0) > 0)
+    return (JSON.parse(text) as TimeSeries).series['cpuCores']?.some((cores) => (cores ?? 0) > 0)
   })
 })

@@ -13,7 +13,7 @@ import {
 } from './series.ts'
 
 /** Points at `startMs`, `startMs + stepMs` and so on, up to the present. All series have the same length. */
-export interface Graph {
+export interface TimeSeries {
   readonly startMs: number
   readonly stepMs: number
   /** Null if the cluster has no value for this step. */
@@ -89,7 +89,7 @@ export class History {
    * The last `rangeMs` of one row, at the finest resolution that reaches back so far. The graph of a younger history
    * starts at its first frame. `rangeMs` is at most `historyMs`.
    */
-  read(table: TableName, key: RowKey, rangeMs: number, nowMs: number): Graph {
+  read(table: TableName, key: RowKey, rangeMs: number, nowMs: number): TimeSeries {
     const archives = this.#archivesToRead(table, nowMs - rangeMs, nowMs)
     const { stepMs } = assertPresent(archives.at(-1), 'an archive of the table')
     const oldestMs = Math.min(nowMs, ...archives.map((archive) => archive.oldestMs))

@@ -11,7 +11,7 @@ import { describeError, isJangadaError, JangadaError } from '../../base/errors.t
 import { type MemberId, noMember, type Term } from '../../base/ids.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { clusterKey, findRow, type Frame } from '../../core/metrics/frame.ts'
-import { type Graph, History } from '../../core/metrics/history.ts'
+import { type TimeSeries, History } from '../../core/metrics/history.ts'
 import { finestStepMs, stepStart } from '../../core/metrics/series.ts'
 import type { MachineRecord } from '../../core/records/machine-schemas.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -63,7 +63,7 @@ export interface MetricsHistory {
    * A scope without values has series of nulls. Rejects with JGD_BAD_REQUEST for a range above `historyMs`. On a machine
    * without a member, it also rejects like a call to a member, and with JGD_FORBIDDEN on a restricted worker.
    */
-  read(query: HistoryQuery): Promise<Graph>
+  read(query: HistoryQuery): Promise<TimeSeries>
   /** The latest usage of all ready machines. Rejects like `read`. */
   machineLoads(): Promise<MachineLoads>
 }
@@ -170,7 +170,7 @@ export class HistoryKeeper implements MetricsHistory {
     )
   }
 
-  async read(query: HistoryQuery): Promise<Graph> {
+  async read(query: HistoryQuery): Promise<TimeSeries> {
     if (this.#options.core().memberStore !== undefined) return this.#readHere(checkQuery(query))
     return checkGraph(await this.#callMember('metrics.read', query))
   }
@@ -204,7 +204,7 @@ export class HistoryKeeper implements MetricsHistory {
     return offsetMs === undefined ? clock.wallMs() : clock.monotonicMs() + offsetMs
   }
 
-  #readHere({ scope, rangeMs }: HistoryQuery): Graph {
+  #readHere({ scope, rangeMs }: HistoryQuery): TimeSeries {
     const { newSha256 } = this.#options
     const nowMs = this.#nowMs()
     switch (scope.kind) {

@@ -3,7 +3,7 @@
  * hundredth of a processor and a mebibyte.
  */
 import t from 'tap'
-import type { Graph } from '../../../src/core/metrics/history.ts'
+import type { TimeSeries } from '../../../src/core/metrics/history.ts'
 import type { MachineLoads } from '../../../src/node/metrics/messages.ts'
 import { putKey, timeoutMs, votersOf, write } from '../../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
@@ -44,16 +44,20 @@ async function get<T>(cluster: SimulatedCluster, from: SimulatedMachine, path: s
   return value as T
 }
 
-const historyOn = (cluster: SimulatedCluster, from: SimulatedMachine, scope = ''): Promise<Graph> =>
-  get(cluster, from, `/v1${scope}/metrics/history?rangeSeconds=86400`)
+const historyOn = (
+  cluster: SimulatedCluster,
+  from: SimulatedMachine,
+  scope = '',
+): Promise<TimeSeries> => get(cluster, from, `/v1${scope}/metrics/history?rangeSeconds=86400`)
 
 /** The points that have a value, by their time. */
-const pointsOf = ({ startMs, stepMs, series }: Graph, name: string): [number, number][] =>
+const pointsOf = ({ startMs, stepMs, series }: TimeSeries, name: string): [number, number][] =>
   (series[name] ?? []).flatMap((value, at) =>
     value === null ? [] : [[startMs + at * stepMs, value] as [number, number]],
   )
 
-const latest = (graph: Graph, name: string): number | undefined => pointsOf(graph, name).at(-1)?.[1]
+const latest = (graph: TimeSeries, name: string): number | undefined =>
+  pointsOf(graph, name).at(-1)?.[1]
 
 /** Sends a call with the certificate of `from` to the leader. Resolves with the code of its error, if any. */
 function callLeader(cluster: SimulatedCluster, from: SimulatedMachine, method: string, body = {}) {
@@ -127,7 +131,7 @@ t.test('the history survives the loss of the leader, and follows its unit', asyn
   await cluster.runFor(35_000)
   const scopes = ['', `/machines/${leader.name}`, `/units/${unit}`]
   const read = async (): Promise<[number, number][][]> => {
-    const graphs: Graph[] = []
+    const graphs: TimeSeries[] = []
     for (const scope of scopes) graphs.push(await historyOn(cluster, withoutMember, scope))
     return graphs.map((graph) => pointsOf(graph, 'memoryBytes'))
   }

@@ -16,26 +16,26 @@ import type { ClientPermissions, Route } from '../route.ts'
 
 /** The least recently used response is dropped first. */
 const responsesMax = 512
-/** Questions beyond these limits wait for the next refresh of their page. */
+/** Requests beyond these limits wait for the next refresh of their page. */
 const runningMax = 8
-const questionsPerSecond = 20
-const questionsBurst = 64
+const requestsPerSecond = 20
+const requestsBurst = 64
 /** The delay before a retry after a transient error (status 5xx), such as an unreachable machine. */
 const retryMs = 1000
 /** Limits the cost of slow requests: with a factor of 10, a request that takes 1 s runs at most every 10 s. */
 const restFactor = 10
-/** If `freshMs` is at least this long, the result of a routine refresh reaches the browsers only with the next tick. */
-const slowFreshMs = 5000
+/** If `maxAgeMs` is at least this long, the result of a routine refresh reaches the browsers only with the next tick. */
+const slowMaxAgeMs = 5000
 
-export interface Question {
+export interface CachedRequest {
   /** The URL of a GET route, with the names of its parameters. */
   readonly url: string
   readonly params?: Readonly<Record<string, string>>
   readonly query?: Readonly<Record<string, string>>
   /** The route answers with JSON lines, which become a list. */
   readonly hasLines?: true
-  readonly freshMs: number
-  /** A change of this value makes the response stale before `freshMs` have passed. */
+  readonly maxAgeMs: number
+  /** A change of this value makes the response stale before `maxAgeMs` have passed. */
   readonly dependsOn?: unknown
 }
 
@@ -70,15 +70,15 @@ export class ApiCache {
     this.#context = context
     this.#routes = routes
     this.#onResponse = onResponse
-    this.#starts = new TokenBucket(questionsPerSecond, questionsBurst, context.clock.monotonicMs())
+    this.#starts = new TokenBucket(requestsPerSecond, requestsBurst, context.clock.monotonicMs())
   }
 
   /** `isRefreshing`: a newer response is on its way, and `onResponse` will be called. */
-  ask<T>(
+  get<T>(
     permissions: ClientPermissions,
-    question: Question,
+    request: CachedRequest,
   ): CachedResponse<T> & { readonly isRefreshing: boolean } {
-    const { url, params, query, dependsOn } = question
+    const { url, params, query, dependsOn } = request
     const route = this.#routes.find((each) => each.method === 'GET' && each.url === url)
     assert(route !== undefined, `the API has the route ${url}`)
     const error = refusalOf(route, permissions)
@@ -88,7 +88,7 @@ export class ApiCache {
     const isStale = nowMs >= entry.staleAtMs || dependsOn !== entry.dependsOn
     const isDue = isStale && nowMs >= entry.restsUntilMs && !entry.isRunning
     if (isDue && this.#running < runningMax && this.#starts.take(nowMs)) {
-      void this.#refresh(entry, question, () => call(route, permissions, question))
+      void this.#refresh(entry, request, () => call(route, permissions, request))
     }
     return { ...(entry.response as CachedResponse<T>), isRefreshing: entry.isRunning }
   }
@@ -106,10 +106,14 @@ export class ApiCache {
     return entry
   }
 
-  async #refresh(entry: Entry, question: Question, read: () => Promise<unknown>): Promise<void> {
+  async #refresh(
+    entry: Entry,
+    request: CachedRequest,
+    read: () => Promise<unknown>,
+  ): Promise<void> {
     const { clock } = this.#context
     const startMs = clock.monotonicMs()
-    const isRenewal = entry.response.value !== undefined && entry.dependsOn === question.dependsOn
+    const isRenewal = entry.response.value !== undefined && entry.dependsOn === request.dependsOn
     entry.isRunning = true
     this.#running += 1
     const response: CachedResponse<unknown> = await read().then(
@@ -124,11 +128,11 @@ export class ApiCache {
       entry.restsUntilMs = endMs + retryMs
     } else {
       entry.response = response
-      entry.dependsOn = question.dependsOn
-      entry.staleAtMs = startMs + question.freshMs
+      entry.dependsOn = request.dependsOn
+      entry.staleAtMs = startMs + request.maxAgeMs
       entry.restsUntilMs = startMs + restFactor * (endMs - startMs)
     }
-    this.#onResponse(!isRenewal || question.freshMs < slowFreshMs)
+    this.#onResponse(!isRenewal || request.maxAgeMs < slowMaxAgeMs)
   }
 }
 
@@ -155,16 +159,16 @@ function refusalOf(
 async function call(
   route: Route,
   permissions: ClientPermissions,
-  question: Question,
+  request: CachedRequest,
 ): Promise<unknown> {
-  const { url, params = {} } = question
+  const { url, params = {} } = request
   const query = requireValid('querystring', route.schema.querystring, {
-    ...question.query,
+    ...request.query,
   })
   const { signal: disconnectSignal } = new AbortController()
   const client = { listener: 'tls', address: '', localAddress: '', disconnectSignal } as const
   const caller = { kind: 'token', id: 'dashboard', permissions } as const
-  const request = {
+  const routeRequest = {
     method: 'GET',
     url,
     params,
@@ -175,9 +179,9 @@ async function call(
     caller,
   }
   const reply = new RecordedReply()
-  const { value, chunks } = reply.toResponse(await route.handler(request, reply))
+  const { value, chunks } = reply.toResponse(await route.handler(routeRequest, reply))
   if (chunks === undefined) return value
   let text = ''
   for await (const chunk of chunks) text += typeof chunk === 'string' ? chunk : fromUtf8(chunk)
-  return JSON.parse(question.hasLines ? `[${text.trimEnd().replaceAll('\n', ',')}]` : text)
+  return JSON.parse(request.hasLines ? `[${text.trimEnd().replaceAll('\n', ',')}]` : text)
 }

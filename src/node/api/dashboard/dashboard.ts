@@ -166,8 +166,8 @@ export class Dashboard {
         ...{ query, live, member, scope: audience.scope },
         nowMs: Math.round(this.#context.clock.wallMs() / tickMs) * tickMs,
         overview: overviewFor(following, audience),
-        ask: (question) => {
-          const response = cache.ask<never>(audience.clientPermissions, question)
+        getCached: (apiRequest) => {
+          const response = cache.get<never>(audience.clientPermissions, apiRequest)
           if (response.isRefreshing) isComplete = false
           return response
         },

@@ -14,15 +14,15 @@ const example = route({
 })
 
 /** Returns a function that asks a minute later than before, and resolves with whether the response is urgent. */
-function asker(): (freshMs: number, dependsOn?: number) => Promise<boolean> {
+function asker(): (maxAgeMs: number, dependsOn?: number) => Promise<boolean> {
   let nowMs = 0
   let answered = Promise.withResolvers<boolean>()
   const context = { clock: { monotonicMs: () => nowMs } } as ApiContext
   const cache = new ApiCache(context, [example], (isUrgent) => answered.resolve(isUrgent))
-  return (freshMs, dependsOn) => {
+  return (maxAgeMs, dependsOn) => {
     nowMs += 60_000
     answered = Promise.withResolvers()
-    cache.ask({ scope: 'monitor' }, { url, freshMs, dependsOn })
+    cache.get({ scope: 'monitor' }, { url, maxAgeMs, dependsOn })
     return answered.promise
   }
 }

@@ -66,8 +66,8 @@ function detailsOf(source: PageSource): NonNullable<ClusterPage['details']> {
 }
 
 function alertsOf(source: PageSource): Paged<AlertItem> {
-  const question = { url: '/v1/alerts', freshMs: 30_000, dependsOn: source.live.alerts.revision }
-  const { alerts = [] } = source.ask<AlertsResponse>(question).value ?? {}
+  const request = { url: '/v1/alerts', maxAgeMs: 30_000, dependsOn: source.live.alerts.revision }
+  const { alerts = [] } = source.getCached<AlertsResponse>(request).value ?? {}
   const convert = (alert: AlertRow): AlertItem => {
     const { severity, summary, description, sinceMs } =
       source.scope === 'public' ? publicAlertRow(alert) : alert

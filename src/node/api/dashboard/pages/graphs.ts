@@ -1,25 +1,35 @@
 /** The graphs of the cluster, a machine or a unit, from the history that the cluster keeps. */
-import type { Graph as History } from '../../../../core/metrics/history.ts'
+import type { TimeSeries } from '../../../../core/metrics/history.ts'
 import { type Graph, graphRangeSeconds } from '../views.ts'
 import type { PageSource } from './source.ts'
 
-/** The history gets a sample every ten seconds. */
-export const metricsFreshMs = 5000
+/** Responses are cached for half of the 10 s between two samples. */
+export const metricsMaxAgeMs = 5000
 
-/** For each line of a graph, the name of its series. */
-const graphs: readonly (readonly [string, Graph['unit'], Readonly<Record<string, string>>])[] = [
-  ['CPU', 'cores', { used: 'cpuCores' }],
-  ['Memory', 'bytes', { used: 'memoryBytes' }],
-  [
-    'Network',
-    'bytes/s',
-    { in: 'networkReceiveBytesPerSecond', out: 'networkTransmitBytesPerSecond' },
-  ],
-  ['Disk', 'bytes/s', { read: 'diskReadBytesPerSecond', write: 'diskWriteBytesPerSecond' }],
+interface GraphDefinition {
+  readonly title: string
+  readonly unit: Graph['unit']
+  /** The name of the series for the label of each line. */
+  readonly seriesByLine: Readonly<Record<string, string>>
+}
+
+const graphDefinitions: readonly GraphDefinition[] = [
+  { title: 'CPU', unit: 'cores', seriesByLine: { used: 'cpuCores' } },
+  { title: 'Memory', unit: 'bytes', seriesByLine: { used: 'memoryBytes' } },
+  {
+    title: 'Network',
+    unit: 'bytes/s',
+    seriesByLine: { in: 'networkReceiveBytesPerSecond', out: 'networkTransmitBytesPerSecond' },
+  },
+  {
+    title: 'Disk',
+    unit: 'bytes/s',
+    seriesByLine: { read: 'diskReadBytesPerSecond', write: 'diskWriteBytesPerSecond' },
+  },
 ]
 
-/** The graphs of a response keep their identity, so that comparing two views skips them. */
-const graphsByResponse = new WeakMap<History, readonly Graph[]>()
+/** Memoised per response, so that the diff of two views can skip unchanged graphs by reference. */
+const graphsByResponse = new WeakMap<TimeSeries, readonly Graph[]>()
 
 /** Undefined without a history, or without the permission to read it. */
 export function graphsOf(
@@ -28,11 +38,11 @@ export function graphsOf(
   params: Readonly<Record<string, string>> = {},
 ): readonly Graph[] | undefined {
   const rangeSeconds = String(graphRangeSeconds[source.query.range ?? '15m'])
-  const { value: history } = source.ask<History>({
+  const { value: history } = source.getCached<TimeSeries>({
     url: `${url}/metrics/history`,
     params,
     query: { rangeSeconds },
-    freshMs: metricsFreshMs,
+    maxAgeMs: metricsMaxAgeMs,
   })
   if (history === undefined) return undefined
   const built = graphsByResponse.get(history) ?? buildGraphs(history)
@@ -40,8 +50,8 @@ export function graphsOf(
   return built
 }
 
-/** Leaves out a graph without samples if others have some: not every kernel counts everything. */
-function buildGraphs(history: History): Graph[] {
+/** Hides empty graphs, unless all are empty. Some kernels do not report every metric. */
+function buildGraphs(history: TimeSeries): Graph[] {
   const all = allGraphs(history)
   const measured = all.filter(({ lines }) =>
     lines.some(({ values }) => values.some((value) => value !== null)),
@@ -49,10 +59,10 @@ function buildGraphs(history: History): Graph[] {
   return measured.length > 0 ? measured : all
 }
 
-const allGraphs = ({ startMs, stepMs, series }: History): Graph[] =>
-  graphs.map(([title, unit, lines]) => ({
+const allGraphs = ({ startMs, stepMs, series }: TimeSeries): Graph[] =>
+  graphDefinitions.map(({ title, unit, seriesByLine }) => ({
     ...{ title, unit, times: { startMs, stepMs } },
-    lines: Object.entries(lines).map(([label, name]) => ({
+    lines: Object.entries(seriesByLine).map(([label, name]) => ({
       label,
       values: (series[name] ?? []).map((value) => value && Number(value.toPrecision(3))),
     })),

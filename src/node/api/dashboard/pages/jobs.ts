@@ -87,9 +87,9 @@ export function jobsPage(source: PageSource): JobsPage {
 }
 
 function schedulesOf(source: PageSource): JobsPage['schedules'] {
-  const { value } = source.ask<{ readonly schedules: readonly ScheduleRow[] }>({
+  const { value } = source.getCached<{ readonly schedules: readonly ScheduleRow[] }>({
     url: '/v1/schedules',
-    freshMs: 2000,
+    maxAgeMs: 2000,
   })
   const listed = value?.schedules
     .map(scheduleItem)
@@ -153,12 +153,12 @@ export function jobPage(source: PageSource): JobPage {
 
 function failedRowsOf(source: PageSource, { job, status }: JobAndStatus): JobPage['failedRows'] {
   if (status.failed === 0) return undefined
-  const { value: lines } = source.ask<readonly JobResultLine[]>({
+  const { value: lines } = source.getCached<readonly JobResultLine[]>({
     url: '/v1/jobs/:name/results',
     params: { name: job.name },
     query: { failed: 'true', files: 'false', limit: String(listedMax) },
     hasLines: true,
-    freshMs: 60_000,
+    maxAgeMs: 60_000,
     dependsOn: `${status.startedMs} ${status.state} ${Math.min(status.failed, listedMax)}`,
   })
   return lines?.flatMap((line) => ('result' in line ? failedRow(line.result) : []))
@@ -189,10 +189,10 @@ function interruptionsOf(
   { job, status }: JobAndStatus,
 ): JobPage['interruptions'] {
   if (status.interruptions === 0) return undefined
-  const { value } = source.ask<{ readonly interruptions: readonly JobInterruption[] }>({
+  const { value } = source.getCached<{ readonly interruptions: readonly JobInterruption[] }>({
     url: '/v1/jobs/:name/interruptions',
     params: { name: job.name },
-    freshMs: 60_000,
+    maxAgeMs: 60_000,
     dependsOn: `${job.createdMs} ${status.interruptions}`,
   })
   return value?.interruptions.slice(-listedMax).toReversed().map(interruptionItem)

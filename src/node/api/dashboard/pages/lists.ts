@@ -9,7 +9,7 @@ import type { KvGetResponse, KvItem, KvListResponse } from '../../kv/response-sc
 import type { SettingsResponse } from '../../operation-response-schemas.ts'
 import { problemsFirst } from '../health.ts'
 import type { BootItem, Health, KeyItem, KeysPage, Page } from '../views.ts'
-import { askOrThrow, eventItem, eventsFor, loadingNotice, matches, pageOf } from './source.ts'
+import { getCachedOrThrow, eventItem, eventsFor, loadingNotice, matches, pageOf } from './source.ts'
 import { type PageSource, readableEvent } from './source.ts'
 
 const keysPerPage = 100
@@ -47,11 +47,14 @@ const bootItem = (boot: BootRow): BootItem => ({
 })
 
 export function bootsPage(source: PageSource): Page {
-  const { value: response } = askOrThrow<BootsResponse>(source, { url: '/v1/boots', freshMs: 1000 })
+  const { value: response } = getCachedOrThrow<BootsResponse>(source, {
+    url: '/v1/boots',
+    maxAgeMs: 1000,
+  })
   if (response === undefined) return loadingNotice
-  const { value: pending } = source.ask<{ machines: readonly PendingMachine[] }>({
+  const { value: pending } = source.getCached<{ machines: readonly PendingMachine[] }>({
     url: '/v1/machines/pending',
-    freshMs: 30_000,
+    maxAgeMs: 30_000,
     dependsOn: source.live.admissions.revision,
   })
   const boots = problemsFirst(response.boots.toReversed(), bootHealth)
@@ -70,9 +73,9 @@ export function bootsPage(source: PageSource): Page {
 
 export function volumesPage(source: PageSource): Page {
   const { query, live } = source
-  const { value: response } = askOrThrow<VolumesResponse>(source, {
+  const { value: response } = getCachedOrThrow<VolumesResponse>(source, {
     url: '/v1/volumes',
-    freshMs: 30_000,
+    maxAgeMs: 30_000,
     dependsOn: `${live.volumes.revision} ${live.units.version} ${live.machinesRevision}`,
   })
   if (response === undefined) return loadingNotice
@@ -105,13 +108,13 @@ const keyItem = ({ key, version, modRevision, lease }: KvItem): KeyItem => ({
 /** Lists the keys of users. The API refuses the keys of the system, whatever the viewer's scope is. */
 export function keysPage(source: PageSource): Page {
   const { filter: prefix = '', after, name } = source.query
-  const { value: list } = askOrThrow<KvListResponse>(source, {
+  const { value: list } = getCachedOrThrow<KvListResponse>(source, {
     url: '/v1/kv',
     query: {
       ...{ prefix, consistency: 'local', keysOnly: 'true', limit: String(keysPerPage) },
       ...(after !== undefined && { after }),
     },
-    freshMs: 500,
+    maxAgeMs: 500,
   })
   if (list === undefined) return loadingNotice
   const listed = list.items.find(({ key }) => key === name)
@@ -125,10 +128,10 @@ export function keysPage(source: PageSource): Page {
 
 function selectedKey(source: PageSource, { key, modRevision }: KvItem): KeysPage['selected'] {
   const { item } =
-    source.ask<KvGetResponse>({
+    source.getCached<KvGetResponse>({
       url: '/v1/kv',
       query: { key, consistency: 'local' },
-      freshMs: 30_000,
+      maxAgeMs: 30_000,
       dependsOn: modRevision,
     }).value ?? {}
   if (item === undefined || item === null) return undefined
@@ -142,9 +145,9 @@ function selectedKey(source: PageSource, { key, modRevision }: KvItem): KeysPage
 }
 
 export function settingsPage(source: PageSource): Page {
-  const { value: response } = askOrThrow<SettingsResponse>(source, {
+  const { value: response } = getCachedOrThrow<SettingsResponse>(source, {
     url: '/v1/settings',
-    freshMs: 30_000,
+    maxAgeMs: 30_000,
     dependsOn: source.live.settings.revision,
   })
   return response === undefined ? loadingNotice : { kind: 'settings', settings: response.settings }

@@ -7,7 +7,7 @@ import { memberRows } from '../../rows.ts'
 import { healthOf, machineHealthOf, problemsFirst } from '../health.ts'
 import { byName } from '../names.ts'
 import type { MachineItem, MachinePage, MachineSlot, MachinesPage, MembersPage } from '../views.ts'
-import { graphsOf, metricsFreshMs } from './graphs.ts'
+import { graphsOf, metricsMaxAgeMs } from './graphs.ts'
 import { jobsOnMachine } from './jobs.ts'
 import { instancesOf, latestEvents, matches, pageOf, type PageSource } from './source.ts'
 
@@ -15,8 +15,8 @@ type Loads = ReadonlyMap<string, MachineLoads['machines'][number]>
 const loadsByResponse = new WeakMap<MachineLoads, Loads>()
 
 function loadsOf(source: PageSource): Loads {
-  const question = { url: '/v1/metrics/loads', freshMs: metricsFreshMs }
-  const { value } = source.ask<MachineLoads>(question)
+  const request = { url: '/v1/metrics/loads', maxAgeMs: metricsMaxAgeMs }
+  const { value } = source.getCached<MachineLoads>(request)
   if (value === undefined) return new Map()
   const loads =
     loadsByResponse.get(value) ?? new Map(value.machines.map((load) => [load.machine, load]))
@@ -120,7 +120,9 @@ export function machinePage(source: PageSource): MachinePage {
 export function membersPage(source: PageSource): MembersPage {
   const { overview, member, scope } = source
   const { value: quorum } =
-    scope === 'public' ? {} : source.ask<QuorumResponse>({ url: '/v1/quorum', freshMs: 2000 })
+    scope === 'public'
+      ? {}
+      : source.getCached<QuorumResponse>({ url: '/v1/quorum', maxAgeMs: 2000 })
   const roles = rolesOf(source)
   return {
     kind: 'members',

@@ -5,7 +5,7 @@ import type { MemberView } from '../../../replica/store-access.ts'
 import type { PublicEvent, UnitRow } from '../../response-schemas.ts'
 import { publicEventRow } from '../../rows.ts'
 import { eventsInStatus } from '../../status/status.ts'
-import type { CachedResponse, Question } from '../api-cache.ts'
+import type { CachedResponse, CachedRequest } from '../api-cache.ts'
 import { healthOf, stateTextOf } from '../health.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import type { Overview } from '../overview.ts'
@@ -22,8 +22,8 @@ export interface PageSource {
   readonly member: MemberView
   /** On the wall clock, in whole seconds, so that the time alone changes a view only once a second. */
   readonly nowMs: number
-  /** Asks the API with the viewer's permissions; see `ApiCache`. */
-  ask<T>(question: Question): CachedResponse<T>
+  /** Returns the API's cached response for this viewer, and refreshes it in the background if it is stale; see `ApiCache`. */
+  getCached<T>(request: CachedRequest): CachedResponse<T>
 }
 
 const itemsPerPage = 100
@@ -57,11 +57,11 @@ export const noticeOf = ({ status, message, hint = '' }: JangadaError): NoticePa
 })
 
 /** The response for a page that has nothing else to show. Throws the API's error. */
-export function askOrThrow<T>(
+export function getCachedOrThrow<T>(
   source: PageSource,
-  question: Question,
+  request: CachedRequest,
 ): Pick<CachedResponse<T>, 'value'> {
-  const { error, ...response } = source.ask<T>(question)
+  const { error, ...response } = source.getCached<T>(request)
   if (error?.code === 'JGD_FORBIDDEN' && source.scope === 'public') {
     throw new JangadaError('JGD_FORBIDDEN', 'this page is not public', {
       hint: 'sign in to see it',

@@ -114,10 +114,10 @@ function targetsOf({ units }: Service): UnitPage['targets'] {
 }
 
 export function whyOf(source: PageSource, { name, machine, sub }: UnitRow): UnitPage['why'] {
-  const { value } = source.ask<WhyResponse>({
+  const { value } = source.getCached<WhyResponse>({
     url: '/v1/units/:name/why',
     params: { name },
-    freshMs: 30_000,
+    maxAgeMs: 30_000,
     dependsOn: `${machine} ${sub} ${source.live.machinesRevision}`,
   })
   if (value === undefined) return undefined
@@ -159,10 +159,10 @@ function groupReasons({ machines, isPlaced, unit }: WhyResponse): PlacementReaso
 function projectOf(source: PageSource, name: string): ProjectService | undefined {
   for (const { name: project, revisions } of source.live.projects.values) {
     if (!name.startsWith(`${project}-`)) continue
-    const { value: current } = source.ask<RevisionResponse>({
+    const { value: current } = source.getCached<RevisionResponse>({
       url: '/v1/projects/:name/revision',
       params: { name: project },
-      freshMs: 30_000,
+      maxAgeMs: 30_000,
       dependsOn: revisions.at(-1)?.number,
     })
     const service = current?.services.find((each) => {
