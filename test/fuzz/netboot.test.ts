@@ -11,7 +11,7 @@ import { formatIpv4, isHostIn, limitedBroadcast } from '../../src/base/network/i
 import { negotiateOptions, allowedName } from '../../src/core/netboot/tftp/options.ts'
 import { decodeTftp } from '../../src/core/netboot/tftp/packet.ts'
 import { Transfer } from '../../src/core/netboot/tftp/transfer.ts'
-import { bound, link, unbound } from '../core/netboot/clients.ts'
+import { machineWithBinding, link, machineWithoutBinding } from '../core/netboot/clients.ts'
 import { dhcpSamples, mutateSample, tftpSamples } from './netboot.ts'
 
 const packetCount = 100_000
@@ -27,7 +27,7 @@ t.test(`${packetCount} damaged DHCP packets cause no error and no wrong reply`, 
       continue
     }
     const { packet } = decoded
-    const view = random.chance(0.5) ? bound : unbound
+    const view = random.chance(0.5) ? machineWithBinding : machineWithoutBinding
     const decision = decide(packet, link, view)
     if (decision.kind === 'no-reply') counts.noReply += 1
     else if (decision.kind !== 'reply') counts.other += 1

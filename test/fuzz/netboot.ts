@@ -2,17 +2,24 @@
 import { concat, utf8 } from '../../src/base/encoding/bytes.ts'
 import type { SeededRandom } from '../../src/base/random.ts'
 import { biosRom, ip, ipxe, ovmf, ovmfHttp, request } from '../core/netboot/clients.ts'
-import { requested, server, udhcpc } from '../core/netboot/clients.ts'
+import { requestedIpOption, serverIdOption, udhcpc } from '../core/netboot/clients.ts'
 
 export const dhcpSamples: readonly Uint8Array[] = [
   ...[biosRom, ovmf, ovmfHttp, ipxe, udhcpc].flatMap((client) => [
     request({ type: 'discover', client }),
-    request({ type: 'request', client, more: [requested('10.77.0.150'), server('10.77.0.10')] }),
+    request({
+      type: 'request',
+      client,
+      extraOptions: [requestedIpOption('10.77.0.150'), serverIdOption('10.77.0.10')],
+    }),
   ]),
   request({ type: 'request', client: udhcpc, ciaddr: ip('10.77.0.150') }),
-  request({ type: 'request', client: udhcpc, more: [requested('10.77.0.151')] }),
+  request({ type: 'request', client: udhcpc, extraOptions: [requestedIpOption('10.77.0.151')] }),
   request({ type: 'inform', client: udhcpc, ciaddr: ip('10.77.0.99') }),
-  request({ type: 'decline', more: [requested('10.77.0.150'), server('10.77.0.10')] }),
+  request({
+    type: 'decline',
+    extraOptions: [requestedIpOption('10.77.0.150'), serverIdOption('10.77.0.10')],
+  }),
   request({ type: 'release', ciaddr: ip('10.77.0.150') }),
 ]
 

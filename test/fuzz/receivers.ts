@@ -12,8 +12,23 @@ import { makeNonce, nonceInScript, verifyNonce } from '../../src/core/netboot/no
 import { openTftpServer } from '../../src/node/boot/tftp-server.ts'
 import { Discovery } from '../../src/node/wire/discovery.ts'
 import type { DatagramOptions, Endpoint } from '../../src/ports/network/datagrams.ts'
-import { biosRom, bound, ip, ipxe, link, mac, ovmf, parse } from '../core/netboot/clients.ts'
-import { request, requested, server, udhcpc, uuid } from '../core/netboot/clients.ts'
+import {
+  biosRom,
+  machineWithBinding,
+  ip,
+  ipxe,
+  link,
+  mac,
+  ovmf,
+  parse,
+} from '../core/netboot/clients.ts'
+import {
+  request,
+  requestedIpOption,
+  serverIdOption,
+  udhcpc,
+  uuid,
+} from '../core/netboot/clients.ts'
 import { crypto, digestOf, kernelPath, makeBootNode, nonceKey } from '../node/boot/boot-http.ts'
 import { makeBootLink, makeRelayedSubnet } from '../node/boot/boot-link.ts'
 import { bootLink, quietLog, runLoopTurns, simulatedLink } from '../node/boot/simulated-link.ts'
@@ -36,11 +51,11 @@ const relay: Endpoint = { address: '10.5.0.1', port: 67 }
 
 const relayedSamples = [biosRom, ovmf, ipxe, udhcpc].flatMap((dhcpClient) => {
   const linkSelection = [option.relayAgent, fromHex('0102000105040a050000')] as const
-  const fields = { client: dhcpClient, giaddr: ip(relay.address), more: [linkSelection] }
-  const chosen = [requested('10.5.0.150'), server('10.77.0.10'), linkSelection]
+  const fields = { client: dhcpClient, giaddr: ip(relay.address), extraOptions: [linkSelection] }
+  const chosen = [requestedIpOption('10.5.0.150'), serverIdOption('10.77.0.10'), linkSelection]
   return [
     request({ ...fields, type: 'discover' }),
-    request({ ...fields, type: 'request', more: chosen }),
+    request({ ...fields, type: 'request', extraOptions: chosen }),
   ]
 })
 
@@ -73,7 +88,7 @@ const dhcp = (mode: 'full' | 'proxy'): Receiver => ({
 const dhcpOffers: Receiver = {
   name: 'DHCP offers',
   samples: [1, 2].flatMap((xid) => {
-    const reply = decide(parse(encodeProbe(mac, xid)), link, bound)
+    const reply = decide(parse(encodeProbe(mac, xid)), link, machineWithBinding)
     return reply.kind === 'reply' ? [reply.reply.bytes] : []
   }),
   open: async () => (input) =>

@@ -5,7 +5,12 @@ import { classifyClient, observedClient } from '../../core/netboot/dhcp/client.t
 import { decide, decideBootServerRequest } from '../../core/netboot/dhcp/decide.ts'
 import type { Decision } from '../../core/netboot/dhcp/decide.ts'
 import { firstNodeFor } from '../../core/netboot/dhcp/first-node.ts'
-import type { Binding, DhcpMode, LinkContext, MachineView } from '../../core/netboot/dhcp/link.ts'
+import type {
+  Binding,
+  DhcpMode,
+  LinkContext,
+  MachineDhcpState,
+} from '../../core/netboot/dhcp/link.ts'
 import { decodePacket } from '../../core/netboot/dhcp/packet.ts'
 import type { DhcpPacket } from '../../core/netboot/dhcp/packet.ts'
 import { bootServerPort, serverPort } from '../../core/netboot/dhcp/reply.ts'
@@ -428,7 +433,7 @@ class Server implements DhcpServer {
     return [this.#options.link.address, ...others.filter((address) => address !== otherServer)]
   }
 
-  #machineView(packet: ClientPacket, newBinding: Binding | undefined): MachineView {
+  #machineView(packet: ClientPacket, newBinding: Binding | undefined): MachineDhcpState {
     const { bindings, cluster } = this.#options
     const { mac, ciaddr, subnet } = packet
     return {

@@ -3,7 +3,7 @@ import { fromHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { messageType, option } from '../../../src/core/netboot/dhcp/options.ts'
 import { decodePacket, encodePacket } from '../../../src/core/netboot/dhcp/packet.ts'
 import type { DhcpPacket, MessageType } from '../../../src/core/netboot/dhcp/packet.ts'
-import type { LinkContext, MachineView } from '../../../src/core/netboot/dhcp/link.ts'
+import type { LinkContext, MachineDhcpState } from '../../../src/core/netboot/dhcp/link.ts'
 import type { Mac, Uuid } from '../../../src/core/netboot/hardware.ts'
 import { ipv4ToBytes, parseIpv4, unspecified } from '../../../src/base/network/ipv4.ts'
 import type { Ipv4 } from '../../../src/base/network/ipv4.ts'
@@ -35,14 +35,14 @@ export const link: LinkContext = {
   ],
 }
 
-export const unbound: MachineView = {
+export const machineWithoutBinding: MachineDhcpState = {
   binding: undefined,
   declined: undefined,
   hostname: undefined,
   loaders: debianLoaders,
 }
-export const bound: MachineView = {
-  ...unbound,
+export const machineWithBinding: MachineDhcpState = {
+  ...machineWithoutBinding,
   binding: { mac, address: ip('10.77.0.150'), isExpired: false },
 }
 
@@ -81,7 +81,7 @@ export const udhcpc: OptionList = [
 export interface DhcpClientRequest {
   readonly type: MessageType
   readonly client?: OptionList
-  readonly more?: OptionList
+  readonly extraOptions?: OptionList
   readonly ciaddr?: Ipv4
   readonly giaddr?: Ipv4
   readonly mac?: Mac
@@ -104,7 +104,7 @@ export function request(fields: DhcpClientRequest): Uint8Array {
     options: [
       [option.messageType, new Uint8Array([messageType[fields.type]])],
       ...(fields.client ?? []),
-      ...(fields.more ?? []),
+      ...(fields.extraOptions ?? []),
     ],
   })
 }
@@ -116,12 +116,12 @@ export const parse = (bytes: Uint8Array): DhcpPacket => {
 }
 
 /** The option with the address that the client asks for. */
-export const requested = (address: string): readonly [number, Uint8Array] => [
+export const requestedIpOption = (address: string): readonly [number, Uint8Array] => [
   option.requestedAddress,
   ipv4ToBytes(ip(address)),
 ]
 /** The option with the server whose offer the client accepts. */
-export const server = (address: string): readonly [number, Uint8Array] => [
+export const serverIdOption = (address: string): readonly [number, Uint8Array] => [
   option.serverIdentifier,
   ipv4ToBytes(ip(address)),
 ]

@@ -2,16 +2,35 @@ import t from 'tap'
 import { fromHex, fromUtf8, toHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { decide } from '../../../src/core/netboot/dhcp/decide.ts'
 import type { Decision } from '../../../src/core/netboot/dhcp/decide.ts'
-import type { MachineView } from '../../../src/core/netboot/dhcp/link.ts'
+import type { MachineDhcpState } from '../../../src/core/netboot/dhcp/link.ts'
 import { option } from '../../../src/core/netboot/dhcp/options.ts'
 import { decodePacket } from '../../../src/core/netboot/dhcp/packet.ts'
 import { formatIpv4, ipv4FromBytes } from '../../../src/base/network/ipv4.ts'
-import { biosRom, bound, ip, ipxe, link, mac, ovmf, ovmfHttp, parse } from './clients.ts'
-import { request, requested, server, udhcpc, unbound, uuid } from './clients.ts'
+import {
+  biosRom,
+  machineWithBinding,
+  ip,
+  ipxe,
+  link,
+  mac,
+  ovmf,
+  ovmfHttp,
+  parse,
+} from './clients.ts'
+import {
+  request,
+  requestedIpOption,
+  serverIdOption,
+  udhcpc,
+  machineWithoutBinding,
+  uuid,
+} from './clients.ts'
 import type { DhcpClientRequest } from './clients.ts'
 
-const decisionFor = (fields: DhcpClientRequest, view: MachineView = bound): Decision =>
-  decide(parse(request(fields)), link, view)
+const decisionFor = (
+  fields: DhcpClientRequest,
+  machine: MachineDhcpState = machineWithBinding,
+): Decision => decide(parse(request(fields)), link, machine)
 
 interface ReceivedReply {
   readonly type: string
@@ -19,7 +38,7 @@ interface ReceivedReply {
   readonly yiaddr: string
   readonly siaddr: string
   readonly file: string
-  readonly order: number[]
+  readonly optionCodes: number[]
   readonly bytes: Uint8Array
   text(code: number): string | undefined
   hexOfOption(code: number): string | undefined
@@ -41,7 +60,7 @@ function readReply(decision: Decision): ReceivedReply {
     yiaddr: formatIpv4(packet.yiaddr),
     siaddr: formatIpv4(packet.siaddr),
     file: fromUtf8(field.subarray(0, field.indexOf(0))),
-    order: [...packet.options.keys()],
+    optionCodes: [...packet.options.keys()],
     bytes,
     text: (code) => {
       const value = packet.options.get(code)
@@ -61,9 +80,13 @@ t.test('every reply follows the rules that firmware and relays require', (t) => 
   const end = offer.bytes.lastIndexOf(255)
   t.ok(end > 240 && offer.bytes.subarray(end + 1).every((byte) => byte === 0), 'zeros after 255')
   t.equal(offer.siaddr, '10.77.0.10')
-  t.equal(offer.hexOfOption(option.serverIdentifier), '0a4d000a', 'option 54 is siaddr')
+  t.equal(
+    offer.hexOfOption(option.serverIdentifier),
+    '0a4d000a',
+    'option 54 holds the same address as siaddr',
+  )
   t.equal(offer.to, '255.255.255.255:68')
-  t.same(offer.order, [53, 54, 51, 58, 59, 1, 3, 6, 28, 60, 43, 97])
+  t.same(offer.optionCodes, [53, 54, 51, 58, 59, 1, 3, 6, 28, 60, 43, 97])
   t.end()
 })
 
@@ -74,7 +97,7 @@ t.test('a BIOS ROM gets undionly.kpxe by TFTP', (t) => {
       {
         type: 'request',
         client: biosRom,
-        more: [requested('10.77.0.150'), server('10.77.0.10')],
+        extraOptions: [requestedIpOption('10.77.0.150'), serverIdOption('10.77.0.10')],
       },
       'ack',
     ],
@@ -124,18 +147,18 @@ t.test('UEFI HTTP gets an absolute URL as the last option, terminated by a NUL',
   t.equal(offer.text(option.vendorClass), 'HTTPClient')
   t.equal(offer.file, 'http://10.77.0.10:7380/boot/shimx64.efi')
   t.equal(offer.text(option.bootFile), `${offer.file}\0`)
-  t.equal(offer.order.at(-1), option.bootFile)
+  t.equal(offer.optionCodes.at(-1), option.bootFile)
   t.equal(offer.hexOfOption(option.vendorInformation), undefined)
   t.end()
 })
 
 t.test('iPXE gets the script and is told not to wait for a proxy DHCP server', (t) => {
-  const raw = ipxe
+  const withoutLengthByte = ipxe
   const withLengthByte = ipxe.map(([code, value]) =>
     code === option.userClass ? ([code, utf8('\x04iPXE')] as const) : ([code, value] as const),
   )
   const withoutFeatures = ipxe.filter(([code]) => code !== option.ipxe)
-  for (const client of [raw, withLengthByte, withoutFeatures]) {
+  for (const client of [withoutLengthByte, withLengthByte, withoutFeatures]) {
     const offer = readReply(decisionFor({ type: 'discover', client }))
     t.equal(
       offer.file,
@@ -161,13 +184,13 @@ t.test('an iPXE in ROM without HTTP support loads the iPXE of this node', (t) =>
 })
 
 t.test('an operating system or a phone gets an address and no boot file', (t) => {
-  const view = { ...bound, hostname: 'm1' }
-  const offer = readReply(decisionFor({ type: 'discover', client: udhcpc }, view))
-  t.same(offer.order, [53, 54, 51, 58, 59, 1, 3, 6, 12, 28, 61])
+  const machine = { ...machineWithBinding, hostname: 'm1' }
+  const offer = readReply(decisionFor({ type: 'discover', client: udhcpc }, machine))
+  t.same(offer.optionCodes, [53, 54, 51, 58, 59, 1, 3, 6, 12, 28, 61])
   const withDomain = decide(
     parse(request({ type: 'discover', client: udhcpc })),
     { ...link, searchDomain: 'lab.example' },
-    view,
+    machine,
   )
   t.equal(readReply(withDomain).text(option.domainName), 'lab.example')
   t.equal(offer.siaddr, '0.0.0.0')
@@ -176,7 +199,11 @@ t.test('an operating system or a phone gets an address and no boot file', (t) =>
   const imitation = readReply(
     decisionFor({ type: 'discover', client: [[option.vendorClass, utf8('PXEClient')]] }),
   )
-  t.equal(imitation.file, '', 'a vendor class without option 93 is not firmware')
+  t.equal(
+    imitation.file,
+    '',
+    'a client that says PXEClient but sends no architecture (option 93) is not treated as firmware',
+  )
   t.end()
 })
 
@@ -187,7 +214,7 @@ t.test('firmware for which no loader is built gets no reply', (t) => {
         ? ([code, new Uint8Array([0, architecture])] as const)
         : ([code, value] as const),
     )
-    t.same(decisionFor({ type: 'discover', client }, unbound), {
+    t.same(decisionFor({ type: 'discover', client }, machineWithoutBinding), {
       kind: 'no-reply',
       reason: 'no-loader',
     })
@@ -196,12 +223,15 @@ t.test('firmware for which no loader is built gets no reply', (t) => {
 })
 
 t.test('a new machine gets a binding before it gets a reply', (t) => {
-  t.same(decisionFor({ type: 'discover', client: biosRom }, unbound), {
+  t.same(decisionFor({ type: 'discover', client: biosRom }, machineWithoutBinding), {
     kind: 'needs-binding',
     mac,
     address: undefined,
   })
-  const elsewhere = { ...bound, binding: { mac, address: ip('10.99.0.5'), isExpired: false } }
+  const elsewhere = {
+    ...machineWithBinding,
+    binding: { mac, address: ip('10.99.0.5'), isExpired: false },
+  }
   t.equal(
     decisionFor({ type: 'discover' }, elsewhere).kind,
     'needs-binding',
@@ -212,71 +242,95 @@ t.test('a new machine gets a binding before it gets a reply', (t) => {
 
 t.test('an expired binding is renewed in the store before the machine gets a reply', (t) => {
   const binding = { mac, address: ip('10.77.0.150'), isExpired: true }
-  const expired = { ...bound, binding }
+  const expired = { ...machineWithBinding, binding }
   const decisionOf = (fields: DhcpClientRequest): string => decisionFor(fields, expired).kind
   t.equal(decisionOf({ type: 'discover', client: biosRom }), 'needs-binding')
-  t.equal(decisionOf({ type: 'request', more: [requested('10.77.0.150')] }), 'needs-binding')
+  t.equal(
+    decisionOf({ type: 'request', extraOptions: [requestedIpOption('10.77.0.150')] }),
+    'needs-binding',
+  )
   t.equal(decisionOf({ type: 'request', ciaddr: binding.address }), 'needs-binding')
-  t.equal(decisionOf({ type: 'request', more: [requested('10.77.0.9')] }), 'reply', 'a NAK')
+  t.equal(
+    decisionOf({ type: 'request', extraOptions: [requestedIpOption('10.77.0.9')] }),
+    'reply',
+    'a NAK',
+  )
   t.end()
 })
 
 t.test('the reply to a REQUEST depends on the state of the client and on its binding', (t) => {
-  const select = (fields: Omit<DhcpClientRequest, 'type'>, view = bound): Decision =>
-    decisionFor({ type: 'request', client: udhcpc, ...fields }, view)
+  const decisionForRequest = (
+    fields: Omit<DhcpClientRequest, 'type'>,
+    machine = machineWithBinding,
+  ): Decision => decisionFor({ type: 'request', client: udhcpc, ...fields }, machine)
   const cases: readonly [string, Decision, string][] = [
     [
       'selecting this node: ACK',
-      select({ more: [requested('10.77.0.150'), server('10.77.0.10')] }),
+      decisionForRequest({
+        extraOptions: [requestedIpOption('10.77.0.150'), serverIdOption('10.77.0.10')],
+      }),
       'ack 255.255.255.255:68',
     ],
     [
       'selecting another boot node: that node replies',
-      select({ more: [requested('10.77.0.150'), server('10.77.0.11')] }),
+      decisionForRequest({
+        extraOptions: [requestedIpOption('10.77.0.150'), serverIdOption('10.77.0.11')],
+      }),
       'other-server-chosen',
     ],
     [
       'selecting this node with an address it never offered: NAK',
-      select({ more: [requested('10.77.0.77'), server('10.77.0.10')] }),
+      decisionForRequest({
+        extraOptions: [requestedIpOption('10.77.0.77'), serverIdOption('10.77.0.10')],
+      }),
       'nak 255.255.255.255:68',
     ],
     [
       'after a restart, with its own address: any node says ACK',
-      select({ more: [requested('10.77.0.150')] }),
+      decisionForRequest({ extraOptions: [requestedIpOption('10.77.0.150')] }),
       'ack 255.255.255.255:68',
     ],
     [
       'after a restart, with an address that differs from its binding: NAK',
-      select({ more: [requested('10.77.0.151')] }),
+      decisionForRequest({ extraOptions: [requestedIpOption('10.77.0.151')] }),
       'nak 255.255.255.255:68',
     ],
     [
       'after a restart, from a machine without a binding: no reply, not even a NAK',
-      select({ more: [requested('10.77.0.151')] }, unbound),
+      decisionForRequest(
+        { extraOptions: [requestedIpOption('10.77.0.151')] },
+        machineWithoutBinding,
+      ),
       'unknown-machine',
     ],
-    ['renewing: unicast', select({ ciaddr: ip('10.77.0.150') }), 'ack 10.77.0.150:68'],
+    ['renewing: unicast', decisionForRequest({ ciaddr: ip('10.77.0.150') }), 'ack 10.77.0.150:68'],
     [
       'renewing, from a machine without a binding: no reply',
-      select({ ciaddr: ip('10.77.0.150') }, unbound),
+      decisionForRequest({ ciaddr: ip('10.77.0.150') }, machineWithoutBinding),
       'unknown-machine',
     ],
     [
       'renewing an address that differs from its binding: NAK, by broadcast',
-      select({ ciaddr: ip('10.77.0.160') }),
+      decisionForRequest({ ciaddr: ip('10.77.0.160') }),
       'nak 255.255.255.255:68',
     ],
     [
       'after a restart, with an address of another network: NAK, even without a binding',
-      select({ more: [requested('192.168.50.120')] }, unbound),
+      decisionForRequest(
+        { extraOptions: [requestedIpOption('192.168.50.120')] },
+        machineWithoutBinding,
+      ),
       'nak 255.255.255.255:68',
     ],
     [
-      'after a restart, with an address of another subnet of this cluster: its boot node answers',
-      select({ more: [requested('10.79.0.120')] }, unbound),
+      'after a restart, with an address of another subnet of this cluster: no reply, the boot node of that subnet answers',
+      decisionForRequest(
+        { extraOptions: [requestedIpOption('10.79.0.120')] },
+        machineWithoutBinding,
+      ),
       'off-link',
     ],
-    ['a REQUEST that names no address', select({}), 'no-requested-address'],
+    ['a REQUEST that names no address', decisionForRequest({}), 'no-requested-address'],
   ]
   for (const [title, decision, expected] of cases) {
     const outcome =
@@ -298,38 +352,49 @@ t.test('a refused renewal is also sent to the address of the client', (t) => {
     { reply: { message: 'nak', alsoTo: client } },
     'some clients receive no broadcasts',
   )
-  const start = decisionFor({ type: 'request', more: [requested('10.77.0.151')] })
-  t.equal(start.kind === 'reply' && start.reply.alsoTo, undefined)
+  const afterReboot = decisionFor({
+    type: 'request',
+    extraOptions: [requestedIpOption('10.77.0.151')],
+  })
+  t.equal(afterReboot.kind === 'reply' && afterReboot.reply.alsoTo, undefined)
   t.end()
 })
 
 t.test('a NAK carries no address', (t) => {
-  const nak = readReply(decisionFor({ type: 'request', more: [requested('10.77.0.151')] }))
+  const nak = readReply(
+    decisionFor({ type: 'request', extraOptions: [requestedIpOption('10.77.0.151')] }),
+  )
   t.equal(nak.type, 'nak')
   t.equal(nak.yiaddr, '0.0.0.0')
-  t.same(nak.order, [53, 54, 56])
+  t.same(nak.optionCodes, [53, 54, 56])
   t.end()
 })
 
 t.test('INFORM is answered without an address or a lease', (t) => {
   const reply = readReply(
-    decisionFor({ type: 'inform', client: udhcpc, ciaddr: ip('10.77.0.99') }, unbound),
+    decisionFor(
+      { type: 'inform', client: udhcpc, ciaddr: ip('10.77.0.99') },
+      machineWithoutBinding,
+    ),
   )
   t.equal(reply.type, 'ack')
   t.equal(reply.yiaddr, '0.0.0.0')
   t.equal(reply.hexOfOption(option.leaseTime), undefined)
   t.equal(reply.to, '10.77.0.99:68')
-  const elsewhere = decisionFor({ type: 'inform', ciaddr: ip('192.0.2.1') }, unbound)
+  const elsewhere = decisionFor({ type: 'inform', ciaddr: ip('192.0.2.1') }, machineWithoutBinding)
   t.same(elsewhere, { kind: 'no-reply', reason: 'off-link' }, 'nothing is sent off the link')
   t.end()
 })
 
 t.test('DECLINE quarantines only an address that the client itself was given', (t) => {
-  const decisionForDecline = (address: string, view = bound): Decision =>
-    decisionFor({ type: 'decline', more: [requested(address), server('10.77.0.10')] }, view)
+  const decisionForDecline = (address: string, machine = machineWithBinding): Decision =>
+    decisionFor(
+      { type: 'decline', extraOptions: [requestedIpOption(address), serverIdOption('10.77.0.10')] },
+      machine,
+    )
   t.same(decisionForDecline('10.77.0.150'), { kind: 'quarantine', mac, address: ip('10.77.0.150') })
   t.same(decisionForDecline('10.77.0.151'), { kind: 'no-reply', reason: 'declined-other-address' })
-  t.same(decisionForDecline('10.77.0.150', unbound), {
+  t.same(decisionForDecline('10.77.0.150', machineWithoutBinding), {
     kind: 'no-reply',
     reason: 'declined-other-address',
   })
@@ -339,16 +404,23 @@ t.test('DECLINE quarantines only an address that the client itself was given', (
 t.test('a machine gets a declined address back by renewing it', (t) => {
   const address = ip('10.77.0.150')
   const renewal = { type: 'request', ciaddr: address } as const
-  const declined = { ...unbound, declined: address }
+  const declined = { ...machineWithoutBinding, declined: address }
   const reboundElsewhere = {
     ...declined,
     binding: { mac, address: ip('10.77.0.151'), isExpired: false },
   }
-  for (const view of [declined, reboundElsewhere]) {
-    t.match(decisionFor(renewal, view), { kind: 'needs-binding', mac, address })
+  for (const machine of [declined, reboundElsewhere]) {
+    t.match(decisionFor(renewal, machine), { kind: 'needs-binding', mac, address })
   }
-  const restarted = decisionFor({ type: 'request', more: [requested('10.77.0.150')] }, declined)
-  t.match(restarted, { reason: 'unknown-machine' }, 'a booting machine is not using it yet')
+  const restarted = decisionFor(
+    { type: 'request', extraOptions: [requestedIpOption('10.77.0.150')] },
+    declined,
+  )
+  t.match(
+    restarted,
+    { reason: 'unknown-machine' },
+    'a REQUEST after a reboot does not prove that the machine uses the declined address',
+  )
   t.end()
 })
 
@@ -363,7 +435,7 @@ t.test('RELEASE keeps the binding', (t) => {
 t.test('a client that chose another DHCP server reveals that server', (t) => {
   const decision = decisionFor({
     type: 'request',
-    more: [requested('10.77.0.40'), server('10.77.0.254')],
+    extraOptions: [requestedIpOption('10.77.0.40'), serverIdOption('10.77.0.254')],
   })
   const address = ip('10.77.0.40')
   t.same(decision, { kind: 'foreign-server', server: ip('10.77.0.254'), mac, address })
@@ -374,16 +446,19 @@ t.test(
   'the relay agent option is echoed last, and replies fit the size that the client accepts',
   (t) => {
     const relay = [option.relayAgent, fromHex('0104deadbeef')] as const
-    const offer = readReply(decisionFor({ type: 'discover', client: ovmfHttp, more: [relay] }))
-    t.same(offer.order.slice(-2), [option.bootFile, option.relayAgent])
+    const offer = readReply(
+      decisionFor({ type: 'discover', client: ovmfHttp, extraOptions: [relay] }),
+    )
+    t.same(offer.optionCodes.slice(-2), [option.bootFile, option.relayAgent])
     t.equal(offer.hexOfOption(option.relayAgent), '0104deadbeef')
+    const udhcpcWithoutIdentifier = udhcpc.filter(([code]) => code !== option.clientIdentifier)
     const longIdentifier = [option.clientIdentifier, new Uint8Array(250)] as const
     const longRelayOption = [option.relayAgent, new Uint8Array(250)] as const
     t.same(
       decisionFor({
         type: 'discover',
-        client: udhcpc.slice(1),
-        more: [longIdentifier, longRelayOption],
+        client: udhcpcWithoutIdentifier,
+        extraOptions: [longIdentifier, longRelayOption],
       }),
       {
         kind: 'no-reply',
@@ -392,8 +467,10 @@ t.test(
     )
     const largeMaximumSize = [option.maximumMessageSize, new Uint8Array([0xff, 0])] as const
     t.equal(
-      decisionFor({ type: 'discover', more: [longIdentifier, longRelayOption, largeMaximumSize] })
-        .kind,
+      decisionFor({
+        type: 'discover',
+        extraOptions: [longIdentifier, longRelayOption, largeMaximumSize],
+      }).kind,
       'reply',
     )
     t.end()
@@ -402,7 +479,18 @@ t.test(
 
 t.test('a packet that is not DHCP is malformed, with a reason', (t) => {
   const good = request({ type: 'discover', client: biosRom })
-  const changed = (at: number, value: number): Uint8Array => {
+  // The message type is the first option.
+  const offset = {
+    op: 0,
+    hardwareType: 1,
+    hardwareLength: 2,
+    chaddr: 28,
+    magicCookie: 236,
+    typeCode: 240,
+    typeLength: 241,
+    typeValue: 242,
+  }
+  const withByte = (at: number, value: number): Uint8Array => {
     const bytes = good.slice()
     bytes[at] = value
     return bytes
@@ -411,14 +499,14 @@ t.test('a packet that is not DHCP is malformed, with a reason', (t) => {
     [new Uint8Array(0), 'too-short'],
     [good.subarray(0, 239), 'too-short'],
     [new Uint8Array(1473), 'too-long'],
-    [changed(236, 0), 'not-dhcp'],
-    [changed(0, 3), 'not-dhcp'],
-    [changed(1, 6), 'not-ethernet'],
-    [changed(2, 16), 'not-ethernet'],
-    [changed(28, 0x01), 'bad-mac'],
-    [changed(241, 255), 'bad-options'],
-    [changed(240, 0), 'bad-options'],
-    [changed(242, 77), 'no-message-type'],
+    [withByte(offset.magicCookie, 0), 'not-dhcp'],
+    [withByte(offset.op, 3), 'not-dhcp'],
+    [withByte(offset.hardwareType, 6), 'not-ethernet'],
+    [withByte(offset.hardwareLength, 16), 'not-ethernet'],
+    [withByte(offset.chaddr, 0x01), 'bad-mac'],
+    [withByte(offset.typeLength, 255), 'bad-options'],
+    [withByte(offset.typeCode, 0), 'bad-options'],
+    [withByte(offset.typeValue, 77), 'no-message-type'],
   ]
   for (const [bytes, reason] of reasons) {
     const decoded = decodePacket(bytes)
@@ -430,7 +518,7 @@ t.test('a packet that is not DHCP is malformed, with a reason', (t) => {
 t.test('split options and overloaded fields are read as one set', (t) => {
   const bytes = request({
     type: 'discover',
-    more: [
+    extraOptions: [
       [option.overload, new Uint8Array([1])],
       [option.hostName, utf8('long-')],
       [option.hostName, utf8('name')],

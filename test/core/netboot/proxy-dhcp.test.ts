@@ -10,8 +10,24 @@ import { encodeProbe, findOfferingServer } from '../../../src/core/netboot/dhcp/
 import { missedProbesMax } from '../../../src/core/netboot/dhcp/probe.ts'
 import { findClientSubnet } from '../../../src/core/netboot/dhcp/sender.ts'
 import { formatIpv4 } from '../../../src/base/network/ipv4.ts'
-import { biosRom, bound, ip, ipxe, link, mac, ovmf, ovmfHttp, parse } from './clients.ts'
-import { request, requested, server, udhcpc, unbound } from './clients.ts'
+import {
+  biosRom,
+  machineWithBinding,
+  ip,
+  ipxe,
+  link,
+  mac,
+  ovmf,
+  ovmfHttp,
+  parse,
+} from './clients.ts'
+import {
+  request,
+  requestedIpOption,
+  serverIdOption,
+  udhcpc,
+  machineWithoutBinding,
+} from './clients.ts'
 import type { DhcpClientRequest } from './clients.ts'
 
 const proxy: LinkContext = { ...link, mode: 'proxy' }
@@ -36,7 +52,7 @@ function summary(decision: Decision): Record<string, unknown> {
 
 t.test('firmware and iPXE get a boot file, and no address', (t) => {
   const discover = (client: DhcpClientRequest['client'] = []) =>
-    summary(decide(parse(request({ type: 'discover', client })), proxy, unbound))
+    summary(decide(parse(request({ type: 'discover', client })), proxy, machineWithoutBinding))
   const offer = {
     type: 'offer',
     to: '255.255.255.255:68',
@@ -65,7 +81,7 @@ t.test('the reply to a request on port 4011 goes to the source port', (t) => {
   const ciaddr = ip('10.77.0.40')
   const ask = (port: number, fields: Partial<DhcpClientRequest> = {}) => {
     const packet = parse(request({ type: 'request', client: ovmf, ciaddr, ...fields }))
-    return decideBootServerRequest(packet, { address: ciaddr, port }, proxy, unbound)
+    return decideBootServerRequest(packet, { address: ciaddr, port }, proxy, machineWithoutBinding)
   }
   const ack = { type: 'ack', ciaddr: '10.77.0.40', yiaddr: '0.0.0.0', siaddr: '10.77.0.10' }
   t.match(summary(ask(4011)), { ...ack, to: '10.77.0.40:4011', file: 'shimx64.efi' })
@@ -73,14 +89,14 @@ t.test('the reply to a request on port 4011 goes to the source port', (t) => {
   t.match(summary(ask(4011, { client: udhcpc })), { reason: 'proxy-mode' })
   t.match(summary(ask(4011, { ciaddr: ip('192.0.2.1') })), { reason: 'off-link' })
   const chosenItem = [option.vendorInformation, fromHex('470480010000ff')] as const
-  const response = ask(4011, { more: [chosenItem] })
+  const response = ask(4011, { extraOptions: [chosenItem] })
   const { options } = parse(response.kind === 'reply' ? response.reply.bytes : new Uint8Array())
   t.equal(toHex(options.get(option.vendorInformation) ?? new Uint8Array()), '470480010000ff')
   t.end()
 })
 
 t.test('a proxy renews the leases of its cluster, and refuses nothing', (t) => {
-  const ask = (fields: Omit<DhcpClientRequest, 'type'>, view = bound) =>
+  const ask = (fields: Omit<DhcpClientRequest, 'type'>, view = machineWithBinding) =>
     summary(decide(parse(request({ type: 'request', client: udhcpc, ...fields })), proxy, view))
   t.match(ask({ ciaddr: ip('10.77.0.150') }), { type: 'ack', yiaddr: '10.77.0.150' })
   t.match(
@@ -88,11 +104,17 @@ t.test('a proxy renews the leases of its cluster, and refuses nothing', (t) => {
     { reason: 'proxy-mode' },
     'a lease of the other server',
   )
-  t.match(ask({ more: [requested('10.77.0.150')] }), { reason: 'proxy-mode' }, 'after a restart')
-  const chosen = ask({ more: [requested('10.77.0.40'), server('10.77.0.1')] })
+  t.match(
+    ask({ extraOptions: [requestedIpOption('10.77.0.150')] }),
+    { reason: 'proxy-mode' },
+    'after a restart',
+  )
+  const chosen = ask({
+    extraOptions: [requestedIpOption('10.77.0.40'), serverIdOption('10.77.0.1')],
+  })
   t.match(chosen, { kind: 'foreign-server', address: ip('10.77.0.40') })
-  const more = [requested('10.77.0.40'), server('10.77.0.1')]
-  const fromContainer = ask({ ciaddr: ip('10.77.0.41'), more })
+  const extraOptions = [requestedIpOption('10.77.0.40'), serverIdOption('10.77.0.1')]
+  const fromContainer = ask({ ciaddr: ip('10.77.0.41'), extraOptions })
   t.match(fromContainer, { address: undefined }, 'option 50 is ignored when ciaddr is set')
   t.end()
 })
@@ -103,11 +125,15 @@ t.test('a probe finds other DHCP servers, but no boot node of this cluster', (t)
   const sender = { address: ip('10.77.0.11'), port: 68 }
   const refused = { kind: 'refused', fault: 'sender-mismatch' } as const
   t.same(findClientSubnet(packet, sender, link.subnet, []), refused, 'boot nodes drop it')
-  const reply = decide(packet, { ...link, ownAddress: ip('10.77.0.1') }, bound)
+  const reply = decide(packet, { ...link, ownAddress: ip('10.77.0.1') }, machineWithBinding)
   const offer = reply.kind === 'reply' ? reply.reply.bytes : new Uint8Array()
   t.equal(findOfferingServer(offer, ip('10.77.0.1'), probe), ip('10.77.0.1'))
   t.equal(findOfferingServer(offer, ip('10.77.0.1'), { ...probe, xid: 8 }), undefined)
-  const proxyOffer = decide(parse(request({ type: 'discover', client: ovmf })), proxy, bound)
+  const proxyOffer = decide(
+    parse(request({ type: 'discover', client: ovmf })),
+    proxy,
+    machineWithBinding,
+  )
   const bytes = proxyOffer.kind === 'reply' ? proxyOffer.reply.bytes : new Uint8Array()
   const xid = parse(bytes).xid
   t.equal(findOfferingServer(bytes, ip('10.77.0.1'), { mac, xid }), undefined, 'another proxy')

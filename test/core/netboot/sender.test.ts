@@ -4,7 +4,7 @@ import { option } from '../../../src/core/netboot/dhcp/options.ts'
 import { findClientSubnet } from '../../../src/core/netboot/dhcp/sender.ts'
 import { formatSubnet, parseSubnet, unspecified } from '../../../src/base/network/ipv4.ts'
 import type { Subnet } from '../../../src/base/network/ipv4.ts'
-import { ip, parse, request, requested, server, udhcpc } from './clients.ts'
+import { ip, parse, request, requestedIpOption, serverIdOption, udhcpc } from './clients.ts'
 import type { DhcpClientRequest } from './clients.ts'
 
 const clientAddress = ip('10.77.0.150')
@@ -28,10 +28,10 @@ function resultOf(fields: DhcpClientRequest, address = unspecified, port = 68): 
 
 const selecting = {
   type: 'request',
-  more: [requested('10.77.0.150'), server('10.77.0.10')],
+  extraOptions: [requestedIpOption('10.77.0.150'), serverIdOption('10.77.0.10')],
 } as const
 const declining = { ...selecting, type: 'decline' } as const
-const rebooting = { type: 'request', more: [requested('10.77.0.150')] } as const
+const rebooting = { type: 'request', extraOptions: [requestedIpOption('10.77.0.150')] } as const
 const discovering = { type: 'discover' } as const
 const linkSubnet = '10.77.0.0/24'
 
@@ -71,8 +71,11 @@ t.test('a host with an address cannot pose as a client without one', (t) => {
 })
 
 t.test('a relay forwards packets only for the subnets that list it', (t) => {
-  const ask = (giaddr: string, from: string, more: DhcpClientRequest['more'] = []) =>
-    resultOf({ type: 'discover', giaddr: ip(giaddr), more }, ip(from), 67)
+  const ask = (
+    giaddr: string,
+    from: string,
+    extraOptions: DhcpClientRequest['extraOptions'] = [],
+  ) => resultOf({ type: 'discover', giaddr: ip(giaddr), extraOptions }, ip(from), 67)
   t.equal(ask('10.5.0.1', '10.5.0.1'), '10.5.0.0/24')
   t.equal(ask('10.5.0.1', '10.77.0.1'), '10.5.0.0/24', 'dhcrelay sends from its other interface')
   t.equal(ask('10.6.0.1', '10.6.0.1'), '10.6.0.0/24')
@@ -86,8 +89,8 @@ t.test('a relay forwards packets only for the subnets that list it', (t) => {
 
 t.test('a relay on another subnet identifies the client’s subnet by link selection', (t) => {
   const ask = (relayInformation: string) => {
-    const more = [[option.relayAgent, fromHex(relayInformation)]] as const
-    return resultOf({ type: 'discover', giaddr: ip('10.5.0.1'), more }, ip('10.6.0.1'), 67)
+    const extraOptions = [[option.relayAgent, fromHex(relayInformation)]] as const
+    return resultOf({ type: 'discover', giaddr: ip('10.5.0.1'), extraOptions }, ip('10.6.0.1'), 67)
   }
   t.equal(ask('01020001050406000001'), 'unknown-relay')
   t.equal(ask('0102000105040a060001'), '10.6.0.0/24', 'by an address')

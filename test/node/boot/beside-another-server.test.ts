@@ -3,12 +3,19 @@ import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { option } from '../../../src/core/netboot/dhcp/options.ts'
 import { bootMsMax } from '../../../src/node/boot/boots-in-progress.ts'
-import { ip, ipxe, mac, requested, server, udhcpc } from '../../core/netboot/clients.ts'
+import {
+  ip,
+  ipxe,
+  mac,
+  requestedIpOption,
+  serverIdOption,
+  udhcpc,
+} from '../../core/netboot/clients.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
 import { makeBootLink } from './boot-link.ts'
 import { simulatedLink, unconfigured } from './simulated-link.ts'
 
-const office = server('10.77.0.1')
+const office = serverIdOption('10.77.0.1')
 const other = '52:54:00:00:00:02' as Mac
 
 t.test('a booting machine is identified by the address that it requested', async (t) => {
@@ -18,7 +25,10 @@ t.test('a booting machine is identified by the address that it requested', async
   )
   const machineAt = (address: string) => boots.machineAt(ip(address), bindings)?.mac
   const choose = (address: string, fields = {}) =>
-    send({ type: 'request', more: [requested(address), office], ...fields }, unconfigured)
+    send(
+      { type: 'request', extraOptions: [requestedIpOption(address), office], ...fields },
+      unconfigured,
+    )
 
   await choose('10.77.0.40', { client: udhcpc })
   t.equal(machineAt('10.77.0.40'), undefined, 'a running system does not count as booting')
@@ -31,7 +41,10 @@ t.test('a booting machine is identified by the address that it requested', async
   t.equal(machineAt('10.77.0.41'), mac, 'the initramfs may get another address')
 
   const source = { address: '10.77.0.50', port: 68 }
-  const claim = { type: 'request', more: [requested('10.77.0.50'), office] } as const
+  const claim = {
+    type: 'request',
+    extraOptions: [requestedIpOption('10.77.0.50'), office],
+  } as const
   await send({ ...claim, ciaddr: ip('10.77.0.50') }, source)
   t.equal(machineAt('10.77.0.50'), undefined, 'a container cannot claim the address of its machine')
 
@@ -44,8 +57,8 @@ t.test('a machine with a slow download still gets its boot files after ten minut
   const { boots, bindings, send, wait } = await simulatedLink(t, proxyLink)
   const machine = () => boots.machineAt(ip('10.77.0.40'), bindings)?.mac
   await send({ type: 'discover', client: ipxe }, unconfigured)
-  const more = [requested('10.77.0.40'), office]
-  await send({ type: 'request', client: ipxe, more }, unconfigured)
+  const extraOptions = [requestedIpOption('10.77.0.40'), office]
+  await send({ type: 'request', client: ipxe, extraOptions }, unconfigured)
   wait(bootMsMax)
   t.equal(machine(), undefined)
   // Mimics `announce_boot` in `systemd/image/initramfs-functions`.
@@ -70,11 +83,11 @@ t.test(
     t.equal(boots.machineAt(ip(address), bindings), undefined)
     const renewal = { type: 'request', ciaddr: ip(address) } as const
     t.equal((await send(renewal, { address, port: 68 }))[0]?.messageType, 'ack')
-    const otherNode = { ...renewal, more: [server('10.77.0.10')] }
+    const otherNode = { ...renewal, extraOptions: [serverIdOption('10.77.0.10')] }
     await send(otherNode, { address, port: 68 })
     t.equal(boots.machineAt(ip(address), bindings), undefined, 'a container can send a renewal')
-    const choice = [requested(address), server('10.77.0.10')]
-    await send({ type: 'request', client: ipxe, more: choice }, unconfigured)
+    const choice = [requestedIpOption(address), serverIdOption('10.77.0.10')]
+    await send({ type: 'request', client: ipxe, extraOptions: choice }, unconfigured)
     t.equal(boots.machineAt(ip(address), bindings)?.mac, mac, 'it has chosen the cluster after all')
   },
 )

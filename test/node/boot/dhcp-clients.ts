@@ -14,7 +14,7 @@ import { decodePacket } from '../../../src/core/netboot/dhcp/packet.ts'
 import type { DhcpPacket } from '../../../src/core/netboot/dhcp/packet.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
 import { formatIpv4 } from '../../../src/base/network/ipv4.ts'
-import { biosRom, request, requested } from '../../core/netboot/clients.ts'
+import { biosRom, request, requestedIpOption } from '../../core/netboot/clients.ts'
 
 export interface ClientsResult {
   readonly clients: number
@@ -94,8 +94,11 @@ function onReply(packet: DhcpPacket): void {
   const address = formatIpv4(packet.yiaddr)
   if (packet.messageType === 'offer' && client.state === 'discover') {
     client.state = 'request'
-    const more = [requested(address), [option.serverIdentifier, server] as const]
-    sendRepeatedly(client, request({ type: 'request', client: biosRom, mac: client.mac, more }))
+    const extraOptions = [requestedIpOption(address), [option.serverIdentifier, server] as const]
+    sendRepeatedly(
+      client,
+      request({ type: 'request', client: biosRom, mac: client.mac, extraOptions }),
+    )
   } else if (packet.messageType === 'nak' && client.state === 'request') {
     // dnsmasq may offer one address to several clients.
     discover(client)

@@ -8,7 +8,7 @@ import { formatIpv4 } from '../../../src/base/network/ipv4.ts'
 import { DhcpModeWatch } from '../../../src/node/boot/dhcp-mode.ts'
 import { openKnownServers, type KnownServers } from '../../../src/node/boot/known-servers.ts'
 import type { DatagramOptions } from '../../../src/ports/network/datagrams.ts'
-import { bound, ip, link, mac, parse } from '../../core/netboot/clients.ts'
+import { machineWithBinding, ip, link, mac, parse } from '../../core/netboot/clients.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { makeBootLink } from './boot-link.ts'
@@ -55,7 +55,7 @@ function watchLink(
           const offer = decide(
             parse(probe),
             { ...link, ownAddress: ip(address) },
-            { ...bound, binding },
+            { ...machineWithBinding, binding },
           )
           if (offer.kind === 'reply') onMessage(offer.reply.bytes, { address, port: 67 })
         }

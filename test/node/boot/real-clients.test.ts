@@ -18,9 +18,9 @@ const skip = cannotMakeNamespaces
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex')
 
 /** The lease that udhcpc got, or its whole output when it got none. */
-async function lease(cable: Cable, script: string, ...more: string[]): Promise<string> {
+async function lease(cable: Cable, script: string, ...extraOptions: string[]): Promise<string> {
   const base = ['udhcpc', '-i', 'eth0', '-s', script, '-f', '-q', '-n', '-t', '60', '-T', '1']
-  const { output } = await cable.runOnClient('busybox', ...base, ...more)
+  const { output } = await cable.runOnClient('busybox', ...base, ...extraOptions)
   return /^lease .*$/m.exec(output)?.[0] ?? output
 }
 

@@ -23,9 +23,9 @@ t.test('a machine boots through a router', { skip: cannotMakeNamespaces }, async
     `10.5.0.0/24 relay=${dnsmasqRelay.addresses}`,
   ])
 
-  const lease = async (...more: string[]): Promise<string> => {
+  const lease = async (...extraOptions: string[]): Promise<string> => {
     const client = ['busybox', 'udhcpc', '-i', 'eth0', '-s', script, '-f', '-q', '-n']
-    const { output } = await runIn(machine, ...client, '-t', '60', '-T', '1', ...more)
+    const { output } = await runIn(machine, ...client, '-t', '60', '-T', '1', ...extraOptions)
     return /^lease .*$/m.exec(output)?.[0] ?? output
   }
   const first = await lease()

@@ -5,7 +5,7 @@ import { formatIpv4, formatSubnet } from '../../../src/base/network/ipv4.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import type { SubnetRecord } from '../../../src/core/records/boot-schemas.ts'
 import { openKnownServers } from '../../../src/node/boot/known-servers.ts'
-import { ip, ipxe, mac, requested, server } from '../../core/netboot/clients.ts'
+import { ip, ipxe, mac, requestedIpOption, serverIdOption } from '../../core/netboot/clients.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { makeRelayedSubnet } from './boot-link.ts'
 import { bootLink, quietLog, runLoopTurns, simulatedLink } from './simulated-link.ts'
@@ -42,14 +42,18 @@ t.test(
     t.match(address, /^10\.5\.0\./)
     t.equal(offer?.giaddr, giaddr)
     t.ok(boots.isInProgress(mac))
-    const more = [requested(address), server(bootLink.link.address)]
-    t.match(await send({ type: 'request', giaddr, more }, relay), [{ messageType: 'ack' }])
+    const extraOptions = [requestedIpOption(address), serverIdOption(bootLink.link.address)]
+    t.match(await send({ type: 'request', giaddr, extraOptions }, relay), [{ messageType: 'ack' }])
     t.same(boots.machineAt(ip(address), bindings), { mac, hasForeignAddress: false })
     t.equal(formatIpv4(bindings.lookup(mac, subnet)?.address ?? ip('0.0.0.0')), address)
 
     const renewal = { type: 'request', ciaddr: ip(address) } as const
     t.match(await send(renewal, { address, port: 68 }), [{ messageType: 'ack', giaddr: 0 }])
-    const directAddress = { type: 'request', giaddr, more: [requested(direct ?? '')] } as const
+    const directAddress = {
+      type: 'request',
+      giaddr,
+      extraOptions: [requestedIpOption(direct ?? '')],
+    } as const
     t.match(
       await send(directAddress, relay),
       [{ messageType: 'nak' }],
@@ -82,16 +86,16 @@ t.test('beside another DHCP server, machines behind a relay get only boot option
   t.match(await send({ type: 'discover', client: ipxe, giaddr }, relay), [
     { messageType: 'offer', yiaddr: 0 },
   ])
-  const more = [requested('10.5.0.40'), server('10.5.0.2')]
-  t.same(await send({ type: 'request', client: ipxe, giaddr, more }, relay), [])
+  const extraOptions = [requestedIpOption('10.5.0.40'), serverIdOption('10.5.0.2')]
+  t.same(await send({ type: 'request', client: ipxe, giaddr, extraOptions }, relay), [])
   t.same(boots.machineAt(ip('10.5.0.40'), bindings), { mac, hasForeignAddress: true })
   t.same(events, [])
 })
 
 t.test('another DHCP server behind the relay raises an alarm', async (t) => {
   const { events, send, wait, foreignServer } = await makeLink(t)
-  const more = [requested('10.5.0.40'), server('10.5.0.2')]
-  await send({ type: 'request', giaddr, more }, relay)
+  const extraOptions = [requestedIpOption('10.5.0.40'), serverIdOption('10.5.0.2')]
+  await send({ type: 'request', giaddr, extraOptions }, relay)
   t.same(events, ['10.5.0.2 serves 10.5.0.0/24'])
   t.same(foreignServer(), { server: '10.5.0.2', subnet: '10.5.0.0/24' })
   wait(31 * 60_000)
@@ -105,8 +109,8 @@ t.test('a restart neither forgets a chosen server nor brings back an old one', a
     disk.losePower()
     return makeLink(t, 'full', disk)
   }
-  const more = [requested('10.5.0.40'), server('10.5.0.2')]
-  await (await restart()).send({ type: 'request', giaddr, more }, relay)
+  const extraOptions = [requestedIpOption('10.5.0.40'), serverIdOption('10.5.0.2')]
+  await (await restart()).send({ type: 'request', giaddr, extraOptions }, relay)
   const { foreignServer, wait } = await restart()
   t.same(foreignServer(), { server: '10.5.0.2', subnet: '10.5.0.0/24' })
   wait(31 * 60_000)

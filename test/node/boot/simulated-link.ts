@@ -10,7 +10,7 @@ import { StoreBindings } from '../../../src/node/boot/store-bindings.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import type { DatagramOptions, Datagrams, Endpoint } from '../../../src/ports/network/datagrams.ts'
 import type { Log } from '../../../src/ports/log.ts'
-import { parse, request, requested, server } from '../../core/netboot/clients.ts'
+import { parse, request, requestedIpOption, serverIdOption } from '../../core/netboot/clients.ts'
 import type { DhcpClientRequest } from '../../core/netboot/clients.ts'
 import { makeBootLink } from './boot-link.ts'
 import { localStore } from './local-store.ts'
@@ -176,8 +176,8 @@ export async function simulatedLink(
       const [offer] = await send({ ...fields, type: 'discover' }, unconfigured)
       if (offer === undefined) return undefined
       const address = formatIpv4(offer.yiaddr)
-      const more = [requested(address), server(bootLink.link.address)]
-      const [response] = await send({ ...fields, type: 'request', more }, unconfigured)
+      const extraOptions = [requestedIpOption(address), serverIdOption(bootLink.link.address)]
+      const [response] = await send({ ...fields, type: 'request', extraOptions }, unconfigured)
       return response?.messageType === 'ack' ? address : undefined
     },
   }

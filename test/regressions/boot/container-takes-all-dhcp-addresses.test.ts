@@ -4,11 +4,11 @@
  */
 import t from 'tap'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
-import { ip, mac, requested, server } from '../../core/netboot/clients.ts'
+import { ip, mac, requestedIpOption, serverIdOption } from '../../core/netboot/clients.ts'
 import { bootLink, simulatedLink, unconfigured } from '../../node/boot/simulated-link.ts'
 
 const newcomer = '52:54:00:00:00:99' as Mac
-const serverId = server(bootLink.link.address)
+const serverId = serverIdOption(bootLink.link.address)
 
 t.test('packets from the address of another host change nothing', async (t) => {
   const { bindings, lease, send, wait } = await simulatedLink(t)
@@ -18,9 +18,13 @@ t.test('packets from the address of another host change nothing', async (t) => {
   for (let round = 0; round < 250; round += 1) {
     wait(1000)
     t.same(await send({ type: 'discover' }, host), [])
-    await send({ type: 'decline', more: [requested(address), serverId] }, host)
+    await send({ type: 'decline', extraOptions: [requestedIpOption(address), serverId] }, host)
     await send(
-      { type: 'decline', more: [requested(address), serverId], giaddr: ip(host.address) },
+      {
+        type: 'decline',
+        extraOptions: [requestedIpOption(address), serverId],
+        giaddr: ip(host.address),
+      },
       host,
     )
   }
@@ -34,7 +38,10 @@ t.test('a host on the link cannot exhaust the pool by impersonating one machine'
     wait(1000)
     const address = await lease({})
     t.ok(address)
-    await send({ type: 'decline', more: [requested(address ?? ''), serverId] }, unconfigured)
+    await send(
+      { type: 'decline', extraOptions: [requestedIpOption(address ?? ''), serverId] },
+      unconfigured,
+    )
   }
   t.ok(await lease({ mac: newcomer }))
 })

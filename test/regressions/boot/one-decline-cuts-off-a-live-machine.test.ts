@@ -4,7 +4,7 @@
  * Its renewals then got no response, and it lost the address when the lease ended.
  */
 import t from 'tap'
-import { ip, mac, requested, server } from '../../core/netboot/clients.ts'
+import { ip, mac, requestedIpOption, serverIdOption } from '../../core/netboot/clients.ts'
 import { bootLink, simulatedLink, unconfigured } from '../../node/boot/simulated-link.ts'
 
 t.test('a live machine keeps its address after a spoofed DECLINE', async (t) => {
@@ -12,7 +12,7 @@ t.test('a live machine keeps its address after a spoofed DECLINE', async (t) => 
   const address = (await lease({})) ?? ''
   const decline = {
     type: 'decline',
-    more: [requested(address), server(bootLink.link.address)],
+    extraOptions: [requestedIpOption(address), serverIdOption(bootLink.link.address)],
   } as const
   const renew = () =>
     send({ type: 'request', ciaddr: ip(address) }, { address, port: 68 }).then(([reply]) => reply)

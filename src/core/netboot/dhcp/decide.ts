@@ -4,7 +4,7 @@ import type { Mac } from '../hardware.ts'
 import { ipv4FromBytes, isHostIn, unspecified } from '../../../base/network/ipv4.ts'
 import type { Ipv4 } from '../../../base/network/ipv4.ts'
 import { classifyClient, observedClient } from './client.ts'
-import type { LinkContext, MachineView } from './link.ts'
+import type { LinkContext, MachineDhcpState } from './link.ts'
 import { option } from './options.ts'
 import type { DhcpPacket } from './packet.ts'
 import { addressReply, bootResponse, nakReply, proxyReply } from './reply.ts'
@@ -51,7 +51,7 @@ const noReply = (reason: NoReplyReason): Decision => ({ kind: 'no-reply', reason
  * A pure function: the same packet, link and view give the same decision on every boot node. The packet must
  * have passed `findClientSubnet`.
  */
-export function decide(packet: DhcpPacket, link: LinkContext, view: MachineView): Decision {
+export function decide(packet: DhcpPacket, link: LinkContext, view: MachineDhcpState): Decision {
   const server = ipv4FromBytes(packet.options.get(option.serverIdentifier))
   if (server !== undefined && server !== unspecified && !link.servers.includes(server)) {
     return { kind: 'foreign-server', server, mac: packet.mac, address: chosenAddress(packet) }
@@ -99,7 +99,7 @@ export function decideBootServerRequest(
   packet: DhcpPacket,
   client: Destination,
   link: LinkContext,
-  view: MachineView,
+  view: MachineDhcpState,
 ): Decision {
   const { op, messageType, ciaddr, options } = packet
   if (op !== 1 || (messageType !== 'request' && messageType !== 'inform')) {
@@ -112,7 +112,7 @@ export function decideBootServerRequest(
   return replyIfFits(proxyReply(packet, response, link, client))
 }
 
-function decideDiscover(packet: DhcpPacket, link: LinkContext, view: MachineView): Decision {
+function decideDiscover(packet: DhcpPacket, link: LinkContext, view: MachineDhcpState): Decision {
   const response = bootResponse(classifyClient(packet.options), packet, view, link)
   // Firmware for which there is no loader gets no reply. This check comes before the binding is created,
   // so that such firmware uses up no address.
@@ -145,7 +145,7 @@ const needsBinding = ({ mac }: DhcpPacket, address: Ipv4 | undefined): Decision 
 function decideRequest(
   packet: DhcpPacket,
   link: LinkContext,
-  view: MachineView,
+  view: MachineDhcpState,
   server: Ipv4 | undefined,
 ): Decision {
   if (server !== undefined && server !== link.ownAddress) {
@@ -194,7 +194,7 @@ const replyIfFits = (reply: Reply | undefined): Decision =>
 function decideDecline(
   packet: DhcpPacket,
   link: LinkContext,
-  view: MachineView,
+  view: MachineDhcpState,
   server: Ipv4 | undefined,
 ): Decision {
   if (server !== undefined && server !== link.ownAddress) {
@@ -213,7 +213,7 @@ function respondWith(
   packet: DhcpPacket,
   yiaddr: Ipv4 | undefined,
   link: LinkContext,
-  view: MachineView,
+  view: MachineDhcpState,
 ): Decision {
   const response = bootResponse(classifyClient(packet.options), packet, view, link)
   if (response === 'no-loader') return noReply('no-loader')

@@ -49,7 +49,7 @@ export interface Binding {
 }
 
 /** The cluster's facts about the machine that sent the DHCP packet. */
-export interface MachineView {
+export interface MachineDhcpState {
   readonly binding: Binding | undefined
   /**
    * The address that the machine claims in the packet. Set only if the machine has declined it and no other

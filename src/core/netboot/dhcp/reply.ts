@@ -15,7 +15,7 @@ import {
 import { netmask, unspecified } from '../../../base/network/ipv4.ts'
 import type { Ipv4 } from '../../../base/network/ipv4.ts'
 import type { DhcpClient } from './client.ts'
-import type { LinkContext, MachineView } from './link.ts'
+import type { LinkContext, MachineDhcpState } from './link.ts'
 import { messageType, option, readEncapsulated, uint32Bytes, writeOptions } from './options.ts'
 import { encodePacket, packetBytesMax } from './packet.ts'
 import type { DhcpPacket } from './packet.ts'
@@ -69,7 +69,7 @@ const udpAndIpHeaderBytes = 28
 export function bootResponse(
   client: DhcpClient,
   packet: DhcpPacket,
-  view: MachineView,
+  view: MachineDhcpState,
   link: LinkContext,
 ): DhcpResponse {
   const base = `http://${formatIpv4(link.ownAddress)}:${link.httpPort}/boot/`
@@ -129,7 +129,7 @@ export function addressReply(
   packet: DhcpPacket,
   yiaddr: Ipv4 | undefined,
   response: DhcpBootResponse | 'no-boot',
-  view: MachineView,
+  view: MachineDhcpState,
   link: LinkContext,
 ): Reply | undefined {
   const boot = response === 'no-boot' ? undefined : response
@@ -240,7 +240,7 @@ function leaseOptions(leaseSeconds: number): OptionList {
   ]
 }
 
-function networkOptions(view: MachineView, link: LinkContext): OptionList {
+function networkOptions(view: MachineDhcpState, link: LinkContext): OptionList {
   const list = (addresses: readonly Ipv4[]): Uint8Array => concat(addresses.map(ipv4ToBytes))
   const { router, nameServers, timeServers, searchDomain, subnet } = link
   return [
