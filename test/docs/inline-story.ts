@@ -32,7 +32,7 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
   commands: commands.filter(({ text }) => !needsAnotherSituation.test(text)),
   prepare: `cp examples/web.service .; cp examples/hello@.service worker@.service; cp worker@.service web@.service
     jangada submit web@.service; jangada user add alice`,
-  fill: {
+  replace: {
     'FILE…': 'web.service',
     FILE: 'web.service',
     UNIT: 'web',
@@ -50,8 +50,8 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
   steps: {
     'jangada compose': inProject,
     'jangada compose rollback': { before: 'jangada compose scale store=2' },
-    'jangada compose rollback --to': { fill: { ' N': ' 2' } },
-    'jangada compose job': { fill: { SERVICE: 'web -- true' }, prints: /1 of 1 done|succeeded/ },
+    'jangada compose rollback --to': { replace: { ' N': ' 2' } },
+    'jangada compose job': { replace: { SERVICE: 'web -- true' }, prints: /1 of 1 done|succeeded/ },
     'jangada autoscale set shop/web': {
       before: `echo 'services: { web: { image: "busybox:jangada", command: sleep 1d, init: true,
         deploy: { resources: { reservations: { cpus: "0.1" } } } } }' >shop.yaml
@@ -61,24 +61,27 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
     'jangada registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
     'jangada secret set': { answers: { alice: 'secret' } },
     'jangada secret allow db-password': { before: 'echo secret | jangada secret set db-password' },
-    'jangada snapshot': { fill: { FILE: 'cluster.snapshot' } },
+    'jangada snapshot': { replace: { FILE: 'cluster.snapshot' } },
     'jangada user add': { before: 'rm -f alice.pem' },
-    'jangada members demote NAME': { fill: { NAME: 'n2' }, isRepeated: true },
+    'jangada members demote NAME': { replace: { NAME: 'n2' }, retriesUntilSuccess: true },
     'jangada members promote': { before: 'jangada quorum --voters 3' },
-    'jangada members demote n3': { before: 'jangada members pin n2 --off', isRepeated: true },
-    'jangada context use NAME': { fill: { NAME: 'local' } },
-    'jangada leader transfer': { before: 'jangada members promote n2', isRepeated: true },
+    'jangada members demote n3': {
+      before: 'jangada members pin n2 --off',
+      retriesUntilSuccess: true,
+    },
+    'jangada context use NAME': { replace: { NAME: 'local' } },
+    'jangada leader transfer': { before: 'jangada members promote n2', retriesUntilSuccess: true },
     'jangada alerts receivers test': {
       before: `mkdir -p www/cgi-bin
         printf '%s\\n' '#!/bin/sh' 'printf "Content-Length: 0\\r\\n\\r\\n"' >www/cgi-bin/hook
         chmod +x www/cgi-bin/hook; busybox httpd -p 9093 -h www
         echo http://10.77.0.1:9093/cgi-bin/hook | jangada alerts receivers add alice --type webhook`,
     },
-    'jangada events -f': { outputTrigger: 'true' },
-    'jangada logs -f': { outputTrigger: 'true' },
+    'jangada events -f': { interruptsAfterOutput: true },
+    'jangada logs -f': { interruptsAfterOutput: true },
     'jangada logs --previous': {
       before: `jangada exec web -- kill 1`,
-      isRepeated: true,
+      retriesUntilSuccess: true,
     },
     'jangada why d': runs('d'),
     'jangada logs postgres@1': runs('postgres@1'),

@@ -16,9 +16,9 @@ const demo: readonly Story[] = [
     page: 'docs/getting-started.md',
     steps: {
       'dist/jangada rack exec': { answers: { 'root@n1': 'hostname; exit' } },
-      'jangada logs': { prints: /greeter 1 runs on n\d/, isRepeated: true },
-      'jangada units': { prints: /(greeter@\d.* running +n\d\n){6}/, isRepeated: true },
-      'jangada events': { prints: /n2.* lost/, isRepeated: true },
+      'jangada logs': { prints: /greeter 1 runs on n\d/, retriesUntilSuccess: true },
+      'jangada units': { prints: /(greeter@\d.* running +n\d\n){6}/, retriesUntilSuccess: true },
+      'jangada events': { prints: /n2.* lost/, retriesUntilSuccess: true },
     },
   },
   {
@@ -40,14 +40,14 @@ const release: readonly Story[] = [
     steps: {
       'ssh-keygen -t': {
         on: 'computer',
-        fill: { '~/.ssh': '$PWD' },
+        replace: { '~/.ssh': '$PWD' },
         answers: { 'Enter passphrase': '', 'same passphrase': '' },
       },
-      'npm run release': { fill: { '~/.ssh': '$PWD' } },
+      'npm run release': { replace: { '~/.ssh': '$PWD' } },
       echo: {
         on: 'computer',
         before: 'cp -rL dist/release .; cd release',
-        fill: { 'AAAA…': `'$(cut -d ' ' -f 2 ../release_ed25519.pub)'` },
+        replace: { 'AAAA…': `'$(cut -d ' ' -f 2 ../release_ed25519.pub)'` },
       },
       'ssh-keygen -Y': { on: 'computer', prints: /^Good "jangada-release" signature/ },
       sha256sum: { on: 'computer', prints: /^jangada: OK/m },
@@ -106,9 +106,9 @@ const blankMachine: readonly Story[] = [
       key=$(jangada machines --pending --json | jq -r .machines[0].keyHash)`,
     steps: {
       'jangada boots': { prints: /52:54:00:12:34:56|jangada-123456/ },
-      'jangada boots --follow': { outputTrigger: 'true' },
+      'jangada boots --follow': { interruptsAfterOutput: true },
       // These are alternatives to the first `admit`. Only the whole id names a machine that no longer waits.
-      'jangada admit 4c4c4544 --': { fill: { '4c4c4544': blankId, HASH: '$key' } },
+      'jangada admit 4c4c4544 --': { replace: { '4c4c4544': blankId, HASH: '$key' } },
       e2fsck: {
         before: loopDisk(`mkfs.ext4 -q -L JANGADA $disk
           mkdir -p /dev/disk/by-label; ln -s $disk /dev/disk/by-label/JANGADA; ln -s $disk /dev/DISK`),
@@ -120,7 +120,7 @@ const blankMachine: readonly Story[] = [
   {
     page: 'README.md',
     selects: isAdmission,
-    steps: { 'jangada admit': { fill: { ID: blankId } } },
+    steps: { 'jangada admit': { replace: { ID: blankId } } },
     cleanUp: `until jangada machines | grep '4c4c4544.* ready'; do sleep 2; done`,
   },
   { page: 'docs/operations.md', selects: inSections('Upgrading the system image') },
@@ -135,8 +135,8 @@ const images: readonly Story[] = [
     steps: {
       // Hosts do not reach Debian's packages.
       'jangada image build': { on: 'computer', before: 'PATH=$PWD/dist:$PATH' },
-      'jangada image import image': { fill: hashOf('image.tar.zst') },
-      'jangada image import debian': { fill: hashOf('debian.tar.zst') },
+      'jangada image import image': { replace: hashOf('image.tar.zst') },
+      'jangada image import debian': { replace: hashOf('debian.tar.zst') },
       // A file system with the kernel and the root of our own image stands in for Debian's live system.
       mount: {
         before: `mkdir -p iso/live; tar -x -C iso/live -f image.tar.zst
@@ -155,7 +155,7 @@ const postgresql: readonly Story[] = [
     steps: {
       'jangada exec postgres@1 -- patronictl -c /etc/patroni.yml list': {
         prints: /^(?=[^]*Leader)(?=[^]*Sync Standby)/,
-        isRepeated: true,
+        retriesUntilSuccess: true,
       },
       psql: {
         before: `source passwords; PGPASSWORD=$PATRONI_SUPERUSER_PASSWORD

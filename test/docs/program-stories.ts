@@ -1,5 +1,5 @@
 /** Runs the commands of other programs within sentences and tables: npm, Docker, systemd and the tools of a host. */
-import { shown, sudoOnBlank } from './situation-stories.ts'
+import { findDocumentedCommands, sudoOnBlank } from './situation-stories.ts'
 import type { Story } from './story.ts'
 
 const page = 'docs/operations.md'
@@ -15,7 +15,7 @@ const startOverlay = `${writeUnit('shop', sleeper(), 'OverlayNetwork=shop:web')}
 
 const inspection: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'ip addr',
     'ss -lnp',
     'ss -lunp',
@@ -34,11 +34,11 @@ const inspection: Story = {
     'systemctl status': { prints: /active \(running\)/ },
     'systemctl cat': {
       before: `jangada settings host-units=on; ${writeUnit('idle', '/bin/sleep 1d')}; jangada start ./idle.service`,
-      fill: { UNIT: 'idle.service' },
+      replace: { UNIT: 'idle.service' },
       prints: /^ExecStart=\/bin\/sleep 1d$/m,
     },
-    nft: { before: startOverlay, prints: /chain /, isRepeated: true },
-    'ip route': { prints: /^[\d.]+\/\d+ /m, isRepeated: true },
+    nft: { before: startOverlay, prints: /chain /, retriesUntilSuccess: true },
+    'ip route': { prints: /^[\d.]+\/\d+ /m, retriesUntilSuccess: true },
   },
   cleanUp: 'jangada destroy idle shop',
 }
@@ -46,17 +46,22 @@ const inspection: Story = {
 /** The pages show these as parts of unit files. */
 const shell: Story = {
   page,
-  commands: shown("sh -c 'echo $HOME ${USER:-nobody}'", 'date +%%F', 'env -i', 'su -'),
+  commands: findDocumentedCommands(
+    "sh -c 'echo $HOME ${USER:-nobody}'",
+    'date +%%F',
+    'env -i',
+    'su -',
+  ),
   steps: {
     // systemd replaces the specifier.
-    date: { fill: { '%%': '%' }, prints: /^\d{4}-\d\d-\d\d$/m },
-    su: { fill: { ' -': ' - <<<pwd' }, prints: /^\/root$/m },
+    date: { replace: { '%%': '%' }, prints: /^\d{4}-\d\d-\d\d$/m },
+    su: { replace: { ' -': ' - <<<pwd' }, prints: /^\/root$/m },
   },
 }
 
 const certificates: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'openssl pkcs12 -export -in alice.pem -out alice.p12',
     'openssl x509 -in server.pem -noout -fingerprint -sha256',
   ),
@@ -79,7 +84,7 @@ const confirmed = { answers: { '[y/N]': 'y' }, prints: /Total reclaimed space/ }
 
 const docker: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'docker run --pull never busybox:jangada …',
     'docker run -p 8080:80',
     'docker port web',
@@ -93,16 +98,16 @@ const docker: Story = {
     'docker volume rm',
   ),
   steps: {
-    'docker run --pull': { fill: { '…': 'expr 40 + 2' }, prints: /42/ },
+    'docker run --pull': { replace: { '…': 'expr 40 + 2' }, prints: /42/ },
     // This container keeps the image from being pruned.
-    'docker run -p': { fill: { ':80': `:80 -d --name web ${image} sleep 1d` } },
+    'docker run -p': { replace: { ':80': `:80 -d --name web ${image} sleep 1d` } },
     'docker port': { prints: /:8080$/m },
-    'docker inspect': { fill: { 'IMAGE ': `${image} `, IMAGE: image } },
+    'docker inspect': { replace: { 'IMAGE ': `${image} `, IMAGE: image } },
     'docker container prune': confirmed,
     'docker image prune': confirmed,
     'docker rm OTHER': { before: `docker create --name OTHER ${image} true` },
-    'docker network': { fill: { create: 'create backend' } },
-    'docker volume': { before: 'docker volume create old', fill: { ' rm': ' rm old' } },
+    'docker network': { replace: { create: 'create backend' } },
+    'docker volume': { before: 'docker volume create old', replace: { ' rm': ' rm old' } },
   },
 }
 
@@ -112,7 +117,7 @@ const databaseRuns = hasStatus('database', 'active (running)')
 
 const missingDisk: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'mount /data',
     `sed -i 's#"/data"#"/"#g' /var/lib/jangada/data-mounts.json`,
     'fsck',
@@ -123,7 +128,7 @@ const missingDisk: Story = {
   steps: {
     mount: { before: loseDisk, after: databaseRuns },
     sed: { before: loseDisk, after: databaseRuns },
-    fsck: { fill: { fsck: 'fsck -n /run/data.img' }, prints: /clean/ },
+    fsck: { replace: { fsck: 'fsck -n /run/data.img' }, prints: /clean/ },
   },
   cleanUp: 'jangada destroy database',
 }
@@ -136,7 +141,7 @@ const hasLiveRestore = (value: boolean): string =>
 
 const services: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'iptables -F',
     'systemctl restart docker',
     'systemctl restart nftables',
@@ -179,18 +184,22 @@ const onHost = [inspection, shell, certificates, docker, missingDisk, services].
 const onBlank: readonly Story[] = [
   {
     page,
-    commands: shown('journalctl -u jangada-cloud-config', 'timedatectl set-ntp true', 'wg show'),
+    commands: findDocumentedCommands(
+      'journalctl -u jangada-cloud-config',
+      'timedatectl set-ntp true',
+      'wg show',
+    ),
     prepare: `jangada settings host-units=on; ${sudoOnBlank}; ${startOverlay}
       journalctl() { sudo journalctl "$@"; }; timedatectl() { sudo timedatectl "$@"; }; wg() { sudo wg "$@"; }`,
     steps: {
-      journalctl: { prints: /: 42$/m, isRepeated: true },
+      journalctl: { prints: /: 42$/m, retriesUntilSuccess: true },
       timedatectl: {
         // An emulated machine may need longer to start systemd-timedated than D-Bus waits for it.
         before: 'eventually timedatectl set-ntp false',
-        isRepeated: true,
+        retriesUntilSuccess: true,
         after: 'timedatectl show | grep -w NTP=yes',
       },
-      wg: { prints: /interface: jgd-wireguard/, isRepeated: true },
+      wg: { prints: /interface: jgd-wireguard/, retriesUntilSuccess: true },
     },
   },
 ]
@@ -199,7 +208,7 @@ const onBlank: readonly Story[] = [
 const npmScripts: readonly Story[] = [
   {
     page,
-    commands: shown(
+    commands: findDocumentedCommands(
       'npm run setup',
       'npm run generate',
       'npm run build:image',

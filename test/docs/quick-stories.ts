@@ -20,7 +20,7 @@ const readme: Story = {
 const gettingStarted: Story = {
   page: 'docs/getting-started.md',
   selects: (command) => onHosts(command) && command.section !== 'Cut the power',
-  steps: { 'jangada logs': { prints: /greeter 1 runs on n\d/, isRepeated: true } },
+  steps: { 'jangada logs': { prints: /greeter 1 runs on n\d/, retriesUntilSuccess: true } },
 }
 
 const boot: Story = {
@@ -36,7 +36,7 @@ const boot: Story = {
     'jangada leases free': { before: 'jangada leases reserve 52:54:00:00:00:01 10.77.0.150' },
     'jangada profiles show': {
       before: 'jangada metadata n3 gpu=yes',
-      fill: { n7: 'n3' },
+      replace: { n7: 'n3' },
       prints: /boots with the profile gpu/,
     },
     iptables: { on: 'n3' },
@@ -59,7 +59,7 @@ const etcd: Story = {
   page: 'docs/etcd.md',
   steps: {
     // The node opens its port a moment after the setting has changed.
-    'etcdctl put': { isRepeated: true },
+    'etcdctl put': { retriesUntilSuccess: true },
     'etcdctl get': { prints: /hello/ },
     'export ETCDCTL_API=2': {
       before: `jangada settings etcd=local; unset ETCDCTL_{ENDPOINTS,CACERT,USER}
@@ -83,7 +83,7 @@ const fleet: Story = {
 
 const hostUnits: Story = {
   page: 'docs/host-units.md',
-  steps: { 'jangada logs': { prints: /10\.77\.0\.\d:80/, isRepeated: true } },
+  steps: { 'jangada logs': { prints: /10\.77\.0\.\d:80/, retriesUntilSuccess: true } },
   cleanUp: 'jangada destroy --no-block announce@1 web@1 backup.timer backup.service',
 }
 
@@ -107,9 +107,9 @@ const operations: Story = {
 const security: Story = {
   page: 'docs/security.md',
   steps: {
-    'jangada token rm': { fill: { ID: '$(jangada token ls --json | jq -r .tokens[-1].id)' } },
+    'jangada token rm': { replace: { ID: '$(jangada token ls --json | jq -r .tokens[-1].id)' } },
     curl: { prints: /"units":\[/ },
-    'jangada metadata': { fill: { '4c4c4544': '$(cut -c 1-8 /etc/machine-id)' } },
+    'jangada metadata': { replace: { '4c4c4544': '$(cut -c 1-8 /etc/machine-id)' } },
   },
 }
 
@@ -125,7 +125,7 @@ const api: Story = {
 const logs: Story = {
   page: 'docs/logs.md',
   steps: {
-    "jangada logs 'hello@*'": { prints: /^hello@2 n\d \| hello 2: /m, isRepeated: true },
+    "jangada logs 'hello@*'": { prints: /^hello@2 n\d \| hello 2: /m, retriesUntilSuccess: true },
   },
 }
 

@@ -1,6 +1,6 @@
 /**
- * Runs the commands within sentences that need a machine that is new, has failed or is being upgraded, or a rack of
- * their own. `inline-story.ts` runs the others.
+ * Tests the inline commands of the documentation that need a special situation: a new, failed or upgrading machine, or
+ * a rack of their own. `inline-story.ts` tests the other inline commands. `story.ts` explains what a story is.
  */
 import { type Command, readPage, userPages } from './pages.ts'
 import type { Story } from './story.ts'
@@ -10,13 +10,14 @@ const inlineCommands = userPages
   .flatMap((each) => [...each.inlineCommands, ...each.otherCommands])
 
 /** The commands with exactly these texts, in this order. Throws if no page shows one of them any more. */
-export const shown = (...texts: readonly string[]): Command[] =>
+export const findDocumentedCommands = (...texts: readonly string[]): Command[] =>
   texts.map((text) => {
     const command = inlineCommands.find((each) => each.text === text)
     if (command === undefined) throw new Error(`no page shows "${text}": remove it from its story`)
     return command
   })
 
+/** The commands come from all pages. Here, `page` only names the working directory that the stories share. */
 const page = 'docs/README.md'
 export const install =
   'install dist/jangada /usr/local/bin/; cp systemd/jangada.service /etc/systemd/system/'
@@ -24,7 +25,10 @@ export const install =
 export const blank = { mac: '52:54:00:12:34:56', uuid: '4c4c4544-0000-4000-8000-000000000001' }
 export const blankId = blank.uuid.replaceAll('-', '')
 
-/** Hosts share the computer's kernel. So `sudo` runs its command on the virtual machine, as a host unit. */
+/**
+ * Commands with `sudo` must not change the developer's kernel, which the rack's hosts share. So this fake `sudo` runs
+ * them in the virtual machine, as a host unit.
+ */
 export const sudoOnBlank = `sudo() {
   local unit=sudo-$RANDOM.service script=$(echo "cd /root; $*" | base64 -w 0)
   printf '%s\\n' '[Service]' Type=oneshot RemainAfterExit=yes \\
@@ -35,13 +39,17 @@ export const sudoOnBlank = `sudo() {
   cat $unit.log; grep -q 'succeeded$' $unit.log
 }`
 
-const emptyState = 'find /var/lib/jangada -mindepth 1 -delete'
+const wipeStateDirectory = 'find /var/lib/jangada -mindepth 1 -delete'
 /** The node prints its log to standard error. */
-const inForeground = { fill: { ' up': ' up 2>&1' }, outputTrigger: 'true' }
+const inForeground = { replace: { ' up': ' up 2>&1' }, interruptsAfterOutput: true } as const
+
+const apiTokenPattern = /A1\./
+/** For `grep`. */
+const joinTokenPattern = 'J1[.][^[:space:]]*'
 
 const firstMachine: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'jangada init --voters 5',
     'jangada init --admission POLICY',
     'jangada init',
@@ -50,24 +58,27 @@ const firstMachine: Story = {
     'jangada up --link eth0',
   ),
   prepare: install,
-  fill: { POLICY: 'sticky' },
-  steps: { 'jangada init': { before: emptyState, prints: /A1\./ }, 'jangada up': inForeground },
+  replace: { POLICY: 'sticky' },
+  steps: {
+    'jangada init': { before: wipeStateDirectory, prints: apiTokenPattern },
+    'jangada up': inForeground,
+  },
   cleanUp: `systemctl start jangada; eventually jangada quorum
-    jangada token --voter --uses 9 | grep -om1 'J1[.][^[:space:]]*' >token`,
+    jangada token --voter --uses 9 | grep -om1 '${joinTokenPattern}' >token`,
 }
 
 /** A script that makes a host a new machine of the cluster. */
-const join = `systemctl stop jangada || true; ${emptyState}; ${install}; systemctl daemon-reload
+const join = `systemctl stop jangada || true; ${wipeStateDirectory}; ${install}; systemctl daemon-reload
   jangada join 10.77.0.1 --token-file token; systemctl start jangada
   eventually sh -c 'jangada machines | grep "$(hostname).* ready"'`
 
-const settled = `eventually sh -c 'jangada quorum | grep "3 voters"'`
+const waitForThreeVoters = `eventually sh -c 'jangada quorum | grep "3 voters"'`
 
 const onNewMachine = { on: 'n2', before: `${join}; cp /etc/machine-id n2.id` }
 
 const secondMachine: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'jangada power on MACHINE',
     'jangada leave n2',
     'jangada admit ID',
@@ -75,7 +86,7 @@ const secondMachine: Story = {
     'jangada admit MACHINE',
   ),
   // The machine is on and admitted already. `long-stories.ts` admits one that waits.
-  fill: { ID: '$(cat n2.id)', MACHINE: '$(cat n2.id)' },
+  replace: { ID: '$(cat n2.id)', MACHINE: '$(cat n2.id)' },
   steps: {
     'jangada power': { ...onNewMachine, prints: /is on/ },
     'jangada admit': onNewMachine,
@@ -85,7 +96,7 @@ const secondMachine: Story = {
 
 const upgrade: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'jangada upgrade FILE',
     'jangada upgrade pause',
     'jangada upgrade status',
@@ -99,14 +110,14 @@ const upgrade: Story = {
   steps: {
     'jangada upgrade FILE': {
       on: 'n3',
-      before: `${join}; ${settled}`,
-      fill: { FILE: 'release/jangada' },
+      before: `${join}; ${waitForThreeVoters}`,
+      replace: { FILE: 'release/jangada' },
     },
     'jangada upgrade pause': {
       before: 'jangada upgrade release/jangada --yes --no-block --interval 1s',
-      isRepeated: true,
+      retriesUntilSuccess: true,
     },
-    'jangada upgrade status': { prints: /paused/, isRepeated: true },
+    'jangada upgrade status': { prints: /paused/, retriesUntilSuccess: true },
     'jangada upgrade resume': { after: 'cmp release/jangada /usr/local/bin/jangada' },
     'jangada upgrade back': { after: 'cmp dist/jangada /usr/local/bin/jangada' },
     'jangada upgrade accept': { before: 'jangada upgrade release/jangada --yes --interval 1s' },
@@ -115,7 +126,7 @@ const upgrade: Story = {
 
 const imagesAndVolumes: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'jangada image import FILE --sha256 HASH',
     'jangada volumes forget NAME',
     'jangada volumes forget postgres-1',
@@ -124,9 +135,13 @@ const imagesAndVolumes: Story = {
       printf '%s\\n' '[Service]' "ExecStart=/usr/bin/docker run --init -v $name:/data busybox:jangada sleep 1d" >$name.service
     done
     jangada start data.service postgres-1.service; jangada unload data postgres-1`,
-  fill: { NAME: 'data', FILE: 'rescue.tar.zst', HASH: '$(sha256sum rescue.tar.zst | cut -c 1-64)' },
+  replace: {
+    NAME: 'data',
+    FILE: 'rescue.tar.zst',
+    HASH: '$(sha256sum rescue.tar.zst | cut -c 1-64)',
+  },
   steps: {
-    // No machine boots this image. iPXE has the format of a kernel.
+    // The image is never booted, so any file in the format of a kernel will do, such as ipxe.lkrn.
     'jangada image': {
       before:
         'jangada image pack --name rescue --kernel /usr/lib/ipxe/ipxe.lkrn --initramfs /bin/true',
@@ -136,33 +151,33 @@ const imagesAndVolumes: Story = {
 
 const disasters: Story = {
   page,
-  commands: shown(
+  commands: findDocumentedCommands(
     'jangada recover',
     'jangada recover --yes',
     'jangada snapshot verify /var/lib/jangada/wal.aside-TIME/snapshots/….snapshot',
     'jangada snapshot restore FILE',
   ),
   prepare: 'jangada kv put saved yes; jangada snapshot save cluster.snapshot',
-  fill: { FILE: 'cluster.snapshot' },
+  replace: { FILE: 'cluster.snapshot' },
   steps: {
     'jangada recover': { before: 'systemctl stop jangada' },
-    // The recovered log begins with a snapshot. This one stands in for that of a damaged log.
-    'jangada snapshot verify': { fill: { '.aside-TIME': '', '…': '*' } },
+    // There is no damaged log here, so verify the snapshot of the recovered log instead.
+    'jangada snapshot verify': { replace: { '.aside-TIME': '', '…': '*' } },
     'jangada snapshot restore': {
-      before: emptyState,
+      before: wipeStateDirectory,
       after: 'systemctl start jangada; eventually jangada kv get saved',
     },
   },
 }
 
-/** For three hosts with nothing of Jangada. */
+/** Needs three hosts without Jangada installed. */
 const lifecycle = [firstMachine, secondMachine, upgrade, imagesAndVolumes, disasters]
 
 /** These start the rack themselves. */
 const ownRack: readonly Story[] = [
   {
     page,
-    commands: shown(
+    commands: findDocumentedCommands(
       'dist/jangada rack up',
       'dist/jangada rack exec n1 --',
       'dist/jangada rack dashboard n1',
@@ -170,23 +185,23 @@ const ownRack: readonly Story[] = [
     ),
     steps: {
       // The page says to put these words before a command.
-      'dist/jangada rack exec': { fill: { ' --': ' -- jangada machines' }, prints: /n3/ },
-      'dist/jangada rack dashboard': { outputTrigger: 'true', prints: /127\.0\.0\.1/ },
+      'dist/jangada rack exec': { replace: { ' --': ' -- jangada machines' }, prints: /n3/ },
+      'dist/jangada rack dashboard': { interruptsAfterOutput: true, prints: /127\.0\.0\.1/ },
       'jangada rack dashboard': {
         on: 'computer',
         before: 'PATH=$PWD/dist:$PATH',
-        outputTrigger: 'true',
+        interruptsAfterOutput: true,
         prints: /127\.0\.0\.1/,
       },
     },
   },
 ]
 
-/** For a rack with the default name, whose n4 is a worker. */
+/** Needs a rack with the default name, whose n4 is a worker. */
 const power: readonly Story[] = [
   {
     page,
-    commands: shown(
+    commands: findDocumentedCommands(
       'jangada rack wake-on-lan',
       'jangada power off n4',
       'jangada power on n4',
@@ -197,7 +212,7 @@ const power: readonly Story[] = [
       'jangada rack': {
         on: 'computer',
         before: 'PATH=$PWD/dist:$PATH',
-        fill: { 'wake-on-lan': 'wake-on-lan >woken &' },
+        replace: { 'wake-on-lan': 'wake-on-lan >woken &' },
         after: 'eventually grep -q Ctrl-C woken',
       },
       'jangada power off': { prints: /n4 is off/ },
@@ -217,19 +232,23 @@ const power: readonly Story[] = [
   },
 ]
 
-/** For four hosts that may vote. The fourth one replaces n2, and n3 has no replacement. */
+/** Needs four hosts that may vote. The fourth one replaces n2, and n3 has no replacement. */
 const leave: readonly Story[] = [
   {
     page,
-    commands: shown('jangada leave', 'systemctl disable --now jangada', 'jangada leave --force'),
-    prepare: `${settled}; jangada start examples/hello@.service hello@{1..4}`,
+    commands: findDocumentedCommands(
+      'jangada leave',
+      'systemctl disable --now jangada',
+      'jangada leave --force',
+    ),
+    prepare: `${waitForThreeVoters}; jangada start examples/hello@.service hello@{1..4}`,
     steps: {
       'jangada leave': { on: 'n2', prints: /n2 has left/ },
       systemctl: {
         on: 'n2',
         after: '! systemctl is-active jangada && ! systemctl is-enabled jangada',
       },
-      'jangada leave --force': { on: 'n3', before: settled, prints: /n3 has left/ },
+      'jangada leave --force': { on: 'n3', before: waitForThreeVoters, prints: /n3 has left/ },
     },
   },
 ]
@@ -238,24 +257,24 @@ const leave: readonly Story[] = [
 const systemImage: readonly Story[] = [
   {
     page,
-    commands: shown('jangada image build'),
-    // Hosts do not reach Debian's packages.
+    commands: findDocumentedCommands('jangada image build'),
+    // Runs outside the rack, because its hosts cannot reach the Debian mirrors.
     steps: { jangada: { on: 'computer', before: 'PATH=$PWD/dist:$PATH' } },
     cleanUp:
       'jangada image import jangada-image.tar.zst --sha256 $(cut -c 1-64 jangada-image.tar.zst.sha256)',
   },
 ]
 
-const waitsWith = (disk: string): string =>
+const waitForPendingMachineWithDisk = (disk: string): string =>
   `until jangada machines --pending | grep '${disk}'; do sleep 2; done`
 
 /** The blank machine boots with the disk of another cluster. */
 const foreignDisk: readonly Story[] = [
   {
     page,
-    commands: shown('jangada admit ID --erase-disk DISK'),
-    prepare: waitsWith('another cluster'),
-    fill: {
+    commands: findDocumentedCommands('jangada admit ID --erase-disk DISK'),
+    prepare: waitForPendingMachineWithDisk('another cluster'),
+    replace: {
       ID: blankId,
       DISK: `$(jangada machines --pending --json | jq -r '.machines[0].disks[0].diskId')`,
     },
@@ -269,11 +288,11 @@ const foreignDisk: readonly Story[] = [
 const emptyDisk: readonly Story[] = [
   {
     page,
-    commands: shown('jangada admit ID --disk'),
+    commands: findDocumentedCommands('jangada admit ID --disk'),
     // The machine applies the cloud-config when it joins. `program-stories.ts` reads its output.
     prepare: `printf '%s\\n' '#cloud-config' 'runcmd: [expr 40 + 2]' >site.yaml
-      jangada profiles set default --cloud-config site.yaml; ${waitsWith('empty')}`,
-    fill: { ID: blankId },
+      jangada profiles set default --cloud-config site.yaml; ${waitForPendingMachineWithDisk('empty')}`,
+    replace: { ID: blankId },
     steps: {
       jangada: {
         prints: /admitted, and may vote/,

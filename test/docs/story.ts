@@ -26,14 +26,16 @@ export interface Step {
   readonly on?: string
   /** Runs first, in the command's shell. */
   readonly before?: string
-  /** The text for each placeholder. The shell expands it. */
-  readonly fill?: Readonly<Record<string, string>>
+  /** Replaces each key in the command, usually a placeholder, by its value. The shell expands the value. */
+  readonly replace?: Readonly<Record<string, string>>
   /** The command gets a terminal. The reader waits for each of these prompts, and types its answer, which the shell expands. */
   readonly answers?: Readonly<Record<string, string>>
-  /** The command does not end by itself. The test repeats this script until the command prints, then sends Ctrl-C. */
+  /** The command does not end by itself. The test sends Ctrl-C when the command has printed something. */
+  readonly interruptsAfterOutput?: true
+  /** Like `interruptsAfterOutput`, but the test repeats this script to make the command print. */
   readonly outputTrigger?: string
   /** Retries the command until it gives the expected result, because a human reader would be slower or told to wait. */
-  readonly isRepeated?: true
+  readonly retriesUntilSuccess?: true
   /** The expected exit code of an inline command, which cannot have an `exits with N` comment. */
   readonly exitCode?: number
   readonly prints?: RegExp
@@ -54,8 +56,8 @@ export interface Story {
   /** These scripts run on that host, before the first and after the last command. */
   readonly prepare?: string
   readonly cleanUp?: string
-  /** The placeholders of all commands; see `Step`. */
-  readonly fill?: Step['fill']
+  /** The replacements for all commands; see `Step`. */
+  readonly replace?: Step['replace']
   /** Each step applies to the commands that begin with its key. The longest key wins. */
   readonly steps?: Readonly<Record<string, Step>>
 }
@@ -140,8 +142,11 @@ async function runOnComputer([program = '', ...args]: readonly string[], timeout
 
 const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`
 
-function scriptOf({ text }: Command, { fill = {}, answers, outputTrigger }: Step): string {
-  const line = Object.entries(fill).reduce(
+function scriptOf(
+  { text }: Command,
+  { replace = {}, answers, outputTrigger, interruptsAfterOutput }: Step,
+): string {
+  const line = Object.entries(replace).reduce(
     (all, [name, value]) => all.replace(name, () => value),
     text,
   )
@@ -153,10 +158,10 @@ function scriptOf({ text }: Command, { fill = {}, answers, outputTrigger }: Step
     return `screen=$(mktemp); mkfifo $screen.keys; (${typing.join('; ') || 'true'}) >$screen.keys &
       SHELL=/bin/bash script -qec ${quoted(line)} /dev/null <>$screen.keys | tee $screen; rm $screen*`
   }
-  if (outputTrigger === undefined) return line
+  if (outputTrigger === undefined && !interruptsAfterOutput) return line
   // With job control, the command has a process group of its own, as at a terminal.
   return `followed=$(mktemp); set -m; (${line}\n) >$followed & set +m
-    while [ ! -s $followed ] && kill -0 $!; do (${outputTrigger}) >/dev/null; sleep 0.1; done
+    while [ ! -s $followed ] && kill -0 $!; do (${outputTrigger ?? 'true'}) >/dev/null; sleep 0.1; done
     kill -INT -- -$! || true; wait $! || [ $? = 130 ]; cat $followed; [ -s $followed ]`
 }
 
@@ -186,7 +191,7 @@ export async function runStory(t: Test, stage: StoryEnvironment, story: Story): 
   await mustRun(on, story.prepare)
   for (const command of commandsOf(story)) {
     const own = steps[keyOf(story, command) ?? '']
-    const step = { ...own, fill: { ...story.fill, ...own?.fill } }
+    const step = { ...own, replace: { ...story.replace, ...own?.replace } }
     const place = step.on ?? (/^(npm|dist\/jangada) /.test(command.text) ? 'computer' : on)
     await mustRun(place, step.before)
     let failure: string | undefined
@@ -198,7 +203,7 @@ export async function runStory(t: Test, stage: StoryEnvironment, story: Story): 
       return failure === undefined || undefined
     }
     const wait = { what: command.text, timeoutMs: stage.timeoutMs, pollMs: 200 }
-    if ((await attempt()) === undefined && step.isRepeated) {
+    if ((await attempt()) === undefined && step.retriesUntilSuccess) {
       await orUndefined(until(systemClock(), wait, attempt))
     }
     t.ok(failure === undefined, `${command.location}: ${command.text.split(/ +# |\n/)[0]}`, {
