@@ -17,7 +17,7 @@ export interface SwarmCut {
   /** The number of containers that ran on the victim. */
   readonly lost: number
   /** The time from the cut until the last of them ran on another host. */
-  readonly lastMs: number
+  readonly lastStartedMs: number
 }
 
 const serviceCount = 12
@@ -47,8 +47,8 @@ export async function swarmCuts(
   // The first cut is not counted. It changes the even distribution into six, six and none.
   for (let cut = 0; cut <= cuts; cut += 1) {
     const outcome = await cutOnce(rack, hosts, cut)
-    const { victim, role, lost, lastMs } = outcome
-    const result = `${lost} containers in ${(lastMs / 1000).toFixed(2)} s`
+    const { victim, role, lost, lastStartedMs } = outcome
+    const result = `${lost} containers in ${(lastStartedMs / 1000).toFixed(2)} s`
     progress(`swarm, cut ${cut} of ${cuts}: ${victim} (${role}): ${result}`)
     if (cut > 0) outcomes.push(outcome)
   }
@@ -107,7 +107,7 @@ async function cutOnce(rack: Rack, hosts: readonly string[], cut: number): Promi
     victim,
     role: victim === leader ? 'leader' : 'follower',
     lost: lost.length,
-    lastMs: replacements.at(-1)?.afterMs ?? NaN,
+    lastStartedMs: replacements.at(-1)?.afterMs ?? NaN,
   }
   await rack.powerOn(victim)
   await rack.hostUp(victim)

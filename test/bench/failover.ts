@@ -1,10 +1,10 @@
 /**
- * Cuts the power of hosts in a cluster of three. Measures the time until the last of six lost containers is
- * running on another host and, if the host was the leader, until a write is committed again. Every other cut
- * hits the leader.
+ * Twelve units run on three hosts, and the benchmark cuts the power of one host at a time. After the first cut two
+ * hosts have six units each, and the third, which was off, has none. Each further cut kills six containers, and all
+ * six restart on the empty host.
  *
- * Twelve units run on three hosts. After the first cut two hosts have six each, and the third, which was off,
- * has none. Each further cut kills six containers, and all six restart on the empty host.
+ * Measures the time until the last of the six containers runs again. If the failed host was the leader, it also
+ * measures the time until a write is committed again. Every other cut hits the leader.
  */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -26,7 +26,7 @@ import { requestNode, containersOn, isRunning } from '../../src/tools/rack/demo/
 import { containerStart } from '../../src/tools/rack/host/engine.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { startAlone } from './engine-alone.ts'
+import { timeDockerOnlyStart } from './docker-only.ts'
 import { type Figure, median, medianAndWorst } from './figures.ts'
 import { swarmCuts } from './failover-swarm.ts'
 import { withRack } from './rack.ts'
@@ -47,54 +47,58 @@ const settleMs = 2000
  */
 const baselineRatioGoal = 0.65
 
-/** The template of the units that `Writes` creates, one for each write. They are never started. */
+/** The template of the units that `WriteProber` creates, one for each write. They are never started. */
 const writeTemplate = `[Service]
 ExecStart=/usr/bin/docker run busybox:jangada true
 `
 
 /**
- * Measures `cuts` power cuts, and then `swarm` power cuts with Docker Swarm on the same hosts; 0 skips Docker
+ * Measures `cuts` power cuts, and then `swarmCutCount` power cuts with Docker Swarm on the same hosts; 0 skips Docker
  * Swarm.
  */
 export function benchFailover(
-  { cuts, swarm }: { readonly cuts: number; readonly swarm: number },
+  { cuts, swarmCutCount }: { readonly cuts: number; readonly swarmCutCount: number },
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   return withRack({ hosts: 3 }, async (rack) => {
     const dockerOnlySeconds: number[] = []
     for (let round = 0; round < dockerOnlyRounds; round += 1) {
-      dockerOnlySeconds.push((await startAlone(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000)
+      dockerOnlySeconds.push(
+        (await timeDockerOnlyStart(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000,
+      )
     }
     progress(
-      `without Jangada, Docker starts ${lostCount} containers in ${median(dockerOnlySeconds).toFixed(2)} s`,
+      `Docker only: ${lostCount} containers start in ${median(dockerOnlySeconds).toFixed(2)} s`,
     )
-    const expected = await prepare(rack)
-    const elsewhereSeconds: number[] = []
-    const writes: number[] = []
+    const deployment = await prepare(rack)
+    const failoverSeconds: number[] = []
+    const writeRecoveryMs: number[] = []
     // The first cut is not counted. It changes the even distribution into six, six and none.
     for (let cut = 0; cut <= cuts; cut += 1) {
-      const outcome = await cutOnce(expected, cut)
+      const outcome = await cutOnce(deployment, cut)
       const writeText =
         outcome.writeMs === undefined ? '' : `, a write in ${outcome.writeMs.toFixed(0)} ms`
-      const lost = `${outcome.lost} containers in ${(outcome.lastMs / 1000).toFixed(2)} s`
+      const lost = `${outcome.lost} containers in ${(outcome.lastStartedMs / 1000).toFixed(2)} s`
       progress(`cut ${cut} of ${cuts}: ${outcome.victim} (${outcome.role}): ${lost}${writeText}`)
       if (cut === 0) continue
-      elsewhereSeconds.push(outcome.lastMs / 1000)
-      if (outcome.writeMs !== undefined) writes.push(outcome.writeMs)
+      failoverSeconds.push(outcome.lastStartedMs / 1000)
+      if (outcome.writeMs !== undefined) writeRecoveryMs.push(outcome.writeMs)
     }
     const swarmFigures =
-      swarm === 0 ? [] : await measureSwarm(expected, swarm, elsewhereSeconds, progress)
+      swarmCutCount === 0
+        ? []
+        : await measureSwarm(deployment, swarmCutCount, failoverSeconds, progress)
     return [
       ...swarmFigures,
-      ...medianAndWorst('six containers started by an engine alone', 's', dockerOnlySeconds, {
+      ...medianAndWorst('six containers started by Docker only', 's', dockerOnlySeconds, {
         median: Infinity,
         worst: Infinity,
       }),
-      ...medianAndWorst('power cut → last of six containers elsewhere', 's', elsewhereSeconds, {
+      ...medianAndWorst('power cut → last of six containers elsewhere', 's', failoverSeconds, {
         median: 3,
         worst: 5,
       }),
-      ...medianAndWorst('leader lost → next committed write', 'ms', writes, {
+      ...medianAndWorst('leader lost → next committed write', 'ms', writeRecoveryMs, {
         median: 350,
         worst: 600,
       }),
@@ -115,65 +119,67 @@ export function benchFailoverAgainst(
       const builds = [
         {
           name: 'this build',
-          expected: await prepare(rack),
-          firstCreated: [] as number[],
-          lastStarted: [] as number[],
+          deployment: await prepare(rack),
+          firstCreatedSeconds: [] as number[],
+          lastStartedSeconds: [] as number[],
         },
         {
           name: 'baseline',
-          expected: await prepare(baselineRack),
-          firstCreated: [] as number[],
-          lastStarted: [] as number[],
+          deployment: await prepare(baselineRack),
+          firstCreatedSeconds: [] as number[],
+          lastStartedSeconds: [] as number[],
         },
       ]
       const dockerOnlySeconds: number[] = []
       for (let cut = 0; cut <= cuts; cut += 1) {
-        // Each build goes first in half of the cuts of each role.
+        // Alternate which build goes first, for leader cuts and follower cuts alike.
         const inTurn = cut % 4 < 2 ? builds : builds.toReversed()
-        for (const { name, expected, firstCreated, lastStarted } of inTurn) {
-          const { victim, role, requestedMs, lastMs } = await cutOnce(expected, cut)
-          const [first, last] = [requestedMs / 1000, lastMs / 1000]
+        for (const { name, deployment, firstCreatedSeconds, lastStartedSeconds } of inTurn) {
+          const { victim, role, firstCreatedMs, lastStartedMs } = await cutOnce(deployment, cut)
+          const [first, last] = [firstCreatedMs / 1000, lastStartedMs / 1000]
           progress(
             `cut ${cut} of ${cuts}, ${name}: ${victim} (${role}), the first container created after ` +
               `${first.toFixed(2)} s, the last started after ${last.toFixed(2)} s`,
           )
           // The first cut changes the even distribution into six, six and none.
           if (cut === 0) continue
-          firstCreated.push(first)
-          lastStarted.push(last)
+          firstCreatedSeconds.push(first)
+          lastStartedSeconds.push(last)
         }
-        dockerOnlySeconds.push((await startAlone(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000)
+        dockerOnlySeconds.push(
+          (await timeDockerOnlyStart(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000,
+        )
       }
-      const none = { median: Infinity, worst: Infinity }
-      const [clusterSeconds = NaN, baselineClusterSeconds = NaN] = builds.map(
-        ({ lastStarted }) => median(lastStarted) - median(dockerOnlySeconds),
+      const noGoal = { median: Infinity, worst: Infinity }
+      const [overheadSeconds = NaN, baselineOverheadSeconds = NaN] = builds.map(
+        ({ lastStartedSeconds }) => median(lastStartedSeconds) - median(dockerOnlySeconds),
       )
-      const [created = NaN, baselineCreated = NaN] = builds.map(({ firstCreated }) =>
-        median(firstCreated),
+      const [createdMedian = NaN, baselineCreatedMedian = NaN] = builds.map(
+        ({ firstCreatedSeconds }) => median(firstCreatedSeconds),
       )
       return [
-        ...medianAndWorst(
-          'six containers started by an engine alone',
-          's',
-          dockerOnlySeconds,
-          none,
-        ),
-        ...builds.flatMap(({ name, firstCreated, lastStarted }) => [
+        ...medianAndWorst('six containers started by Docker only', 's', dockerOnlySeconds, noGoal),
+        ...builds.flatMap(({ name, firstCreatedSeconds, lastStartedSeconds }) => [
           ...medianAndWorst(
             `power cut → first container created, ${name}`,
             's',
-            firstCreated,
-            none,
+            firstCreatedSeconds,
+            noGoal,
           ),
-          ...medianAndWorst(`power cut → last of six elsewhere, ${name}`, 's', lastStarted, none),
+          ...medianAndWorst(
+            `power cut → last of six elsewhere, ${name}`,
+            's',
+            lastStartedSeconds,
+            noGoal,
+          ),
         ]),
         againstBaseline(
           'first container created: ratio to the baseline',
-          created / baselineCreated,
+          createdMedian / baselineCreatedMedian,
         ),
         againstBaseline(
-          'last of six without the time of an engine alone: ratio to the baseline',
-          clusterSeconds / baselineClusterSeconds,
+          'failover time minus Docker-only start time: ratio to the baseline',
+          overheadSeconds / baselineOverheadSeconds,
         ),
       ]
     }),
@@ -203,30 +209,32 @@ async function measureSwarm(
   )
   for (const host of hosts) await rack.stopService(host, 'jangada')
   const outcomes = await swarmCuts(rack, cuts, progress)
-  const none = { median: Infinity, worst: Infinity }
+  const noGoal = { median: Infinity, worst: Infinity }
   return (['follower', 'leader'] as const).flatMap((role) => {
-    const samples = outcomes.filter((each) => each.role === role).map(({ lastMs }) => lastMs / 1000)
+    const samples = outcomes
+      .filter((each) => each.role === role)
+      .map(({ lastStartedMs }) => lastStartedMs / 1000)
     if (samples.length === 0) return []
     const ratio = (median(samples) / median(jangadaSeconds)).toFixed(1)
     progress(
       `Docker Swarm, a ${role} cut: ${median(samples).toFixed(2)} s, ${ratio} times as long as Jangada`,
     )
-    return medianAndWorst(`Docker Swarm, ${role} cut → last of six elsewhere`, 's', samples, none)
+    return medianAndWorst(`Docker Swarm, ${role} cut → last of six elsewhere`, 's', samples, noGoal)
   })
 }
 
 async function prepare(rack: Rack): Promise<ExpectedUnits> {
-  const expected: ExpectedUnits = { rack, units: new Map() }
+  const deployment: ExpectedUnits = { rack, units: new Map() }
   const [first = ''] = hostNames(rack)
   const hello = path.join(import.meta.dirname, '../../examples/hello@.service')
   const names = Array.from({ length: unitCount }, (_, at) => `hello@${at + 1}.service`)
-  await expectUnits(expected.units, hello, names)
+  await expectUnits(deployment.units, hello, names)
   const file = path.join(rack.spec.stateDir, 'probe@.service')
   await writeFile(file, writeTemplate)
   await jangada(rack, first, 'submit', hello, file)
   await jangada(rack, first, 'start', ...names)
-  await waitForUnits(expected, hostNames(rack))
-  return expected
+  await waitForUnits(deployment, hostNames(rack))
+  return deployment
 }
 
 interface CutOutcome {
@@ -234,15 +242,15 @@ interface CutOutcome {
   readonly role: 'leader' | 'follower'
   readonly lost: number
   /** From the power cut until an engine is asked for the first replacement. Excludes container start-up time. */
-  readonly requestedMs: number
+  readonly firstCreatedMs: number
   /** From the power cut until the last replacement is running. */
-  readonly lastMs: number
+  readonly lastStartedMs: number
   /** From the power cut until a write is committed; undefined when a follower was cut. */
   readonly writeMs: number | undefined
 }
 
-async function cutOnce(expected: ExpectedUnits, cut: number): Promise<CutOutcome> {
-  const { rack } = expected
+async function cutOnce(deployment: ExpectedUnits, cut: number): Promise<CutOutcome> {
+  const { rack } = deployment
   const names = hostNames(rack)
   const role = cut % 2 === 0 ? 'follower' : 'leader'
   const counts = await countContainers(rack, names)
@@ -251,39 +259,40 @@ async function cutOnce(expected: ExpectedUnits, cut: number): Promise<CutOutcome
   const victim = fullHosts[Math.floor(cut / 2) % fullHosts.length]
   if (victim === undefined) throw new Error(`no host has ${lostCount} containers`)
   const others = names.filter((name) => name !== victim)
-  const [observer = ''] = others
-  const leader = role === 'leader' ? victim : observer
-  await makeLeader(rack, leader, observer)
+  const [survivor = ''] = others
+  const leader = role === 'leader' ? victim : survivor
+  await makeLeader(rack, leader, survivor)
   // With a fixed pause, the cuts could always come at the same moment between two heartbeats.
   await sleep(rack.clock, settleMs + ((cut % 5) / 5) * deadlines(names.length).agentHeartbeatMs)
-  await makeLeader(rack, leader, observer)
+  // Leadership may have moved during the pause.
+  await makeLeader(rack, leader, survivor)
 
   const containers = (await containersOn(rack, [victim])).filter(isRunning)
   const lost = containers
     .map(({ unit }) => unit)
     .filter((unit) => {
-      const rules = expected.units.get(unit)
+      const rules = deployment.units.get(unit)
       return rules !== undefined && canMove(rules)
     })
-  const writes = role === 'leader' ? new Writes(rack, others[1] ?? '', cut) : undefined
+  const writeProber = role === 'leader' ? new WriteProber(rack, others[1] ?? '', cut) : undefined
   const { replacements, cutAtMs } = await cutPowerAndWait(rack, victim, others, lost, (atMs) => {
-    writes?.stopAtFirstAfter(atMs)
+    writeProber?.stopAtFirstCommitAfter(atMs)
   })
-  const requestedMs = (await firstCreatedMs(rack, others, lost)) - cutAtMs
-  const writtenAtMs = await writes?.firstCommitted()
-  await recover(expected, victim, others)
+  const firstCreatedMs = (await firstCreationTimeMs(rack, others, lost)) - cutAtMs
+  const writtenAtMs = await writeProber?.firstCommitted()
+  await recover(deployment, victim, others)
   return {
     victim,
     role,
     lost: lost.length,
-    requestedMs,
-    lastMs: replacements.at(-1)?.afterMs ?? NaN,
+    firstCreatedMs,
+    lastStartedMs: replacements.at(-1)?.afterMs ?? NaN,
     writeMs: writtenAtMs === undefined ? undefined : writtenAtMs - cutAtMs,
   }
 }
 
 /** When the first container of `units` was created, on the rack's monotonic clock. */
-async function firstCreatedMs(
+async function firstCreationTimeMs(
   rack: Rack,
   hosts: readonly string[],
   units: readonly string[],
@@ -299,16 +308,16 @@ async function firstCreatedMs(
 }
 
 async function recover(
-  expected: ExpectedUnits,
+  deployment: ExpectedUnits,
   victim: string,
   others: readonly string[],
 ): Promise<void> {
-  const { rack } = expected
+  const { rack } = deployment
   await rack.powerOn(victim)
   await waitForStatus(rack, others[0] ?? '', `${victim} returns`, (status) => {
     return readyMachines(status).includes(victim) && votersOf(status).includes(victim)
   })
-  await waitForUnits(expected, hostNames(rack))
+  await waitForUnits(deployment, hostNames(rack))
 }
 
 async function countContainers(rack: Rack, names: readonly string[]): Promise<Map<string, number>> {
@@ -321,7 +330,7 @@ async function countContainers(rack: Rack, names: readonly string[]): Promise<Ma
  * Sends a write to one node every few milliseconds, without waiting for the earlier ones. It stops when a
  * write that began after the cut is committed, so that the requests do not delay the starts of containers.
  */
-class Writes {
+class WriteProber {
   readonly #rack: Rack
   readonly #committed: { readonly beganMs: number; readonly endedMs: number }[] = []
   #cutAtMs = Infinity
@@ -331,7 +340,7 @@ class Writes {
     void this.#run(host, cut)
   }
 
-  stopAtFirstAfter(cutAtMs: number): void {
+  stopAtFirstCommitAfter(cutAtMs: number): void {
     this.#cutAtMs = cutAtMs
   }
 

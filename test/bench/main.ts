@@ -175,8 +175,8 @@ function failover(
   if (baseline !== undefined) {
     return benchFailoverAgainst({ cuts: count(values.cuts), baseline }, progress)
   }
-  const swarm = values['swarm-cuts'] === '0' ? 0 : count(values['swarm-cuts'])
-  return benchFailover({ cuts: count(values.cuts), swarm }, progress)
+  const swarmCutCount = values['swarm-cuts'] === '0' ? 0 : count(values['swarm-cuts'])
+  return benchFailover({ cuts: count(values.cuts), swarmCutCount }, progress)
 }
 
 const dashboard = ({ runs, only }: { readonly runs: string; readonly only?: string | undefined }) =>

@@ -1,6 +1,6 @@
 /**
  * Compares the boot servers of a three-node cluster with Debian's: dnsmasq, tftpd-hpa, atftpd
- * and nginx. Each server has the same clients, and the servers take turns.
+ * and nginx. Each server is measured in turn under the same client load.
  */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -28,12 +28,12 @@ const debianHost = 'n4'
 const httpPort = 7380
 const compressionMsMax = 600_000
 
-/** Several racks' worth of machines, switched on together. Each machine retries at the same intervals as iPXE. */
-const rackMachines = 200
-/** In the storm, a new machine starts as soon as fewer than `stormWindow` machines are waiting for an address. */
+/** This many machines are switched on together. Each machine retries at the same intervals as iPXE. */
+const simultaneousMachines = 200
+/** The storm is the DHCP load test: `stormMachines` new clients, of which at most `stormConcurrency` wait at a time. */
 const stormMachines = 600
-const stormWindow = 256
-/** More storms would exceed the 3,584 addresses that machines without admission may hold. */
+const stormConcurrency = 256
+/** More storms would exceed the server's limit of 3,584 addresses for machines that are not admitted yet. */
 const stormRunsMax = 4
 
 /** The largest file that firmware fetches by TFTP. */
@@ -52,23 +52,22 @@ export interface BootBenchOptions {
 }
 
 interface Lans {
-  readonly own: BootLan
+  readonly jangada: BootLan
   readonly debian: BootLan
 }
 
-/** The result of one server in one run. */
-interface Work {
-  /** The time per new machine, or per MB. */
-  readonly msEach: number
-  readonly processorMsEach: number
+/** The result of one server in one run. An item is a new machine or a MB. */
+interface RunTiming {
+  readonly wallMsPerItem: number
+  readonly cpuMsPerItem: number
 }
 
 interface Comparison {
   readonly name: string
-  readonly other: string
+  readonly competitor: string
   /** The largest ratio of the times that meets the goal. */
   readonly goal: number
-  readonly run: (server: 'jangada' | 'other', run: number) => Promise<Work>
+  readonly measure: (server: 'jangada' | 'competitor', runIndex: number) => Promise<RunTiming>
 }
 
 export async function benchBoot(
@@ -77,7 +76,7 @@ export async function benchBoot(
 ): Promise<readonly Figure[]> {
   return withRack({ hosts: 4, clusterHosts: members, bootLink }, async (rack) => {
     const lans = {
-      own: await connectClients(rack, 'own', members),
+      jangada: await connectClients(rack, 'own', members),
       debian: await connectClients(rack, 'debian', [debianHost]),
     }
     const settings = ['dhcp=full', `range=${range.first}-${range.last}`]
@@ -88,12 +87,15 @@ export async function benchBoot(
     await writeFile(loaderFile, loader)
     await startDebianServers(rack, debianHost, [loaderFile, files.path])
     await untilCompressed(rack)
-    progress(`${rackMachines} machines are switched on within a second`)
-    const together = await runMachines(rack, lans.own, [rackMachines, 0])
+    progress(`${simultaneousMachines} machines are switched on within a second`)
+    const together = await runMachines(rack, lans.jangada, {
+      count: simultaneousMachines,
+      firstIndex: 0,
+    })
     const { withoutAddress, seconds } = together.result
     const figures: Figure[] = [
       figure('machines without an address, of 200', '', [withoutAddress], 0),
-      figure('the last of 200 has its address', 's', [seconds], Infinity),
+      figure('time until all 200 machines have an address', 's', [seconds], Infinity),
     ]
     figures.push(...(await compare(dhcp(rack, lans), Math.min(runs, stormRunsMax), progress)))
     // From now on, the clients have addresses. A node serves boot files only to booting machines, which it recognizes
@@ -103,12 +105,12 @@ export async function benchBoot(
     for (const comparison of [
       tftp(rack, lans, loader.length, {
         name: 'TFTP without options',
-        other: 'tftpd-hpa',
+        competitor: 'tftpd-hpa',
         options: [],
       }),
       tftp(rack, lans, loader.length, {
         name: 'TFTP with windows',
-        other: 'atftpd',
+        competitor: 'atftpd',
         options: tftpOptions,
       }),
       http(rack, lans, { sha256: files.sha256, addresses }),
@@ -127,25 +129,28 @@ const figure = (
 ): Figure => ({ name, unit, value: median(samples), goal, samples })
 
 async function compare(
-  { name, other, goal, run }: Comparison,
+  { name, competitor, goal, measure }: Comparison,
   runs: number,
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   const ratios: number[] = []
   const processorRatios: number[] = []
   // The first run is not counted, because V8 has not compiled the code yet.
-  for (let at = 0; at <= runs; at += 1) {
-    const [own, others] = [await run('jangada', at), await run('other', at)]
-    const text = ({ msEach, processorMsEach }: Work): string =>
-      `${msEach.toFixed(2)} ms (${processorMsEach.toFixed(2)} ms of a processor)`
-    progress(`${name}, run ${at} of ${runs}: Jangada ${text(own)}, ${other} ${text(others)}`)
-    if (at === 0) continue
-    ratios.push(own.msEach / others.msEach)
-    processorRatios.push(own.processorMsEach / others.processorMsEach)
+  for (let runIndex = 0; runIndex <= runs; runIndex += 1) {
+    const jangadaTiming = await measure('jangada', runIndex)
+    const competitorTiming = await measure('competitor', runIndex)
+    const text = ({ wallMsPerItem, cpuMsPerItem }: RunTiming): string =>
+      `${wallMsPerItem.toFixed(2)} ms (${cpuMsPerItem.toFixed(2)} ms of CPU time)`
+    progress(
+      `${name}, run ${runIndex} of ${runs}: Jangada ${text(jangadaTiming)}, ${competitor} ${text(competitorTiming)}`,
+    )
+    if (runIndex === 0) continue
+    ratios.push(jangadaTiming.wallMsPerItem / competitorTiming.wallMsPerItem)
+    processorRatios.push(jangadaTiming.cpuMsPerItem / competitorTiming.cpuMsPerItem)
   }
   return [
-    figure(`${name}: time, ratio to ${other}`, 'x', ratios, goal),
-    figure(`${name}: processor time, ratio to ${other}`, 'x', processorRatios, Infinity),
+    figure(`${name}: time, ratio to ${competitor}`, 'x', ratios, goal),
+    figure(`${name}: processor time, ratio to ${competitor}`, 'x', processorRatios, Infinity),
   ]
 }
 
@@ -174,12 +179,21 @@ async function untilCompressed(rack: Rack): Promise<void> {
   }
 }
 
+interface ClientLoad {
+  readonly count: number
+  /** The number of the first machine, so that each run has new machines. */
+  readonly firstIndex: number
+  /** Without it, all machines are switched on within a second. */
+  readonly concurrency?: number
+}
+
 async function runMachines(
   rack: Rack,
   lan: BootLan,
-  args: readonly number[],
+  { count, firstIndex, concurrency }: ClientLoad,
 ): Promise<{ readonly result: ClientsResult; readonly processorSeconds: number }> {
   const script = path.join(import.meta.dirname, '../../node/boot/dhcp-clients.ts')
+  const args = [count, firstIndex, ...(concurrency === undefined ? [] : [concurrency])]
   const argv = [process.execPath, script, ...args.map(String)]
   const { output, processorSeconds } = await measureServers(rack, lan, argv)
   const result = JSON.parse(output) as ClientsResult
@@ -187,35 +201,43 @@ async function runMachines(
   return { result, processorSeconds }
 }
 
-const dhcp = (rack: Rack, { own, debian }: Lans): Comparison => ({
-  name: 'DHCP, a new machine',
-  other: 'dnsmasq --no-ping',
+const dhcp = (rack: Rack, { jangada, debian }: Lans): Comparison => ({
+  name: 'DHCP, per new machine',
+  competitor: 'dnsmasq --no-ping',
   goal: 1 / 3,
-  run: async (server, run) => {
-    if (server === 'other') await forgetLeases(rack, debianHost)
-    const first = rackMachines + run * stormMachines
-    const lan = server === 'jangada' ? own : debian
-    const measured = await runMachines(rack, lan, [stormMachines, first, stormWindow])
+  measure: async (server, runIndex) => {
+    if (server === 'competitor') await forgetLeases(rack, debianHost)
+    const firstIndex = simultaneousMachines + runIndex * stormMachines
+    const lan = server === 'jangada' ? jangada : debian
+    const measured = await runMachines(rack, lan, {
+      count: stormMachines,
+      firstIndex,
+      concurrency: stormConcurrency,
+    })
     const { clients, withoutAddress, seconds } = measured.result
     if (server === 'jangada' && withoutAddress > 0) {
       throw new Error(`DHCP: ${withoutAddress} machines got no address`)
     }
-    return workOf({ ...measured, seconds }, clients - withoutAddress)
+    return timingOf({ ...measured, seconds }, clients - withoutAddress)
   },
 })
 
 const tftp = (
   rack: Rack,
-  { own, debian }: Lans,
+  { jangada, debian }: Lans,
   loaderBytes: number,
-  { name, other, options }: Pick<Comparison, 'name' | 'other'> & { readonly options: string[] },
+  {
+    name,
+    competitor,
+    options,
+  }: Pick<Comparison, 'name' | 'competitor'> & { readonly options: string[] },
 ): Comparison => ({
-  name: `${name}, a MB`,
-  other,
+  name: `${name}, per MB`,
+  competitor,
   goal: 1,
-  run: async (server) => {
-    const lan = server === 'jangada' ? own : debian
-    const port = server === 'other' && other === 'atftpd' ? ports.atftpd : ports.tftpd
+  measure: async (server) => {
+    const lan = server === 'jangada' ? jangada : debian
+    const port = server === 'competitor' && competitor === 'atftpd' ? ports.atftpd : ports.tftpd
     const file = ['--get', '--remote-file', loaderName, '--local-file', '/dev/null']
     const get = [...(await debianCommand('usr/bin/atftp')), ...options, ...file]
     const counts = [tftpClients, tftpFilesEach].map(String)
@@ -223,7 +245,7 @@ const tftp = (
     const measured = await measureServers(rack, lan, argv)
     const files = tftpClients * tftpFilesEach
     if (measured.output !== 'ok\n'.repeat(files)) throw new Error(`TFTP: ${measured.output}`)
-    return workOf(measured, (loaderBytes * files) / 1e6)
+    return timingOf(measured, (loaderBytes * files) / 1e6)
   },
 })
 
@@ -238,30 +260,34 @@ wait`
 
 const http = (
   rack: Rack,
-  { own, debian }: Lans,
+  { jangada, debian }: Lans,
   { sha256, addresses }: { readonly sha256: string; readonly addresses: readonly string[] },
 ): Comparison => ({
-  name: `HTTP, ${httpClients} downloads, a MB`,
-  other: 'nginx',
+  name: `HTTP, ${httpClients} downloads, per MB`,
+  competitor: 'nginx',
   goal: 2,
-  run: async (server) => {
-    const lan = server === 'jangada' ? own : debian
+  measure: async (server) => {
+    const lan = server === 'jangada' ? jangada : debian
     const directory = server === 'jangada' ? `:${httpPort}/boot/${sha256}` : ''
     const url = `http://${lan.address}${directory}/${fileName}`
-    const each = addresses.flatMap((address) => [
+    const perClientArgs = addresses.flatMap((address) => [
       ...['--next', '--fail', '--silent', '--show-error', '--interface', address],
       ...['--output', '/dev/null', '--write-out', '%{size_download}\\n', url],
     ])
-    const argv = ['curl', '--parallel', '--parallel-immediate', ...each.slice(1)]
+    // `--next` separates the downloads, so the first one does not have it.
+    const argv = ['curl', '--parallel', '--parallel-immediate', ...perClientArgs.slice(1)]
     const measured = await measureServers(rack, lan, argv)
     if (measured.output !== `${fileBytes}\n`.repeat(httpClients)) {
       throw new Error(`HTTP: ${measured.output}`)
     }
-    return workOf(measured, (fileBytes * httpClients) / 1e6)
+    return timingOf(measured, (fileBytes * httpClients) / 1e6)
   },
 })
 
-const workOf = ({ seconds, processorSeconds }: Omit<Measured, 'output'>, count: number): Work => ({
-  msEach: (seconds * 1000) / count,
-  processorMsEach: (processorSeconds * 1000) / count,
+const timingOf = (
+  { seconds, processorSeconds }: Omit<Measured, 'output'>,
+  count: number,
+): RunTiming => ({
+  wallMsPerItem: (seconds * 1000) / count,
+  cpuMsPerItem: (processorSeconds * 1000) / count,
 })

@@ -18,7 +18,11 @@ const container = {
  * Starts `count` containers at the same time on `host`. Resolves with the time until the last one
  * has started.
  */
-export async function startAlone(rack: Rack, host: string, count: number): Promise<number> {
+export async function timeDockerOnlyStart(
+  rack: Rack,
+  host: string,
+  count: number,
+): Promise<number> {
   const socket = engineSocket(await rack.initPid(host))
   const post = (path: string, body?: unknown): Promise<string> =>
     requestSocket(socket, {
