@@ -11,7 +11,7 @@ import { transportTo } from './encryption.ts'
 import { overlayAddressOf, subnetsContaining } from './subnets.ts'
 
 export interface TablesInput {
-  readonly own: OverlaySubnetRecord
+  readonly ownSubnet: OverlaySubnetRecord
   /** The key of this machine's WireGuard device, whether the leader has accepted it yet or not. */
   readonly publicKey: string | undefined
   readonly subnets: readonly OverlaySubnetRecord[]
@@ -56,9 +56,9 @@ export function tablesFor(input: TablesInput): OverlayTables | undefined {
     return { subnet, overlayAddress: overlayAddressOf(subnet), address }
   }
   const { publicKey } = input
-  const own = toMachine(input.own)
+  const own = toMachine(input.ownSubnet)
   const peers = input.subnets
-    .filter(({ machine }) => machine !== input.own.machine)
+    .filter(({ machine }) => machine !== input.ownSubnet.machine)
     .flatMap((each) => {
       const peer = toMachine(each)
       return peer ? { ...peer, transport: transportTo(each.encryption, publicKey) } : []
@@ -73,7 +73,7 @@ const byText =
     textOf(a) < textOf(b) ? -1 : Number(textOf(a) > textOf(b))
 
 /** A port never routes to two services, even while its owner changes and the endpoint records arrive one by one. */
-function portRoutes({ own, endpoints, listeningPorts }: TablesInput): readonly PortRoute[] {
+function portRoutes({ ownSubnet, endpoints, listeningPorts }: TablesInput): readonly PortRoute[] {
   const uses = endpoints
     .flatMap((endpoint) => endpoint.ports.map((port) => ({ endpoint, port })))
     .filter(({ endpoint, port }) => endpoint.contestedPorts?.includes(portKey(port)) !== true)
@@ -85,7 +85,8 @@ function portRoutes({ own, endpoints, listeningPorts }: TablesInput): readonly P
       // The engine of this machine publishes a forwarded port itself.
       if (
         all.some(
-          ({ endpoint: { networks, machine } }) => networks.length === 0 && machine === own.machine,
+          ({ endpoint: { networks, machine } }) =>
+            networks.length === 0 && machine === ownSubnet.machine,
         )
       )
         return []

@@ -5,7 +5,7 @@ import type { EndpointRecord } from '../../../src/core/records/service-schemas.t
 
 const own = { v: 1, machine: 'a', subnet: '10.192.0.0/22' } as const
 const input: TablesInput = {
-  own,
+  ownSubnet: own,
   subnets: [own, { v: 1, machine: 'b', subnet: '10.192.4.0/22' }],
   addressOf: (machine) => (machine === 'a' ? '192.168.0.1' : '192.168.0.2'),
   endpoints: [],

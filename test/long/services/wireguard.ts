@@ -29,7 +29,7 @@ import { until } from '../../../src/tools/rack/until.ts'
 import { debianDisk, mediaDirectory, mediaDisk } from '../machines/debian-disk.ts'
 import { bootDebian, type DebianMachine } from '../machines/debian-machine.ts'
 import { makeLan, start } from '../machines/lan.ts'
-import type { DriverRecords, DriverResult } from '../machines/overlay-driver.ts'
+import type { ProgramRecords, ProgramResult } from '../machines/overlay-test-program.ts'
 
 /** An emulated processor is ten to twenty times slower than a real one. */
 const stepMsMax = 300_000
@@ -82,7 +82,7 @@ cat ${mediaDirectory}/jangada.service - >/etc/systemd/system/jangada.service <<E
 Type=oneshot
 Restart=no
 ExecStart=
-ExecStart=${mediaDirectory}/node ${mediaDirectory}/driver.mjs
+ExecStart=${mediaDirectory}/node ${mediaDirectory}/test-program.mjs
 END`
 
 const clock = systemClock()
@@ -90,10 +90,10 @@ const directory = mkdtempSync(path.join(tmpdir(), 'wireguard-'))
 t.setTimeout(60 * 60_000)
 t.teardown(() => rmSync(directory, { recursive: true }))
 
-const driver = path.join(directory, 'driver.mjs')
+const testProgram = path.join(directory, 'test-program.mjs')
 await build({
-  entryPoints: [path.join(import.meta.dirname, '../machines/overlay-driver.ts')],
-  outfile: driver,
+  entryPoints: [path.join(import.meta.dirname, '../machines/overlay-test-program.ts')],
+  outfile: testProgram,
   bundle: true,
   platform: 'node',
   format: 'esm',
@@ -102,7 +102,7 @@ await build({
 const disk = await debianDisk('10.77.0.1/24', (step) => t.comment(JSON.stringify(step)))
 const media = await mediaDisk(directory, {
   node: process.execPath,
-  'driver.mjs': driver,
+  'test-program.mjs': testProgram,
   'jangada.service': path.join(import.meta.dirname, '../../../systemd/jangada.service'),
   busybox: await findProgram('busybox'),
 })
@@ -139,13 +139,13 @@ const [n1, n2] = await Promise.all([boot(1), boot(2)])
 t.comment(await n1.runOrThrow('uname -r; wg --version; nft --version'))
 
 /** Each call is a new process, like a restart of the node. */
-async function runDriver(guest: Guest, records?: DriverRecords): Promise<DriverResult> {
+async function runTestProgram(guest: Guest, records?: ProgramRecords): Promise<ProgramResult> {
   const input = records
     ? `echo '${JSON.stringify(records)}' >/run/records.json`
     : 'rm -f /run/records.json'
   const run = 'systemctl start jangada || { journalctl -u jangada | tail -n 30; exit 1; }'
   const output = await guest.runOrThrow(`${input}; ${run}; cat /run/result.json`, stepMsMax)
-  return JSON.parse(output) as DriverResult
+  return JSON.parse(output) as ProgramResult
 }
 
 const subnetOf = ({ name, overlayAddress }: Place): OverlaySubnetRecord => ({
@@ -167,8 +167,8 @@ const endpoint: EndpointRecord = {
 }
 
 /** Passes the report of each machine to the other one. Resolves with the report of n2. */
-async function exchangeKeys(): Promise<DriverResult['setup']> {
-  const [first, second] = await Promise.all([runDriver(n1), runDriver(n2)])
+async function exchangeKeys(): Promise<ProgramResult['setup']> {
+  const [first, second] = await Promise.all([runTestProgram(n1), runTestProgram(n2)])
   // A hostile third machine reports a low-order point as its key, with which no handshake can succeed.
   const hostile = placeOf(3)
   const subnets = [
@@ -178,8 +178,9 @@ async function exchangeKeys(): Promise<DriverResult['setup']> {
   ]
   const addresses = Object.fromEntries([n1, n2, hostile].map((each) => [each.name, each.address]))
   const apply = async (guest: Guest): Promise<void> => {
-    const records = { own: subnetOf(guest), subnets, addresses, endpoints: [endpoint] }
-    if (!(await runDriver(guest, records)).isIntact) throw new Error(`${guest.name} is not intact`)
+    const records = { ownSubnet: subnetOf(guest), subnets, addresses, endpoints: [endpoint] }
+    if (!(await runTestProgram(guest, records)).isIntact)
+      throw new Error(`${guest.name} is not intact`)
   }
   await Promise.all([apply(n1), apply(n2)])
   return second.setup
@@ -241,7 +242,7 @@ async function forgePings(source: string, target: string): Promise<number> {
 
 const encrypted = { hasArrived: true, isReadable: false, vxlan: 0 }
 const plain = { hasArrived: true, isReadable: true, wireguard: 0 }
-let setupOfN2: DriverResult['setup'] | undefined
+let setupOfN2: ProgramResult['setup'] | undefined
 
 await t.test('traffic is unencrypted while one machine lacks wg', async (t) => {
   await n2.runOrThrow('mv /usr/bin/wg /root/')
@@ -274,7 +275,7 @@ await t.test('traffic is encrypted once both machines have WireGuard', async (t)
 await t.test(
   'the private key survives a node restart, and is never written to a file',
   async (t) => {
-    t.strictSame((await runDriver(n2)).setup, setupOfN2)
+    t.strictSame((await runTestProgram(n2)).setup, setupOfN2)
     const places = '/var/lib/jangada /var/log /run/log /run/jangada /run/result.json /tmp'
     const search = `wg show ${wireguardDevice} private-key | grep -rlFf - ${places}`
     t.same(await n2.run(search), { code: 1, output: '' })

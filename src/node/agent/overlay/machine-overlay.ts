@@ -166,7 +166,8 @@ export class MachineOverlay {
     const own = subnets.find(({ machine }) => machine === machineId)
     const publicKey = this.#encryption?.publicKey
     const tables =
-      own && tablesFor({ own, publicKey, subnets, addressOf, endpoints: all, listeningPorts })
+      own &&
+      tablesFor({ ownSubnet: own, publicKey, subnets, addressOf, endpoints: all, listeningPorts })
     if (tables !== undefined) {
       await overlay.apply(tables)
       await this.#serveNames(tables.own.overlayAddress)

@@ -1,6 +1,7 @@
 /**
- * Runs in a virtual machine in place of the node. It sets up the encryption, applies the tables for the records in
- * /run/records.json if that file exists, and writes the result to /run/result.json.
+ * Runs in a virtual machine in place of the node, and sets up WireGuard. If /run/records.json exists, it also
+ * configures the kernel's overlay network from the subnets and endpoints in that file. It writes the result to
+ * /run/result.json.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { assertPresent } from '../../../src/base/assert.ts'
@@ -8,19 +9,20 @@ import { tablesFor, type TablesInput } from '../../../src/core/network/tables.ts
 import { KernelOverlay } from '../../../src/platform/overlay/device.ts'
 import type { EncryptionSetup } from '../../../src/ports/network/overlay.ts'
 
-export interface DriverRecords extends Pick<TablesInput, 'own' | 'subnets' | 'endpoints'> {
+export interface ProgramRecords extends Pick<TablesInput, 'ownSubnet' | 'subnets' | 'endpoints'> {
   readonly addresses: Readonly<Record<string, string>>
 }
 
-export interface DriverResult {
+export interface ProgramResult {
   readonly setup: EncryptionSetup
+  /** True if everything that `apply` configured is still in the kernel. */
   readonly isIntact: boolean
 }
 
 const overlay = new KernelOverlay()
 const setup = await overlay.setUpEncryption(new Set())
 if (existsSync('/run/records.json')) {
-  const records = JSON.parse(readFileSync('/run/records.json', 'utf8')) as DriverRecords
+  const records = JSON.parse(readFileSync('/run/records.json', 'utf8')) as ProgramRecords
   const tables = tablesFor({
     ...records,
     publicKey: 'publicKey' in setup ? setup.publicKey : undefined,
@@ -29,5 +31,5 @@ if (existsSync('/run/records.json')) {
   })
   await overlay.apply(assertPresent(tables, 'the tables'))
 }
-const result: DriverResult = { setup, isIntact: await overlay.isIntact() }
+const result: ProgramResult = { setup, isIntact: await overlay.isIntact() }
 writeFileSync('/run/result.json', JSON.stringify(result))
