@@ -3,7 +3,7 @@
  * tell whether the new content had started.
  */
 import t from 'tap'
-import { ids, placement, state } from '../node/api/fixture.ts'
+import { ids, placement, putUnitState } from '../node/api/fixture.ts'
 import { makeTestCluster } from '../tools/cli/fixture.ts'
 
 const file = (command: string): string =>
@@ -14,7 +14,7 @@ t.test('start --replace waits for the new content', async (t) => {
   const reportRunning = async (): Promise<void> => {
     const { value } = await node.ask('GET', '/v1/units/web.service')
     const unitState = { active: 'active', sub: 'running', hash: value.hash } as const
-    node.store.put(state(node, 'web.service', ids.n1, unitState))
+    node.store.put(putUnitState(node, 'web.service', ids.n1, unitState))
   }
   files.set('web.service', file('one'))
   await jangada('start web.service --no-block')

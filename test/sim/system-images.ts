@@ -8,7 +8,7 @@ import type { ArchiveEntry, Unpack } from '../../src/ports/files/archive.ts'
 export const sha256Of = (bytes: Uint8Array): string =>
   createHash('sha256').update(bytes).digest('hex')
 
-export interface PlainImage {
+export interface FakeSystemImage {
   readonly manifest: ImageManifest
   readonly archive: Uint8Array
   /** The digest of the archive. */
@@ -16,10 +16,10 @@ export interface PlainImage {
 }
 
 /** An archive consists of the manifest on one line, followed by the files. */
-export function plainImage(
+export function fakeSystemImage(
   files: Readonly<Record<string, Uint8Array>>,
   name = 'jangada',
-): PlainImage {
+): FakeSystemImage {
   const manifest: ImageManifest = {
     format: 1,
     name,

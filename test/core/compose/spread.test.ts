@@ -40,8 +40,12 @@ t.test('only a spread service that restarts is replaced when it is unhealthy', a
 t.test(
   'by default, a project is spread only if the other projects on its shared network are',
   async (t) => {
-    const plan = (keys: string, isSpread?: boolean, spread?: boolean) => {
-      const otherNetworks = isSpread === undefined ? [] : [{ name: 'edge', isSpread }]
+    const plan = (
+      keys: string,
+      { isEdgeSpread, spread }: { isEdgeSpread?: boolean; spread?: boolean } = {},
+    ) => {
+      const otherNetworks =
+        isEdgeSpread === undefined ? [] : [{ name: 'edge', isSpread: isEdgeSpread }]
       const outcome = web(
         keys,
         { otherNetworks, spread },
@@ -51,10 +55,16 @@ t.test(
     }
     t.same(plan('scale: 2'), [true, ''], 'the first project decides by its file')
     t.same(plan(''), [false, ''])
-    t.same(plan('', true), [true, ''])
-    t.match(plan('scale: 2', false), [false, /shares edge with a project that runs on one machine/])
-    t.match(plan('scale: 2', false, true), [true, /a project on edge is not spread/])
-    t.match(plan('', true, false), [
+    t.same(plan('', { isEdgeSpread: true }), [true, ''])
+    t.match(plan('scale: 2', { isEdgeSpread: false }), [
+      false,
+      /shares edge with a project that runs on one machine/,
+    ])
+    t.match(plan('scale: 2', { isEdgeSpread: false, spread: true }), [
+      true,
+      /a project on edge is not spread/,
+    ])
+    t.match(plan('', { isEdgeSpread: true, spread: false }), [
       false,
       /a project on edge is spread, and cannot reach this one/,
     ])

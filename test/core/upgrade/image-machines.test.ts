@@ -6,7 +6,7 @@ import {
   mustMoveBeforeReboot,
   whyNotRebooted,
 } from '../../../src/core/upgrade/image-machines.ts'
-import { plainImage } from '../../sim/system-images.ts'
+import { fakeSystemImage } from '../../sim/system-images.ts'
 import { id, machine as machineWith, unit, placementReasons } from '../placement/fixture.ts'
 
 t.test('the upgrade does not reboot a machine whose volumes are in memory', async (t) => {
@@ -16,7 +16,10 @@ t.test('the upgrade does not reboot a machine whose volumes are in memory', asyn
 })
 
 t.test('a machine reboots only when it will get the image', async (t) => {
-  const { manifest } = plainImage({ vmlinuz: Uint8Array.of(1), 'root.squashfs': Uint8Array.of(2) })
+  const { manifest } = fakeSystemImage({
+    vmlinuz: Uint8Array.of(1),
+    'root.squashfs': Uint8Array.of(2),
+  })
   const digests = manifest.files.map(({ sha256 }) => sha256)
   const node = {
     id: 'n1',

@@ -7,9 +7,10 @@ import {
   toRelease,
 } from '../../../src/core/upgrade/image-versions.ts'
 import { startUpgrade } from '../../../src/core/upgrade/requests.ts'
-import { plainImage } from '../../sim/system-images.ts'
+import { fakeSystemImage } from '../../sim/system-images.ts'
 
-const imageWith = (byte: number) => plainImage({ 'root.squashfs': Uint8Array.of(byte) }).manifest
+const imageWith = (byte: number) =>
+  fakeSystemImage({ 'root.squashfs': Uint8Array.of(byte) }).manifest
 const [old, next] = [imageWith(1), imageWith(2)]
 const none = { current: undefined, next: undefined, previous: undefined }
 const upgrade = startUpgrade(

@@ -4,7 +4,7 @@ import { unitsInHeartbeats } from './helpers.ts'
 import type { ContainerSpec } from '../../../src/base/units/container-spec.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
-import { AgentFixture, cluster, ownId, sleeping } from './fixture.ts'
+import { AgentFixture, cluster, ownId, sleepUnitLines } from './fixture.ts'
 
 t.test('the agent adds no delay to the time that the engine needs to start a unit', async (t) => {
   const fixture = new AgentFixture()
@@ -116,7 +116,7 @@ t.test('each container gets the name of its unit, its generation and its machine
 
 t.test('an agent restart leaves healthy containers alone', async (t) => {
   const fixture = new AgentFixture()
-  for (const name of ['a.service', 'b.service', 'c.service']) fixture.place(name, sleeping)
+  for (const name of ['a.service', 'b.service', 'c.service']) fixture.place(name, sleepUnitLines)
   fixture.agent.start()
   await fixture.until('three run', () => fixture.engine.running.length === 3)
   const containerIds = fixture.engine.running.map(({ id }) => id)
@@ -134,7 +134,7 @@ t.test('an agent restart leaves healthy containers alone', async (t) => {
 
 t.test('an agent that is killed during a start leaves no second container', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('web.service', sleeping)
+  fixture.place('web.service', sleepUnitLines)
   for (let delayMs = 0; delayMs < 300; delayMs += 7) {
     await fixture.restartAgent()
     await fixture.time.runFor(delayMs)
@@ -146,12 +146,12 @@ t.test('an agent that is killed during a start leaves no second container', asyn
 
 t.test('nothing starts or stops before a linearizable read of the placements', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('old.service', [...sleeping, 'TimeoutStopSec=1'])
+  fixture.place('old.service', [...sleepUnitLines, 'TimeoutStopSec=1'])
   fixture.agent.start()
   await fixture.untilState('old.service', 'active/running')
   await fixture.agent.stop()
   fixture.unplace('old.service')
-  fixture.place('new.service', sleeping)
+  fixture.place('new.service', sleepUnitLines)
   fixture.store.leadership = { ...fixture.store.leadership, hasQuorum: false }
   await fixture.restartAgent()
   await fixture.time.runFor(30_000)
@@ -165,7 +165,7 @@ t.test('nothing starts or stops before a linearizable read of the placements', a
 
 t.test('a removed unit is stopped with its own grace period, and reported as gone', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('web.service', [...sleeping, 'TimeoutStopSec=2'])
+  fixture.place('web.service', [...sleepUnitLines, 'TimeoutStopSec=2'])
   fixture.agent.start()
   await fixture.untilState('web.service', 'active/running')
   fixture.unplace('web.service')
@@ -184,8 +184,8 @@ t.test(
   'while the engine is down, unit states are unknown; afterwards they are correct again',
   async (t) => {
     const fixture = new AgentFixture()
-    fixture.place('web.service', [...sleeping, 'Restart=always'])
-    fixture.place('api.service', sleeping)
+    fixture.place('web.service', [...sleepUnitLines, 'Restart=always'])
+    fixture.place('api.service', sleepUnitLines)
     fixture.agent.start()
     await fixture.untilState('web.service', 'active/running')
     await fixture.untilState('api.service', 'active/running')
@@ -240,7 +240,7 @@ for (const agent of ['the same agent', 'a new agent']) {
 
 t.test('a container that is killed runs again within RestartSec', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('web.service', [...sleeping, 'Restart=always'])
+  fixture.place('web.service', [...sleepUnitLines, 'Restart=always'])
   fixture.agent.start()
   await fixture.untilState('web.service', 'active/running')
   await fixture.time.runFor(60_000)
@@ -252,11 +252,11 @@ t.test('a container that is killed runs again within RestartSec', async (t) => {
 
 t.test('a changed unit replaces its old container', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('web.service', [...sleeping, 'TimeoutStopSec=1'])
+  fixture.place('web.service', [...sleepUnitLines, 'TimeoutStopSec=1'])
   fixture.agent.start()
   await fixture.untilState('web.service', 'active/running')
   const [old] = fixture.engine.running
-  fixture.place('web.service', sleeping, { hash: 'hash-2' })
+  fixture.place('web.service', sleepUnitLines, { hash: 'hash-2' })
   await fixture.until('the new one runs', () =>
     fixture.engine.running.some(({ labels }) => labels['jangada.hash'] === 'hash-2'),
   )
@@ -286,7 +286,7 @@ t.test('at most four containers start at the same time', async (t) => {
       return typeof value === 'function' ? value.bind(target) : value
     },
   })
-  for (let at = 0; at < 20; at += 1) fixture.place(`u${at}.service`, sleeping)
+  for (let at = 0; at < 20; at += 1) fixture.place(`u${at}.service`, sleepUnitLines)
   await fixture.restartAgent()
   await fixture.until('all run', () => fixture.engine.running.length === 20)
   t.equal(busyMax, 4)
@@ -294,17 +294,21 @@ t.test('at most four containers start at the same time', async (t) => {
 
 t.test('a unit waits for a required unit on the same machine', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('web.service', sleeping, { unit: ['Requires=db.service'] })
+  fixture.place('web.service', sleepUnitLines, { unit: ['Requires=db.service'] })
   fixture.agent.start()
   await fixture.untilState('web.service', 'activating/waiting')
   t.match(fixture.state('web.service')?.message, /db\.service/)
-  fixture.place('db.service', sleeping)
+  fixture.place('db.service', sleepUnitLines)
   await fixture.untilState('web.service', 'active/running')
 })
 
 t.test('a container starts only after the sleep in its ExecStartPre=', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('web.service', [...sleeping, 'ExecStartPre=/bin/sleep 3', 'TimeoutStartSec=2'])
+  fixture.place('web.service', [
+    ...sleepUnitLines,
+    'ExecStartPre=/bin/sleep 3',
+    'TimeoutStartSec=2',
+  ])
   const beganMs = fixture.time.nowMs
   fixture.agent.start()
   await fixture.until('it sleeps', () => fixture.state('web.service')?.message === 'sleeps for 3 s')
@@ -328,7 +332,7 @@ t.test('stale placements stop no unit', async (t) => {
   let endWatch = new AbortController()
   store.watch = (request, signal) => watch(request, AbortSignal.any([signal, endWatch.signal]))
   fixture.agent.start()
-  fixture.place('web.service', [...sleeping, 'TimeoutStopSec=1'])
+  fixture.place('web.service', [...sleepUnitLines, 'TimeoutStopSec=1'])
   await fixture.untilState('web.service', 'active/running')
   // Before the unit was placed, the list was empty.
   staleList.revision = Number(fixture.state('web.service')?.generation) - 1

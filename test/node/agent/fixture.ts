@@ -82,8 +82,8 @@ export class AgentFixture {
     Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no voter answers'))
   readonly heartbeats: SentHeartbeat[] = []
   voters: readonly MachineId[] = [ownId, machineId('2'.repeat(32)), machineId('3'.repeat(32))]
-  respond: (to: MachineId, heartbeat: Heartbeat) => Promise<AgentHeartbeatResponse> = () =>
-    Promise.resolve({ term: 1, verdict: 'ok' })
+  respondToHeartbeat: (to: MachineId, heartbeat: Heartbeat) => Promise<AgentHeartbeatResponse> =
+    () => Promise.resolve({ term: 1, verdict: 'ok' })
   bootId = 'boot-1'
   agent: Agent
   /** The engine as the agent sees it. A test may replace it to count calls. */
@@ -131,7 +131,7 @@ export class AgentFixture {
         targets: () => this.voters.map((machine): HeartbeatTarget => ({ machine })),
         send: ({ machine }, heartbeat) => {
           this.heartbeats.push({ to: machine, atMs: this.time.nowMs, heartbeat })
-          return this.respond(machine, heartbeat)
+          return this.respondToHeartbeat(machine, heartbeat)
         },
       },
       openSecret: (request) => this.openSecret(request),
@@ -249,4 +249,4 @@ export interface PlaceOptions {
   readonly acceptedLevel?: number
 }
 
-export const sleeping = ['ExecStart=/usr/bin/docker run busybox:jangada sleep 100000']
+export const sleepUnitLines = ['ExecStart=/usr/bin/docker run busybox:jangada sleep 100000']

@@ -265,8 +265,8 @@ export const placement = (
     unit,
   )
 
-/** The unit state for the current placement. */
-export function state(
+/** The operation that writes a unit state for the current placement. */
+export function putUnitState(
   node: Pick<Node, 'store'>,
   unit: string,
   on: MachineId,

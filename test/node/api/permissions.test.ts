@@ -12,7 +12,7 @@ import {
   makeNode,
   type Node,
   placement,
-  state,
+  putUnitState,
   unitFile,
 } from './fixture.ts'
 
@@ -276,7 +276,7 @@ async function withForeignRecords(): Promise<Node> {
   node.store.put(placement(foreignUnit, ids.n1))
   const message = `${foreignUnit} failed`
   node.store.put(
-    state(node, foreignUnit, ids.n1, { message }),
+    putUnitState(node, foreignUnit, ids.n1, { message }),
     volumes.put(
       { v: 1, name: foreign, machine: ids.n1, driver: 'local', unit: foreignUnit, sinceMs: 1 },
       foreign,
@@ -357,7 +357,7 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
   const unit = 'web.service'
   const message = `exec ${secret} failed`
   node.store.put(
-    state(node, unit, ids.n1, { message }),
+    putUnitState(node, unit, ids.n1, { message }),
     events.put(
       {
         v: 1,

@@ -12,7 +12,7 @@ import { newSha256 } from '../../../src/platform/crypto/digest.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { seededEntropy } from '../../sim/ports/entropy.ts'
-import { nodeBinary, plainImage, unpackPlain } from '../../sim/system-images.ts'
+import { nodeBinary, fakeSystemImage, unpackPlain } from '../../sim/system-images.ts'
 import { localStore } from '../boot/local-store.ts'
 import { quietLog } from '../boot/simulated-link.ts'
 
@@ -21,7 +21,7 @@ const files = {
   'initrd.img': new Uint8Array(200),
   'root.squashfs': new Uint8Array(300),
 }
-const image = plainImage(files)
+const image = fakeSystemImage(files)
 
 async function* archive(): AsyncGenerator<Uint8Array> {
   yield image.archive
@@ -80,7 +80,7 @@ t.test('the files of a deleted image are removed when no boot can still need the
 t.test('a node that is not a boot node can be told to store all images', async (t) => {
   const { access, assets, copies, disk, time } = await startNode()
   await time.runUntilSettled(copies.import(archive(), image.sha256), 1000)
-  const newer = plainImage({ ...files, vmlinuz: new Uint8Array(101) })
+  const newer = fakeSystemImage({ ...files, vmlinuz: new Uint8Array(101) })
   const text = JSON.stringify(newer.manifest)
   const record = { v: 1, sha256: newer.sha256, manifest: text, importedMs: 1 } as const
   const put = systemImages.put(record, 'jangada')
@@ -109,7 +109,7 @@ t.test('an image that was imported without a quorum is announced later', async (
 t.test('an old import does not replace a newer image when its node comes back', async (t) => {
   const { access, assets, copies, store, time } = await startNode()
   await assets.importImage(archive(), image.sha256)
-  const newer = plainImage({ ...files, vmlinuz: new Uint8Array(101) })
+  const newer = fakeSystemImage({ ...files, vmlinuz: new Uint8Array(101) })
   const manifest = JSON.stringify(newer.manifest)
   const record = { v: 1, sha256: newer.sha256, manifest, importedMs: 2000 } as const
   await access.transact({

@@ -10,14 +10,14 @@ import { timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
-import { type PlainImage, plainImage, sha256Of } from '../../sim/system-images.ts'
+import { type FakeSystemImage, fakeSystemImage, sha256Of } from '../../sim/system-images.ts'
 
 const shape = { machines: 5, voters: 3, workers: 1 } as const
 const filled = (byte: number, length: number): Uint8Array => new Uint8Array(length).fill(byte)
 const binaries = [filled(1, 100_000), filled(2, 100_000)] as const
 
-const imageWith = (byte: number, rootBytes = 200_000): PlainImage =>
-  plainImage({
+const imageWith = (byte: number, rootBytes = 200_000): FakeSystemImage =>
+  fakeSystemImage({
     vmlinuz: filled(byte, 1000),
     'initrd.img': filled(3, 1000),
     'root.squashfs': filled(byte, rootBytes),
@@ -40,7 +40,7 @@ async function startWithBootNodes(seed: number): Promise<{
 async function importOn(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,
-  { archive, sha256 }: PlainImage,
+  { archive, sha256 }: FakeSystemImage,
 ): Promise<number> {
   async function* body(): AsyncGenerator<Uint8Array> {
     yield archive
@@ -54,7 +54,8 @@ const hasFiles = (machine: SimulatedMachine, digests: readonly string[]): boolea
   const files = machine.disk.names('assets/sha256')
   return digests.every((sha256) => files.includes(sha256))
 }
-const digestsOf = ({ manifest }: PlainImage): string[] => manifest.files.map(({ sha256 }) => sha256)
+const digestsOf = ({ manifest }: FakeSystemImage): string[] =>
+  manifest.files.map(({ sha256 }) => sha256)
 
 async function listOn(
   cluster: SimulatedCluster,
@@ -126,7 +127,7 @@ t.test('a deleted or replaced image stays until no machine can still download it
   const { cluster, nodes } = await startWithBootNodes(13)
   const [first, second, third] = nodes
   const [old, next] = [imageWith(5), imageWith(6)]
-  const areOnAllNodes = (image: PlainImage) => (): boolean =>
+  const areOnAllNodes = (image: FakeSystemImage) => (): boolean =>
     nodes.every((node) => hasFiles(node, digestsOf(image)))
   t.equal(await importOn(cluster, first, old), 201)
   t.ok(await cluster.runUntil(areOnAllNodes(old), 20_000))
@@ -165,7 +166,7 @@ t.test('a netbooted worker can download only the image of its profile for its di
     'initrd.img': filled(8, 10),
     'root.squashfs': filled(8, 10),
   }
-  const other = plainImage(otherFiles, 'other')
+  const other = fakeSystemImage(otherFiles, 'other')
   for (const image of [own, other]) t.equal(await importOn(cluster, nodes[0], image), 201)
   await cluster.runFor(2000)
   const worker = cluster.machines.at(-1)!

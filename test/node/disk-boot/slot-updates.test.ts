@@ -9,14 +9,15 @@ import { systemClock } from '../../../src/platform/clock.ts'
 import { newSha256 } from '../../../src/platform/crypto/digest.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { logTo } from '../../sim/ports/logs-and-metrics.ts'
-import { nodeBinary, plainImage } from '../../sim/system-images.ts'
+import { nodeBinary, fakeSystemImage } from '../../sim/system-images.ts'
 
 function imageWith(text: string): SlotImage {
   const bytes = utf8(text)
   const { size, open } = nodeBinary(bytes)
   const range = { start: 0, end: size }
   return {
-    manifest: plainImage({ vmlinuz: bytes, 'initrd.img': bytes, 'root.squashfs': bytes }).manifest,
+    manifest: fakeSystemImage({ vmlinuz: bytes, 'initrd.img': bytes, 'root.squashfs': bytes })
+      .manifest,
     open: async () => ({ size, ...range, chunks: open(range), close: async () => undefined }),
   }
 }

@@ -10,7 +10,7 @@ import { listAll } from '../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { decideRemove, decideRerun, decideStop, findJob } from '../../../src/node/jobs/decisions.ts'
 import { storeTable } from '../../../src/node/jobs/tables.ts'
-import { state as unitState } from '../api/fixture.ts'
+import { putUnitState as unitState } from '../api/fixture.ts'
 import { verifyAndCountResults, Farm } from './farm.ts'
 
 async function keysOf({ store }: Farm, key: string): Promise<string[]> {

@@ -1,4 +1,4 @@
-/** A leader removes old records from the store. A wrong wall clock causes no removal. */
+/** A leader removes old records from the store. A wrong wall clock must not make it remove records early. */
 import type { Test } from 'tap'
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
@@ -16,7 +16,7 @@ import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { Housekeeping } from '../../../src/node/leader/housekeeping.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
-import { ids, machine, makeNode, type Node, silentLog, state } from '../api/fixture.ts'
+import { ids, machine, makeNode, type Node, silentLog, putUnitState } from '../api/fixture.ts'
 
 const hourMs = 3_600_000
 const wallMs = 10_000 * hourMs
@@ -44,7 +44,9 @@ async function startHousekeeping(t: Test): Promise<TestLeader> {
     },
     atEndOfLoopTurn: setImmediate,
   }
-  const store = Object.assign(node.store, { member: { store: node.store.store } })
+  // Housekeeping also reads the member's own copy of the keys.
+  const member = { store: node.store.store }
+  const store = Object.assign(node.store, { member })
   const context = { ...node.context, store, clock, log: silentLog } as unknown as ControllerContext
   new Housekeeping(context, { signal: stop.signal, term: term(1), electedMs: 0 }).start()
   const runRoundAt = async (nowMs: number): Promise<void> => {
@@ -99,19 +101,19 @@ t.test('an old crash record is deleted, however many recent records sort before 
         unit,
       ),
     )
-  const current = Array.from({ length: 250 }, (_, at) => `a${at}.service`)
-  for (const unit of current) putCrash(unit, wallMs)
+  const recentUnits = Array.from({ length: 250 }, (_, at) => `a${at}.service`)
+  for (const unit of recentUnits) putCrash(unit, wallMs)
   const hasCrash = (unit: string): boolean => store.store.get(crashes.key(unit)) !== undefined
   for (const old of ['z.service', 'a.service']) {
     putCrash(old, wallMs - 2 * hourMs)
     for (let rounds = 0; rounds < 10 && hasCrash(old); rounds += 1) await runRoundAt(0)
     t.notOk(hasCrash(old), old)
   }
-  t.ok(current.every(hasCrash))
+  t.ok(recentUnits.every(hasCrash))
 })
 
-/** A machine that has left, and still has the state of a unit. `hasKeyAt` runs a round first. */
-async function withLeftMachine(t: Test, changes: { readonly silent?: true }) {
+/** A machine has left the cluster, but a unit-state record still names it. */
+async function setUpDepartedMachine(t: Test, changes: { readonly silent?: true }) {
   const { store, runRoundAt } = await startHousekeeping(t)
   const { value: first } = (await listRecords(store, admissions, 'local'))[0]!
   const admission = { ...first, machineId: ids.n2 }
@@ -124,26 +126,30 @@ async function withLeftMachine(t: Test, changes: { readonly silent?: true }) {
     }),
     admissions.put(admission, ids.n2),
     votingPreferences.put({ v: 1, machineId: ids.n2, preference: 'worker', setMs: 1 }, ids.n2),
-    state({ store }, 'db.service', ids.n2),
+    putUnitState({ store }, 'db.service', ids.n2),
   )
-  const hasKeyAt = async (nowMs: number): Promise<boolean> => {
+  const isAdmittedAfterRoundAt = async (nowMs: number): Promise<boolean> => {
     await runRoundAt(nowMs)
     return store.store.get(admissions.key(ids.n2)) !== undefined
   }
-  return { store, hasKeyAt }
+  return { store, isAdmittedAfterRoundAt }
 }
 
 for (const changes of [{}, { silent: true }] as const) {
-  const kind = 'silent' in changes ? 'a silent' : 'a'
-  t.test(`${kind} machine that has left gets an hour to stop its units`, async (t) => {
-    const { store, hasKeyAt } = await withLeftMachine(t, changes)
+  const titlePrefix = 'silent' in changes ? 'a silent' : 'a'
+  t.test(`${titlePrefix} machine that has left gets an hour to stop its units`, async (t) => {
+    const { store, isAdmittedAfterRoundAt } = await setUpDepartedMachine(t, changes)
     t.same(
-      [await hasKeyAt(0), await hasKeyAt(hourMs - 1), await hasKeyAt(hourMs)],
+      [
+        await isAdmittedAfterRoundAt(0),
+        await isAdmittedAfterRoundAt(hourMs - 1),
+        await isAdmittedAfterRoundAt(hourMs),
+      ],
       [true, true, false],
     )
     const all = (await listRecords(store, events, 'local')).map(({ value }) => value)
     t.match(
-      all.filter(({ kind: each }) => each === 'machine.left'),
+      all.filter(({ kind }) => kind === 'machine.left'),
       [{ severity: 'warning', message: /^n2 .* may still be running/ }],
     )
   })

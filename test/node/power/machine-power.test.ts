@@ -10,28 +10,32 @@ t.test('a failed shutdown is reported, and does not affect the next power-off', 
   store.put(machine(machineId, 'spare'))
   const record = (await readRecord(store, machines, machineId))!.value
   const { bootId } = record
-  const order = (sinceMs: number): void => {
+  const recordPowerOff = ({ sinceMs }: { sinceMs: number }): void => {
     const power = { state: 'off', cause: 'idle', sinceMs, bootId } as const
     store.put(machines.put({ ...record, power }, machineId))
   }
-  let failure = Promise.withResolvers<void>()
+  let warningLogged = Promise.withResolvers<void>()
   const options = {
     ...{ machineId, clock, signal: new AbortController().signal },
-    log: { ...silentLog, warn: () => failure.resolve() },
+    log: { ...silentLog, warn: () => warningLogged.resolve() },
     host: { facts: async () => ({ bootId }) },
     power: { powerOff: () => Promise.reject(new Error('systemctl ended with 1')) },
     core: () => ({ store }),
     agent: () => ({ stopUnits() {}, startUnits() {}, busyUnits: () => [] }),
   } as unknown as MachinePowerOptions
   const { calls } = new MachinePower(options).methods()
-  const request = calls.get('power.shut-down') as () => Promise<unknown>
+  const requestShutdown = calls.get('power.shut-down') as () => Promise<unknown>
 
-  order(1)
-  await request()
-  await failure.promise
-  failure = Promise.withResolvers()
-  order(2)
-  t.same(await request(), { problem: '' })
-  await failure.promise
-  t.match(await request(), { problem: /systemctl ended with 1/ })
+  recordPowerOff({ sinceMs: 1 })
+  await requestShutdown()
+  await warningLogged.promise
+  warningLogged = Promise.withResolvers()
+  recordPowerOff({ sinceMs: 2 })
+  t.same(
+    await requestShutdown(),
+    { problem: '' },
+    'the earlier failure is not reported for the new power-off',
+  )
+  await warningLogged.promise
+  t.match(await requestShutdown(), { problem: /systemctl ended with 1/ })
 })

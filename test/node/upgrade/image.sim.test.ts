@@ -24,7 +24,7 @@ import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { jobFile, startCount, startJob, waitForJob } from '../../sim/helpers/job-helpers.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
 import { SimulatedSystem } from '../../sim/ports/running-system.ts'
-import { type PlainImage, plainImage } from '../../sim/system-images.ts'
+import { type FakeSystemImage, fakeSystemImage } from '../../sim/system-images.ts'
 import {
   machinesRunning,
   request,
@@ -33,35 +33,42 @@ import {
   waitUntilEachHasOneCopy,
 } from '../../sim/helpers/unit-helpers.ts'
 
-const memberSizes = { segmentBytes: 65_536 }
-const limitMs = 120_000
+const walSizeLimits = { segmentBytes: 65_536 }
+const upgradeTimeoutMs = 120_000
 const filled = (byte: number): Uint8Array => new Uint8Array(100).fill(byte)
-const imageWith = (byte: number): PlainImage =>
-  plainImage({ vmlinuz: filled(7), 'initrd.img': filled(8), 'root.squashfs': filled(byte) })
+const imageWith = (byte: number): FakeSystemImage =>
+  fakeSystemImage({ vmlinuz: filled(7), 'initrd.img': filled(8), 'root.squashfs': filled(byte) })
 const [old, next] = [imageWith(1), imageWith(2)]
 const [oldRoot, nextRoot] = [rootImageOf(old.manifest)!, rootImageOf(next.manifest)!]
 
 const systemOf = ({ system }: SimulatedMachine): SimulatedSystem => system!
-const runs = (root: string) => (machine: SimulatedMachine) => systemOf(machine).rootImage === root
+const runsRootImage = (digest: string) => (machine: SimulatedMachine) =>
+  systemOf(machine).rootImage === digest
 
-/**
- * The first machine is a boot node, and the last one is a worker. `netbooted` lists the indexes of the netbooted
- * machines.
- */
-async function startCluster(
-  seed: number,
-  size: number,
-  netbooted: readonly number[],
-  prepare: (cluster: SimulatedCluster) => void = () => undefined,
-): Promise<SimulatedCluster> {
-  const shape = { machines: size, voters: 3, workers: 1, memberSizes } as const
+interface ClusterOptions {
+  readonly seed: number
+  readonly size: number
+  /** The indexes of the netbooted machines. */
+  readonly netbooted: readonly number[]
+  /** Runs before the machines start. */
+  readonly prepare?: (cluster: SimulatedCluster) => void
+}
+
+/** The first machine is a boot node, and the last one is a worker. */
+async function startCluster({
+  seed,
+  size,
+  netbooted,
+  prepare,
+}: ClusterOptions): Promise<SimulatedCluster> {
+  const shape = { machines: size, voters: 3, workers: 1, memberSizes: walSizeLimits } as const
   const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
   for (const [index, machine] of cluster.machines.entries()) {
     if (netbooted.includes(index))
       machine.system = new SimulatedSystem(machine, cluster.time, oldRoot)
   }
   cluster.machines[0]!.bootBinary = filled(9)
-  prepare(cluster)
+  prepare?.(cluster)
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   await upload(cluster, '/v1/images?', old)
   return cluster
@@ -70,7 +77,7 @@ async function startCluster(
 async function upload(
   cluster: SimulatedCluster,
   path: string,
-  { archive, sha256 }: PlainImage,
+  { archive, sha256 }: FakeSystemImage,
 ): Promise<void> {
   async function* body(): AsyncGenerator<Uint8Array> {
     yield archive
@@ -84,7 +91,7 @@ async function upload(
 const startUpgrade = (cluster: SimulatedCluster): Promise<void> =>
   upload(cluster, '/v1/upgrade/image?name=jangada&interval=0&', next)
 
-const read = (cluster: SimulatedCluster): Promise<UpgradeResponse> =>
+const getUpgradeStatus = (cluster: SimulatedCluster): Promise<UpgradeResponse> =>
   request(cluster, 'GET', '/v1/upgrade')
 
 /** Runs until the upgrade is in this state. Calls `check` after each event of the simulation. */
@@ -93,16 +100,16 @@ async function waitFor(
   state: string,
   check = (): void => undefined,
 ): Promise<UpgradeResponse> {
-  const endMs = cluster.time.nowMs + limitMs
+  const endMs = cluster.time.nowMs + upgradeTimeoutMs
   while (cluster.time.nowMs < endMs) {
-    const response = await read(cluster).catch(() => undefined)
+    const response = await getUpgradeStatus(cluster).catch(() => undefined)
     if (response?.upgrade?.state === state) return response
     await cluster.runUntil(() => {
       check()
       return false
     }, 500)
   }
-  throw new Error(`the upgrade is not ${state}: ${JSON.stringify(await read(cluster))}`)
+  throw new Error(`the upgrade is not ${state}: ${JSON.stringify(await getUpgradeStatus(cluster))}`)
 }
 
 const recordOf = (cluster: SimulatedCluster, { id }: SimulatedMachine): MachineRecord =>
@@ -122,7 +129,7 @@ function imageToBoot(cluster: SimulatedCluster, machine: SimulatedMachine): Prom
 }
 
 t.test('every machine, even the leader, drains and reboots once, and can roll back', async (t) => {
-  const cluster = await startCluster(31, 4, [0, 1, 2, 3])
+  const cluster = await startCluster({ seed: 31, size: 4, netbooted: [0, 1, 2, 3] })
   const [, second, , worker] = cluster.machines as [
     SimulatedMachine,
     SimulatedMachine,
@@ -134,7 +141,10 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   await startUnit(cluster, 'data.service', unitFile('', { flags: '-v data:/data' }))
   await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
   await waitUntilEachHasOneCopy(cluster, 'web.service', 'pinned.service', 'data.service')
-  await cluster.runUntil(() => machinesRunning(cluster, 'everywhere.service').length === 4, limitMs)
+  await cluster.runUntil(
+    () => machinesRunning(cluster, 'everywhere.service').length === 4,
+    upgradeTimeoutMs,
+  )
   const dataMachines = machinesRunning(cluster, 'data.service')
   await request(cluster, 'POST', `/v1/machines/${second.id}/drain`, {})
   const plan = await request<ImagePlanResponse>(
@@ -156,7 +166,7 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   }
   await startUpgrade(cluster)
   await waitFor(cluster, 'done', check)
-  t.ok(cluster.machines.every(runs(nextRoot)))
+  t.ok(cluster.machines.every(runsRootImage(nextRoot)))
   t.same(
     cluster.machines.map((each) => systemOf(each).reboots),
     [1, 1, 1, 1],
@@ -176,11 +186,11 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   await request(cluster, 'POST', '/v1/upgrade/back')
   t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-2'])
   await waitFor(cluster, 'done', check)
-  t.ok(cluster.machines.every(runs(oldRoot)))
+  t.ok(cluster.machines.every(runsRootImage(oldRoot)))
 })
 
-t.test('a machine reboots only after the instance of a job has finished there', async (t) => {
-  const cluster = await startCluster(31, 4, [3])
+t.test('a machine waits for its running job instance before it reboots', async (t) => {
+  const cluster = await startCluster({ seed: 31, size: 4, netbooted: [3] })
   const worker = cluster.machines[3]!
   await startJob(cluster, 'long', { file: jobFile('sleep 10', '', `MachineID=${worker.id}`) })
   await waitUntilEachHasOneCopy(cluster, 'long@1.service')
@@ -193,11 +203,12 @@ t.test('a machine reboots only after the instance of a job has finished there', 
 })
 
 t.test('a machine that comes back with the old image stops the upgrade', async (t) => {
-  const cluster = await startCluster(32, 4, [1, 2, 3])
+  const cluster = await startCluster({ seed: 32, size: 4, netbooted: [1, 2, 3] })
   const netbooted = cluster.machines.slice(1)
   for (const machine of netbooted) systemOf(machine).chooseImage = () => oldRoot
   await startUpgrade(cluster)
   const { upgrade, machines: rows } = await waitFor(cluster, 'failed')
+  // `isCurrent` marks the machine whose turn it is.
   const failed = netbooted.find(({ id }) => rows.some((row) => row.id === id && row.isCurrent))!
   t.equal(upgrade?.reason, `${failed.name} has come back without the new image`)
   t.equal((await eventMessages(cluster, 'upgrade.failed')).length, 1)
@@ -212,7 +223,7 @@ t.test('a machine that comes back with the old image stops the upgrade', async (
     'an unplanned reboot does not spread the new image',
   )
 
-  systemOf(failed).storeError = new JangadaError('JGD_DISK_FULL', 'no space')
+  systemOf(failed).bootSlotWriteError = new JangadaError('JGD_DISK_FULL', 'no space')
   await request(cluster, 'POST', '/v1/upgrade/resume')
   t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /cannot store .*no space/)
   t.equal(reboots(), 1, 'a machine that cannot store its boot slot does not reboot')
@@ -227,17 +238,17 @@ t.test('a machine that comes back with the old image stops the upgrade', async (
 t.test(
   'a new leader resumes a reboot, and no other machine reboots while one stays off',
   async (t) => {
-    const cluster = await startCluster(33, 5, [3, 4])
+    const cluster = await startCluster({ seed: 33, size: 5, netbooted: [3, 4] })
     const [standby, worker] = cluster.machines.slice(3) as [SimulatedMachine, SimulatedMachine]
     systemOf(standby).staysOff = true
     await startUpgrade(cluster)
-    t.ok(await cluster.runUntil(() => systemOf(standby).reboots > 0, limitMs))
+    t.ok(await cluster.runUntil(() => systemOf(standby).reboots > 0, upgradeTimeoutMs))
     const leader = cluster.leader!.machine
     leader.crash()
     await cluster.runFor(3000)
     leader.start()
     await cluster.runFor(8000)
-    t.match((await read(cluster)).upgrade, {
+    t.match((await getUpgradeStatus(cluster)).upgrade, {
       state: 'running',
       reason: /is not back from its reboot/,
     })
@@ -254,12 +265,17 @@ t.test(
 t.test(
   'even the only voter reboots, but a machine that would need admission again is skipped',
   async (t) => {
-    const cluster = await startCluster(34, 4, [0, 1, 2, 3], ({ machines: all }) => {
-      systemOf(all[3]!).hasDisk = false
+    const cluster = await startCluster({
+      seed: 34,
+      size: 4,
+      netbooted: [0, 1, 2, 3],
+      prepare: ({ machines: all }) => {
+        systemOf(all[3]!).hasDisk = false
+      },
     })
     const worker = cluster.machines[3]!
     await write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, voters: 1 }, 'cluster'))
-    t.ok(await cluster.runUntil(() => hasAllVoters(cluster, 1), limitMs))
+    t.ok(await cluster.runUntil(() => hasAllVoters(cluster, 1), upgradeTimeoutMs))
     await startUpgrade(cluster)
     const { machines: rows } = await waitFor(cluster, 'done')
     t.equal(rows.at(-1)?.skipReason, 'an operator must admit it after each reboot')
@@ -273,35 +289,32 @@ t.test(
   },
 )
 
-t.test(
-  'a worker cannot make a machine reboot, and neither can a request for an earlier boot',
-  async (t) => {
-    const cluster = await startCluster(35, 4, [1])
-    const [voter, target, , worker] = cluster.machines as SimulatedMachine[]
-    const ask = async (from: SimulatedMachine, bootId: string): Promise<unknown> => {
-      const body = { rootImage: nextRoot, attempt: 1, bootId, action: 'reboot' }
-      const send = async (): Promise<unknown> => {
-        const calls = await from.process!.core!.connections.callStreamTo(target!.id)
-        // The first request only prepares the machine.
-        await calls.call(imageUpgradeMethod, body, timeoutMs)
-        return calls.call(imageUpgradeMethod, body, timeoutMs)
-      }
-      return cluster.time.runUntilSettled(
-        send().catch((error: unknown) => error),
-        timeoutMs,
-      )
+t.test('reboot requests from a worker, or with a stale boot id, have no effect', async (t) => {
+  const cluster = await startCluster({ seed: 35, size: 4, netbooted: [1] })
+  const [voter, target, , worker] = cluster.machines as SimulatedMachine[]
+  const ask = async (from: SimulatedMachine, bootId: string): Promise<unknown> => {
+    const body = { rootImage: nextRoot, attempt: 1, bootId, action: 'reboot' }
+    const send = async (): Promise<unknown> => {
+      const calls = await from.process!.core!.connections.callStreamTo(target!.id)
+      // The first request only prepares the machine.
+      await calls.call(imageUpgradeMethod, body, timeoutMs)
+      return calls.call(imageUpgradeMethod, body, timeoutMs)
     }
-    t.match(await ask(worker!, target!.bootId), { code: 'JGD_FORBIDDEN' })
-    await ask(voter!, 'an earlier boot')
-    t.equal(systemOf(target!).reboots, 0)
-    await ask(voter!, target!.bootId)
-    await ask(voter!, target!.bootId)
-    t.equal(systemOf(target!).reboots, 1)
-  },
-)
+    return cluster.time.runUntilSettled(
+      send().catch((error: unknown) => error),
+      timeoutMs,
+    )
+  }
+  t.match(await ask(worker!, target!.bootId), { code: 'JGD_FORBIDDEN' })
+  await ask(voter!, 'an earlier boot')
+  t.equal(systemOf(target!).reboots, 0)
+  await ask(voter!, target!.bootId)
+  await ask(voter!, target!.bootId)
+  t.equal(systemOf(target!).reboots, 1)
+})
 
 t.test('a machine does not reboot while the other machines are drained', async (t) => {
-  const cluster = await startCluster(36, 4, [3])
+  const cluster = await startCluster({ seed: 36, size: 4, netbooted: [3] })
   const worker = cluster.machines[3]!
   for (const { id } of cluster.machines.slice(0, 3))
     await request(cluster, 'POST', `/v1/machines/${id}/drain`, {})
@@ -309,32 +322,43 @@ t.test('a machine does not reboot while the other machines are drained', async (
   await waitUntilEachHasOneCopy(cluster, 'web.service')
   await startUpgrade(cluster)
   await cluster.runFor(5000)
-  t.match((await read(cluster)).upgrade, { reason: /web.service has not moved away/ })
+  t.match((await getUpgradeStatus(cluster)).upgrade, { reason: /web.service has not moved away/ })
   t.equal(systemOf(worker).reboots, 0)
 })
 
-t.test('a diskless machine is skipped if a reboot would delete its %H volume', async (t) => {
-  const cluster = await startCluster(37, 4, [3], ({ machines: all }) => {
-    systemOf(all[3]!).hasDisk = false
-  })
-  const file = unitFile('Global=true', { flags: '-v data-%H:/data' })
-  await startUnit(cluster, 'data.service', file)
-  await cluster.runUntil(() => machinesRunning(cluster, 'data.service').length === 4, limitMs)
-  const path = `/v1/upgrade/image?name=jangada&root=${nextRoot}`
-  const plan = await request<ImagePlanResponse>(cluster, 'GET', path)
-  t.match(plan.machines, [{ skipReason: /would delete its volume for data.service/ }])
-})
+t.test(
+  'a diskless machine is skipped if a reboot would delete its per-machine volume',
+  async (t) => {
+    const cluster = await startCluster({
+      seed: 37,
+      size: 4,
+      netbooted: [3],
+      prepare: ({ machines: all }) => {
+        systemOf(all[3]!).hasDisk = false
+      },
+    })
+    const file = unitFile('Global=true', { flags: '-v data-%H:/data' })
+    await startUnit(cluster, 'data.service', file)
+    await cluster.runUntil(
+      () => machinesRunning(cluster, 'data.service').length === 4,
+      upgradeTimeoutMs,
+    )
+    const path = `/v1/upgrade/image?name=jangada&root=${nextRoot}`
+    const plan = await request<ImagePlanResponse>(cluster, 'GET', path)
+    t.match(plan.machines, [{ skipReason: /would delete its volume for data.service/ }])
+  },
+)
 
 t.test('a rollback waits for a rebooting machine, and then reboots it again', async (t) => {
-  const cluster = await startCluster(38, 4, [3])
+  const cluster = await startCluster({ seed: 38, size: 4, netbooted: [3] })
   const worker = cluster.machines[3]!
   systemOf(worker).staysOff = true
   await startUpgrade(cluster)
-  t.ok(await cluster.runUntil(() => !worker.hasPower, limitMs))
+  t.ok(await cluster.runUntil(() => !worker.hasPower, upgradeTimeoutMs))
   await cluster.runFor(5000)
   await request(cluster, 'POST', '/v1/upgrade/back')
   await cluster.runFor(3000)
-  t.match((await read(cluster)).upgrade, { state: 'running', reason: /is not back/ })
+  t.match((await getUpgradeStatus(cluster)).upgrade, { state: 'running', reason: /is not back/ })
   systemOf(worker).staysOff = false
   worker.restorePower()
   await waitFor(cluster, 'done')
@@ -342,7 +366,7 @@ t.test('a rollback waits for a rebooting machine, and then reboots it again', as
 })
 
 t.test('a binary upgrade ends a drain left over from an image upgrade', async (t) => {
-  const cluster = await startCluster(39, 4, [3])
+  const cluster = await startCluster({ seed: 39, size: 4, netbooted: [3] })
   const worker = cluster.machines[3]!
   const drain = { sinceMs: 1, byUpgrade: true } as const
   await write(cluster, machines.put({ ...recordOf(cluster, worker), drain }, worker.id))
@@ -355,8 +379,8 @@ t.test('a binary upgrade ends a drain left over from an image upgrade', async (t
 })
 
 t.test('a file that changes only the initramfs is refused, and is not stored', async (t) => {
-  const cluster = await startCluster(40, 4, [3])
-  const file = plainImage({
+  const cluster = await startCluster({ seed: 40, size: 4, netbooted: [3] })
+  const file = fakeSystemImage({
     vmlinuz: filled(7),
     'initrd.img': filled(6),
     'root.squashfs': filled(1),
@@ -366,7 +390,7 @@ t.test('a file that changes only the initramfs is refused, and is not stored', a
 })
 
 t.test('units stop before the reboot, and start again if the reboot fails', async (t) => {
-  const cluster = await startCluster(41, 4, [3])
+  const cluster = await startCluster({ seed: 41, size: 4, netbooted: [3] })
   const worker = cluster.machines[3]!
   await startUnit(
     cluster,

@@ -17,13 +17,18 @@ t.test('AES instructions are found in the CPU flags of x86 and Arm', async (t) =
 const cluster = await makeTestCluster(nodeCrypto(), 'c'.repeat(32))
 const { contextOptions } = new TlsIdentity(await cluster.machine('1'.repeat(32)))
 
-/** The negotiated cipher. `client` and `server` say whether each side has AES instructions. */
-async function cipherBetween(client: boolean, server: boolean): Promise<string> {
-  const listener = createServer({ ...contextOptions, ...cipherOptions(server) })
+async function negotiatedCipher({
+  clientHasAes,
+  serverHasAes,
+}: {
+  readonly clientHasAes: boolean
+  readonly serverHasAes: boolean
+}): Promise<string> {
+  const listener = createServer({ ...contextOptions, ...cipherOptions(serverHasAes) })
   listener.listen(0, '127.0.0.1')
   await once(listener, 'listening')
   const { port } = listener.address() as { port: number }
-  const options = { ...contextOptions, ...cipherOptions(client), rejectUnauthorized: false }
+  const options = { ...contextOptions, ...cipherOptions(clientHasAes), rejectUnauthorized: false }
   const socket = connect({ host: '127.0.0.1', port, ...options })
   await once(socket, 'secureConnect')
   const { name } = socket.getCipher()
@@ -34,8 +39,11 @@ async function cipherBetween(client: boolean, server: boolean): Promise<string> 
 
 t.test('a connection uses ChaCha20 if one of its machines needs it', async (t) => {
   const chacha = 'TLS_CHACHA20_POLY1305_SHA256'
-  t.equal(await cipherBetween(true, true), 'TLS_AES_256_GCM_SHA384')
-  t.equal(await cipherBetween(false, true), chacha)
-  t.equal(await cipherBetween(true, false), chacha)
-  t.equal(await cipherBetween(false, false), chacha)
+  t.equal(
+    await negotiatedCipher({ clientHasAes: true, serverHasAes: true }),
+    'TLS_AES_256_GCM_SHA384',
+  )
+  t.equal(await negotiatedCipher({ clientHasAes: false, serverHasAes: true }), chacha)
+  t.equal(await negotiatedCipher({ clientHasAes: true, serverHasAes: false }), chacha)
+  t.equal(await negotiatedCipher({ clientHasAes: false, serverHasAes: false }), chacha)
 })

@@ -1,16 +1,16 @@
 /**
- * `docker commit` copies a container's labels into the image, and every container of that image inherits
- * them. The agent treated such a container as the unit's own. It removed this container, or kept it and
- * stopped the real one. The fencer killed it together with the fenced units of its machine.
+ * Bug: `docker commit` copies a container's labels into the image, so a user's container of that image inherits
+ * them. The agent took the user's container for the unit's. It either removed the user's container, or kept it and
+ * stopped the unit's. The fencer killed the user's container together with the fenced units.
  */
 import t from 'tap'
-import { AgentFixture, sleeping } from '../../node/agent/fixture.ts'
+import { AgentFixture, sleepUnitLines } from '../../node/agent/fixture.ts'
 
 /**
  * Starts a container with the labels that it would inherit from an image made by `docker commit` of the
  * unit's container.
  */
-async function runCommitted(
+async function runContainerFromDockerCommit(
   { engine, time }: AgentFixture,
   unitContainerId: string,
   name: string,
@@ -30,15 +30,15 @@ async function runCommitted(
 const runningIds = (fixture: AgentFixture): string[] =>
   fixture.engine.running.map(({ id }) => id).toSorted()
 
-t.test('a container of a committed image runs beside the container of the unit', async (t) => {
+t.test('the agent ignores a user container that inherited the labels of a unit', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('web.service', sleeping)
+  fixture.place('web.service', sleepUnitLines)
   fixture.agent.start()
   await fixture.untilState('web.service', 'active/running')
   const { containerId = '' } = fixture.state('web.service') ?? {}
   const userContainers: string[] = []
   for (const name of ['debug', 'brave_curie', 'jangada-web-0', 'zealous_hopper']) {
-    userContainers.push(await runCommitted(fixture, containerId, name))
+    userContainers.push(await runContainerFromDockerCommit(fixture, containerId, name))
   }
   await fixture.restartAgent()
   await fixture.untilState('web.service', 'active/running')
@@ -52,23 +52,26 @@ t.test('a container of a committed image runs beside the container of the unit',
   t.same(runningIds(fixture), userContainers.toSorted())
 })
 
-t.test('the fencer does not kill a container of a committed image', async (t) => {
-  const fixture = new AgentFixture()
-  fixture.place('once.service', sleeping)
-  fixture.agent.start()
-  await fixture.untilState('once.service', 'active/running')
-  const { containerId = '' } = fixture.state('once.service') ?? {}
-  const fenced = { 'jangada.fence-grace-ms': '0' }
-  const id = await runCommitted(fixture, containerId, 'debug', fenced)
-  await fixture.time.runFor(1000)
-  fixture.respond = () => Promise.reject(new Error('no voter answers'))
-  await fixture.time.runFor(30_000)
-  t.ok(runningIds(fixture).includes(id))
-})
+t.test(
+  'the fencer does not kill a user container that inherited the labels of a unit',
+  async (t) => {
+    const fixture = new AgentFixture()
+    fixture.place('web.service', sleepUnitLines)
+    fixture.agent.start()
+    await fixture.untilState('web.service', 'active/running')
+    const { containerId = '' } = fixture.state('web.service') ?? {}
+    const fenced = { 'jangada.fence-grace-ms': '0' }
+    const id = await runContainerFromDockerCommit(fixture, containerId, 'debug', fenced)
+    await fixture.time.runFor(1000)
+    fixture.respondToHeartbeat = () => Promise.reject(new Error('no voter answers'))
+    await fixture.time.runFor(30_000)
+    t.ok(runningIds(fixture).includes(id))
+  },
+)
 
 t.test('a container that a user renames still belongs to its unit', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('web.service', sleeping)
+  fixture.place('web.service', sleepUnitLines)
   fixture.agent.start()
   await fixture.untilState('web.service', 'active/running')
   const before = runningIds(fixture)

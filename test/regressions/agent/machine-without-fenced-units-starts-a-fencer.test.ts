@@ -30,7 +30,7 @@ t.test(
     fixture.place('web.service', ['ExecStart=/usr/bin/docker run --init busybox:jangada'])
     fixture.agent.start()
     await fixture.untilState('web.service', 'active/running')
-    fixture.respond = () => Promise.reject(new Error('no voter answers'))
+    fixture.respondToHeartbeat = () => Promise.reject(new Error('no voter answers'))
     await fixture.time.runFor(10_000)
     t.equal(requestCount(), 0, 'no fencer was started')
     t.equal(fixture.stateText('web.service'), 'active/running')

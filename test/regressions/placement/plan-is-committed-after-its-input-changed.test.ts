@@ -15,7 +15,7 @@ import {
   machine,
   placement,
   silentLog,
-  state,
+  putUnitState,
   unitFile,
 } from '../../node/api/fixture.ts'
 import { LocalStore } from '../../support/local-store.ts'
@@ -92,7 +92,7 @@ t.test(
       placement(name, ids.n1),
       placement(name, ids.n2),
     )
-    store.put(state({ store }, name, ids.n1), state({ store }, name, ids.n2))
+    store.put(putUnitState({ store }, name, ids.n1), putUnitState({ store }, name, ids.n2))
     let isLost = false
     let lose: () => void = () => undefined
     const lost = new Promise<void>((resolve) => {

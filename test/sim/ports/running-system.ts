@@ -21,7 +21,7 @@ export class SimulatedSystem implements RunningSystem {
   /** If true, the machine does not come back from a reboot. */
   staysOff = false
   /** `storeBootSlot` fails with this error. */
-  storeError: JangadaError | undefined
+  bootSlotWriteError: JangadaError | undefined
   /** `reboot` fails with this error. */
   rebootError: Error | undefined
   /** The number of running containers at the last reboot request. */
@@ -39,7 +39,7 @@ export class SimulatedSystem implements RunningSystem {
   }
 
   async storeBootSlot(rootImage: string): Promise<boolean> {
-    if (this.storeError !== undefined) throw this.storeError
+    if (this.bootSlotWriteError !== undefined) throw this.bootSlotWriteError
     this.bootSlot = rootImage
     return true
   }

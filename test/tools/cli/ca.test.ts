@@ -25,17 +25,26 @@ async function withRotation(t: Parameters<typeof makeTestCluster>[0]) {
   created.node = node
   const member = { v: 1, memberId: 1, machineId: ids.n1, address: '', incarnation: '' } as const
   node.store.put(members.put({ ...member, addedMs: 1 }, '1'))
-  const report = async (
-    n1HasNewCertificate: boolean,
-    n2HasNewCertificate: boolean,
-    n2IsInContact = true,
-  ): Promise<void> => {
+  const report = async ({
+    newCertificateOn,
+    isN2Lost = false,
+  }: {
+    newCertificateOn: readonly string[]
+    isN2Lost?: boolean
+  }): Promise<void> => {
     const ca = await readCa(node.store)
     const caKeyHash = crypto.keyHashOf(ca.value.certificatePem)
-    const status = n2IsInContact ? 'ready' : 'lost'
+    const status = isN2Lost ? 'lost' : 'ready'
     node.store.put(
-      machine(ids.n1, 'n1', { featureLevel, ...(n1HasNewCertificate && { caKeyHash }) }),
-      machine(ids.n2, 'n2', { featureLevel, status, ...(n2HasNewCertificate && { caKeyHash }) }),
+      machine(ids.n1, 'n1', {
+        featureLevel,
+        ...(newCertificateOn.includes('n1') && { caKeyHash }),
+      }),
+      machine(ids.n2, 'n2', {
+        featureLevel,
+        status,
+        ...(newCertificateOn.includes('n2') && { caKeyHash }),
+      }),
     )
   }
   const encrypt = async (): Promise<void> => encryptSecretsAgain(await context())
@@ -46,12 +55,12 @@ t.test(
   'ca rotate waits for running machines, and lists those that are out of contact',
   async (t) => {
     const { jangada, report, encrypt } = await withRotation(t)
-    await report(false, false)
+    await report({ newCertificateOn: [] })
     let polls = 0
     const sleep = async (): Promise<void> => {
       polls += 1
-      if (polls === 1) await report(true, false)
-      if (polls === 2) await report(true, false, false)
+      if (polls === 1) await report({ newCertificateOn: ['n1'] })
+      if (polls === 2) await report({ newCertificateOn: ['n1'], isN2Lost: true })
       if (polls === 3) await encrypt()
     }
     const { code, out, err } = await jangada('ca rotate', { sleep })
@@ -65,13 +74,13 @@ t.test(
 
 t.test('an interrupted ca rotate resumes waiting when it is run again', async (t) => {
   const { jangada, report, encrypt } = await withRotation(t)
-  await report(false, false)
+  await report({ newCertificateOn: [] })
   const stop = new AbortController()
   const interrupted = { signal: stop.signal, sleep: async () => stop.abort() }
   const first = await jangada('ca rotate', interrupted)
   t.match(first, { code: 130, err: /the rotation goes on/ })
   const sleep = async (): Promise<void> => {
-    await report(true, true)
+    await report({ newCertificateOn: ['n1', 'n2'] })
     await encrypt()
   }
   const second = await jangada('ca rotate', { sleep })
@@ -84,7 +93,7 @@ t.test('an interrupted ca rotate resumes waiting when it is run again', async (t
 
 t.test('tokens from before the rotation are marked', async (t) => {
   const { jangada, report } = await withRotation(t)
-  await report(false, false)
+  await report({ newCertificateOn: [] })
   t.equal((await jangada('token ls')).err, '')
   const stop = new AbortController()
   await jangada('ca rotate', { signal: stop.signal, sleep: async () => stop.abort() })

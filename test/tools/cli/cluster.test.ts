@@ -14,8 +14,8 @@ import { parseToken } from '../../../src/core/trust/token-text.ts'
 import type { InitConfig, JoinConfig, UpConfig } from '../../../src/daemon/config.ts'
 import { firstAttempt, unitOf } from '../../../src/node/jobs/instance-units.ts'
 import { targetOf } from '../../../src/tools/cli/connection.ts'
-import { plainImage } from '../../sim/system-images.ts'
-import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
+import { fakeSystemImage } from '../../sim/system-images.ts'
+import { ids, machine, placement, putUnitState, unitFile } from '../../node/api/fixture.ts'
 import { putInstance, putJob } from '../../node/api/sample-jobs.ts'
 import { makeTestCluster } from './fixture.ts'
 
@@ -162,7 +162,7 @@ t.test('job instances are not reported as problems, and are listed only with --a
   const [failed, finished] = [putInstance(node, job, 1), 'load@3.service']
   putInstance(node, job, 2)
   node.store.put(placement(failed, ids.n1), placement(finished, ids.n1))
-  node.store.put(state(node, failed, ids.n1, { active: 'failed', image: 'value-of-a-row' }))
+  node.store.put(putUnitState(node, failed, ids.n1, { active: 'failed', image: 'value-of-a-row' }))
   const { out } = await jangada('status')
   t.match(out, /units +0 of 0 running\njobs +load: 1 of 2 instances placed\n/)
   t.notMatch(out, 'problems:')
@@ -290,7 +290,7 @@ t.test('init, join and up get the options of the command line', async (t) => {
 
 t.test('an image is sent as a stream, with its progress', async (t) => {
   const sha256 = 'a'.repeat(64)
-  const { manifest } = plainImage({
+  const { manifest } = fakeSystemImage({
     vmlinuz: new Uint8Array(100),
     'initrd.img': new Uint8Array(200),
     'root.squashfs': new Uint8Array(300),
@@ -414,7 +414,7 @@ t.test('drain prints how many units remain to be moved, until there are none', a
   })
   t.match(await jangada('drain n9'), { code: 1, err: /JGD_NOT_FOUND/ })
 
-  node.store.put(state(node, 'b.service', ids.n2, { active: 'deactivating' }))
+  node.store.put(putUnitState(node, 'b.service', ids.n2, { active: 'deactivating' }))
   const stopping = (await node.ask('GET', '/v1/machines')).value.machines
   t.equal(stopping[1].unitsToMove, 1, 'a unit that is being stopped is not gone yet')
   node.store.put({ kind: 'delete', key: states.key(ids.n2, 'b.service') })
@@ -448,7 +448,7 @@ t.test('a drain that makes no progress shows what each remaining unit waits for'
   }
   for (const name of ['slow.service', 'gone.service']) {
     await node.ask('PUT', `/v1/units/${name}`, { file: unitFile('busybox'), desired: 'launched' })
-    node.store.put(state(node, name, ids.n2))
+    node.store.put(putUnitState(node, name, ids.n2))
   }
   node.store.put(placement('slow.service', ids.n1))
   await node.ask('DELETE', '/v1/units/gone.service')
@@ -533,7 +533,7 @@ t.test(
     t.match((await jangada('events')).out, /^(?![^]*moves from)/, 'nothing was written')
     const steps = [
       () => node.store.put(placement('a.service', ids.n1)),
-      () => node.store.put(state(node, 'a.service', ids.n1)),
+      () => node.store.put(putUnitState(node, 'a.service', ids.n1)),
       () => node.store.put({ kind: 'delete', key: placements.key(ids.n2, 'a.service') }),
     ]
     const sleep = async (): Promise<void> => steps.shift()?.()
@@ -588,7 +588,7 @@ t.test('a unit that cannot be moved does not stop the rebalance of others', asyn
   const moving = { untilMs: Date.now() + 300_000 }
   node.store.put(placement('a.service', ids.n2, { moving }))
   const sleep = async (): Promise<void> => {
-    node.store.put(placement('b.service', ids.n1), state(node, 'b.service', ids.n1))
+    node.store.put(placement('b.service', ids.n1), putUnitState(node, 'b.service', ids.n1))
     node.store.put({ kind: 'delete', key: placements.key(ids.n2, 'b.service') })
   }
   t.match(await jangada('rebalance --apply', { sleep }), {

@@ -14,7 +14,7 @@ import { permissionsOf } from '../../../src/node/api/permissions.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
-import { ids, machine, type Node, state } from '../../node/api/fixture.ts'
+import { ids, machine, type Node, putUnitState } from '../../node/api/fixture.ts'
 import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
 
@@ -291,7 +291,7 @@ t.test('"run" lets a command finish after the connection has broken, and then fa
     async *unitExec({ unit }) {
       yield { kind: 'stdout', bytes: utf8('half of a dump') }
       const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value.states[0]
-      node.store.put(state(node, unit, ids.n1, { active: 'inactive', sub: 'dead', hash }))
+      node.store.put(putUnitState(node, unit, ids.n1, { active: 'inactive', sub: 'dead', hash }))
     },
   })
   write(db)
@@ -363,7 +363,7 @@ t.test('"run" does not attach again after its machine has restarted', async (t) 
       if (++attempts > 1) return yield { kind: 'exit', code: 0 }
       const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value.states[0]
       const waiting = { active: 'activating', sub: 'waiting-for-client' } as const
-      node.store.put(state(node, unit, ids.n1, { ...waiting, hash, sinceMs: 2 }))
+      node.store.put(putUnitState(node, unit, ids.n1, { ...waiting, hash, sinceMs: 2 }))
       throw new JangadaError('JGD_UNREACHABLE', 'the machine has lost power')
     },
   })
@@ -417,8 +417,8 @@ t.test('"ps -q" prints only the ids of running containers', async (t) => {
   write(web, db)
   await compose('up -d')
   node.store.put(
-    state(node, 'shop-web@1.service', ids.n1, { containerId: 'web-id' }),
-    state(node, 'shop-db@1.service', ids.n1, { containerId: 'db-id', active: 'failed' }),
+    putUnitState(node, 'shop-web@1.service', ids.n1, { containerId: 'web-id' }),
+    putUnitState(node, 'shop-db@1.service', ids.n1, { containerId: 'db-id', active: 'failed' }),
   )
   t.same(await compose('ps -q'), { code: 0, out: 'web-id\n', err: '' })
   t.same(await compose('ps -q db'), { code: 0, out: '', err: '' })

@@ -27,7 +27,7 @@ import {
   type Node,
   placement,
   silentLog,
-  state,
+  putUnitState,
 } from '../../node/api/fixture.ts'
 
 export interface CommandResult {
@@ -190,7 +190,10 @@ export function simulateAgents(
     // A loaded unit has no container. The container of an ended unit is kept.
     const stateWhenStopped = desired === 'loaded' ? { ...ended, containerId: '' } : ended
     node.store.put(
-      state(node, name, ids.n1, { ...(isStarted ? stateAfterStart : stateWhenStopped), hash }),
+      putUnitState(node, name, ids.n1, {
+        ...(isStarted ? stateAfterStart : stateWhenStopped),
+        hash,
+      }),
     )
   }
   const removePlacement = (name: string): void =>

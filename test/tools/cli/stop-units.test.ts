@@ -6,7 +6,7 @@ import t, { type Test } from 'tap'
 import type { EventsResponse } from '../../../src/node/api/response-schemas.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { leavingUnits, placements, states } from '../../../src/core/records/keyspace.ts'
-import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
+import { ids, machine, placement, putUnitState, unitFile } from '../../node/api/fixture.ts'
 import { type TestCluster, makeTestCluster, simulateAgents } from './fixture.ts'
 
 /**
@@ -32,7 +32,10 @@ async function clusterWithLostMachine(t: Test, rules = ''): Promise<TestCluster>
   files.set('web.service', unitFile('busybox', rules))
   await jangada('start web.service --no-block')
   node.store.put(placement('web.service', ids.n1))
-  node.store.put(state(node, 'web.service', ids.n1), machine(ids.n1, 'n1', { status: 'lost' }))
+  node.store.put(
+    putUnitState(node, 'web.service', ids.n1),
+    machine(ids.n1, 'n1', { status: 'lost' }),
+  )
   return cluster
 }
 
@@ -51,7 +54,7 @@ t.test('a stop on a lost machine waits, and then says that the state is unknown'
     if (nowMs !== 5000) return
     cluster.node.store.put(machine(ids.n1, 'n1'))
     const idle = { active: 'inactive', sub: 'dead' } as const
-    cluster.node.store.put(state(cluster.node, 'web.service', ids.n1, idle))
+    cluster.node.store.put(putUnitState(cluster.node, 'web.service', ids.n1, idle))
   })
   t.match(await cluster.jangada('stop web', returningMachine), {
     code: 0,
@@ -65,7 +68,9 @@ t.test('stop does not report a unit as stopped while the engine does not answer'
   await jangada('start web.service --no-block')
   node.store.put(placement('web.service', ids.n1))
   const message = 'the container engine does not answer'
-  node.store.put(state(node, 'web.service', ids.n1, { active: 'unknown', sub: 'unknown', message }))
+  node.store.put(
+    putUnitState(node, 'web.service', ids.n1, { active: 'unknown', sub: 'unknown', message }),
+  )
   const timedOut = await jangada('stop web --timeout 30', clockWithEvents())
   t.match(timedOut, {
     code: 1,
@@ -96,7 +101,7 @@ for (const verb of ['unload', 'destroy']) {
     cluster.files.set('web.service', unitFile())
     await cluster.jangada('start web.service --no-block')
     cluster.node.store.put(placement('web.service', ids.n1))
-    cluster.node.store.put(state(cluster.node, 'web.service', ids.n1))
+    cluster.node.store.put(putUnitState(cluster.node, 'web.service', ids.n1))
     const key = leavingUnits.key(ids.n1, 'web.service')
     const needs = { memoryBytes: 1, nanoCpus: 0, ports: [] }
     const leavingUnit = { v: 1, unit: 'web.service', machine: ids.n1, needs, sinceMs: 1 } as const

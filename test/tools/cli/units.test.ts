@@ -1,7 +1,7 @@
 import t from 'tap'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { units } from '../../../src/core/records/keyspace.ts'
-import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
+import { ids, machine, placement, putUnitState, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
 
 t.test('six instances of a template are submitted, started, stopped and destroyed', async (t) => {
@@ -244,7 +244,7 @@ t.test('status shows one unit, with the end of its output', async (t) => {
   await jangada('start web.service')
   const digest = `sha256:${'d'.repeat(64)}`
   node.store.put(
-    state(node, 'web.service', ids.n1, { imageDigest: digest, restarts: 2, sinceMs: 1000 }),
+    putUnitState(node, 'web.service', ids.n1, { imageDigest: digest, restarts: 2, sinceMs: 1000 }),
   )
   const { code, out } = await jangada('status web', { wallMs: () => 61_000 })
   t.equal(code, 0)

@@ -11,7 +11,7 @@ import {
 } from '../../../src/core/records/keyspace.ts'
 import type { Program } from '../../../src/ports/host/program.ts'
 import { machine, ids } from '../../node/api/fixture.ts'
-import { plainImage } from '../../sim/system-images.ts'
+import { fakeSystemImage } from '../../sim/system-images.ts'
 import { makeTestCluster } from './fixture.ts'
 
 const running = 'a'.repeat(64)
@@ -87,7 +87,7 @@ t.test(
 )
 
 const imageWith = (byte: number, name?: string) =>
-  plainImage(
+  fakeSystemImage(
     {
       vmlinuz: utf8('kernel'),
       'initrd.img': utf8('initramfs'),

@@ -6,7 +6,7 @@ import {
   stoppedRequirementMessage,
 } from '../../../src/base/units/waiting-messages.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
-import { ids, machine, placement, state, unitFile } from '../../node/api/fixture.ts'
+import { ids, machine, placement, putUnitState, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
 
 t.test('a wait may be given as a number of attempts, as in fleetctl', async (t) => {
@@ -177,9 +177,9 @@ t.test('a waiting command shows what a slow unit is doing', async (t) => {
         sub: 'pulling',
         message: 'busybox: 3 of 9 MB',
       } as const
-      node.store.put(state(node, 'slow.service', ids.n1, { ...unitState, containerId: '' }))
+      node.store.put(putUnitState(node, 'slow.service', ids.n1, { ...unitState, containerId: '' }))
     }
-    if (nowMs === 8000) node.store.put(state(node, 'slow.service', ids.n1))
+    if (nowMs === 8000) node.store.put(putUnitState(node, 'slow.service', ids.n1))
   }
   const { code, err } = await jangada('start slow.service', { sleep, monotonicMs: () => nowMs })
   t.equal(code, 0)
@@ -194,11 +194,11 @@ t.test('a start does not wait for a timer whose service is missing', async (t) =
   node.store.put(placement('backup.timer', ids.n1))
   const start = (message: string, activeAfterMs = Infinity) => {
     const waiting = { active: 'activating', sub: 'waiting', message } as const
-    node.store.put(state(node, 'backup.timer', ids.n1, waiting))
+    node.store.put(putUnitState(node, 'backup.timer', ids.n1, waiting))
     let nowMs = 0
     const sleep = async (ms: number): Promise<void> => {
       nowMs += ms
-      if (nowMs === activeAfterMs) node.store.put(state(node, 'backup.timer', ids.n1))
+      if (nowMs === activeAfterMs) node.store.put(putUnitState(node, 'backup.timer', ids.n1))
     }
     return jangada('start backup.timer', { monotonicMs: () => nowMs, sleep })
   }

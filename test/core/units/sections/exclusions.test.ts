@@ -1,7 +1,7 @@
 import t from 'tap'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
 
-function read(rules: string, name = 'web.service'): unknown {
+function parseExclusionsOrErrors(rules: string, name = 'web.service'): unknown {
   const parsed = parseContainerUnit(
     name,
     `[Service]\nExecStart=docker run busybox\n[X-Fleet]\n${rules}`,
@@ -11,19 +11,25 @@ function read(rules: string, name = 'web.service'): unknown {
   return [...excludedMachineIds, ...excludedMetadata]
 }
 
-t.test('the values of all lines are excluded', async (t) => {
-  t.same(read('ExcludeMetadata="zone=a" "room=b 1"\nExcludeMetadata=zone=c'), [
+t.test('repeated Exclude… lines accumulate', async (t) => {
+  t.same(parseExclusionsOrErrors('ExcludeMetadata="zone=a" "room=b 1"\nExcludeMetadata=zone=c'), [
     { key: 'zone', value: 'a' },
     { key: 'room', value: 'b 1' },
     { key: 'zone', value: 'c' },
   ])
-  t.same(read('ExcludeMachineID=%i', 'web@0123abcd.service'), ['0123abcd'])
-  t.same(read('ExcludeMachineID=%i', 'web@.service'), ['%i'])
+  t.same(parseExclusionsOrErrors('ExcludeMachineID=%i', 'web@0123abcd.service'), ['0123abcd'])
+  t.same(parseExclusionsOrErrors('ExcludeMachineID=%i', 'web@.service'), ['%i'])
 })
 
 t.test('a value that could never match a machine is refused', async (t) => {
-  t.match(read('ExcludeMachineID=n1'), /^4: ExcludeMachineID=n1: expected 32 lower-case hex/)
+  t.match(
+    parseExclusionsOrErrors('ExcludeMachineID=n1'),
+    /^4: ExcludeMachineID=n1: expected 32 lower-case hex/,
+  )
   for (const label of ['zone', 'zone=', '=a', 'zone=a=b'])
-    t.equal(read(`ExcludeMetadata=${label}`), `4: ExcludeMetadata=${label}: expected key=value`)
-  t.match(read('ExcludeMetadata=a=b\n'.repeat(257)), /at most 256 values/)
+    t.equal(
+      parseExclusionsOrErrors(`ExcludeMetadata=${label}`),
+      `4: ExcludeMetadata=${label}: expected key=value`,
+    )
+  t.match(parseExclusionsOrErrors('ExcludeMetadata=a=b\n'.repeat(257)), /at most 256 values/)
 })

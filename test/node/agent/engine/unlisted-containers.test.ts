@@ -1,9 +1,9 @@
 import t from 'tap'
-import { AgentFixture, sleeping } from '../fixture.ts'
+import { AgentFixture, sleepUnitLines } from '../fixture.ts'
 
 t.test('a unit gets no second container while the engine does not list the first', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('db.service', [...sleeping, 'Restart=always'])
+  fixture.place('db.service', [...sleepUnitLines, 'Restart=always'])
   fixture.agent.start()
   await fixture.untilState('db.service', 'active/running')
   const containerIds = fixture.engine.running.map(({ id }) => id)
@@ -28,7 +28,7 @@ t.test('a unit gets no second container while the engine does not list the first
 
 t.test('a container that was removed by hand is replaced', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('db.service', [...sleeping, 'Restart=always'])
+  fixture.place('db.service', [...sleepUnitLines, 'Restart=always'])
   fixture.agent.start()
   await fixture.untilState('db.service', 'active/running')
   const [removed] = fixture.engine.running

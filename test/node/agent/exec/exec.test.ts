@@ -1,11 +1,11 @@
 /** Commands in the container of a unit, on its machine. */
 import t from 'tap'
 import type { ExecProcess } from '../../../../src/ports/engine/containers.ts'
-import { AgentFixture, sleeping } from '../fixture.ts'
+import { AgentFixture, sleepUnitLines } from '../fixture.ts'
 
 t.test('commands that are still starting count towards the limit', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('work.service', sleeping)
+  fixture.place('work.service', sleepUnitLines)
   fixture.agent.start()
   await fixture.untilState('work.service', 'active/running')
   const { engine } = fixture
@@ -54,7 +54,7 @@ t.test('commands that are still starting count towards the limit', async (t) => 
  */
 t.test('a command does not run in the container of an earlier unit file', async (t) => {
   const fixture = new AgentFixture()
-  fixture.place('work.service', sleeping)
+  fixture.place('work.service', sleepUnitLines)
   fixture.agent.start()
   await fixture.untilState('work.service', 'active/running')
   const session = '0'.repeat(32)

@@ -6,7 +6,7 @@ import { JangadaError } from '../../../../src/base/errors.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import { chooseTargets } from '../../../../src/node/agent/status/heartbeat.ts'
 import { runningState } from '../../../support/unit-state.ts'
-import { AgentFixture, ownId, sleeping } from '../fixture.ts'
+import { AgentFixture, ownId, sleepUnitLines } from '../fixture.ts'
 
 const ids = [1, 2, 3, 4, 5].map((digit) => machineId(String(digit).repeat(32)))
 const targets = ids.map((machine) => ({ machine }))
@@ -55,7 +55,7 @@ t.test('the first heartbeat does not wait for the engine or the store', async (t
 t.test('an agent sends its heartbeats to another voter if one does not answer', async (t) => {
   const fixture = new AgentFixture()
   const silent = new Set<string>()
-  fixture.respond = (to) =>
+  fixture.respondToHeartbeat = (to) =>
     silent.has(to)
       ? Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no response'))
       : Promise.resolve({ term: 1, verdict: 'ok' })
@@ -71,15 +71,16 @@ t.test('an agent sends its heartbeats to another voter if one does not answer', 
 
 t.test('unit states are reported until they are acknowledged', async (t) => {
   const fixture = new AgentFixture()
-  fixture.respond = () => Promise.reject(new JangadaError('JGD_NOT_LEADER', 'there is no leader'))
-  fixture.place('web.service', sleeping)
+  fixture.respondToHeartbeat = () =>
+    Promise.reject(new JangadaError('JGD_NOT_LEADER', 'there is no leader'))
+  fixture.place('web.service', sleepUnitLines)
   fixture.agent.start()
   await fixture.untilState('web.service', 'active/running')
   await fixture.time.runFor(1_000)
   const [report] = fixture.heartbeats.at(-1)?.heartbeat.reports ?? []
   t.match(report, { kind: 'state', state: { unit: 'web.service', active: 'active' } })
   let term = 1
-  fixture.respond = () => Promise.resolve({ term, verdict: 'ok' })
+  fixture.respondToHeartbeat = () => Promise.resolve({ term, verdict: 'ok' })
   await fixture.time.runFor(600)
   t.same(fixture.heartbeats.at(-1)?.heartbeat.reports, [])
 
@@ -105,7 +106,7 @@ t.test('an agent sends no heartbeat after it has announced its stop', async (t) 
   fixture.agent.start()
   await fixture.time.runFor(1_000)
   // The voters answer slowly, and more heartbeats would be due meanwhile.
-  fixture.respond = () => new Promise(() => undefined)
+  fixture.respondToHeartbeat = () => new Promise(() => undefined)
   const stopped = fixture.agent.stop({ silentForMs: 15_000 })
   const before = fixture.heartbeats.length
   await fixture.time.runUntilSettled(stopped, 5_000)
@@ -135,7 +136,7 @@ t.test(
   'the announcement of a stop also goes to voters with many unanswered heartbeats',
   async (t) => {
     const fixture = new AgentFixture()
-    fixture.respond = () => new Promise(() => undefined)
+    fixture.respondToHeartbeat = () => new Promise(() => undefined)
     fixture.agent.start()
     await fixture.time.runFor(5_000)
     const before = fixture.heartbeats.length
@@ -159,7 +160,7 @@ t.test('the announcement of a stop is repeated after a broken connection', async
   fixture.agent.start()
   await fixture.time.runFor(1_000)
   let failuresLeft = 2
-  fixture.respond = () => {
+  fixture.respondToHeartbeat = () => {
     failuresLeft -= 1
     return failuresLeft < 0
       ? Promise.resolve({ term: 5, verdict: 'ok' })
@@ -178,7 +179,7 @@ t.test('a member that does not answer does not delay the announcement to the oth
   await fixture.time.runFor(1_000)
   const [silent, broken] = fixture.voters.filter((voter) => voter !== ownId)
   let attempts = 0
-  fixture.respond = (to) => {
+  fixture.respondToHeartbeat = (to) => {
     if (to === silent) return new Promise(() => undefined)
     if (to !== broken) return Promise.resolve({ term: 5, verdict: 'ok' })
     attempts += 1
@@ -194,7 +195,7 @@ t.test('with a longer announcement timeout, the agent waits for slow members', a
   const fixture = new AgentFixture()
   fixture.agent.start()
   await fixture.time.runFor(1_000)
-  fixture.respond = async () => {
+  fixture.respondToHeartbeat = async () => {
     await new Promise<void>((resolve) => void fixture.time.after(500, resolve))
     return { term: 5, verdict: 'ok' }
   }
@@ -210,7 +211,7 @@ t.test(
     const fixture = new AgentFixture()
     fixture.agent.start()
     await fixture.time.runFor(1_000)
-    fixture.place('web.service', sleeping)
+    fixture.place('web.service', sleepUnitLines)
     await fixture.untilState('web.service', 'active/running')
     const sinceMs = fixture.time.nowMs
     await fixture.until('it is reported', () =>
@@ -225,12 +226,12 @@ t.test(
 
 t.test('responses from a deposed leader are ignored', async (t) => {
   const fixture = new AgentFixture()
-  fixture.respond = () => Promise.resolve({ term: 5, verdict: 'ok' })
+  fixture.respondToHeartbeat = () => Promise.resolve({ term: 5, verdict: 'ok' })
   fixture.agent.start()
   await fixture.time.runFor(1_000)
   const acknowledged = fixture.agent.lastAckedSentAtMs
   t.ok(acknowledged !== undefined && acknowledged > 0)
-  fixture.respond = () => Promise.resolve({ term: 4, verdict: 'ok' })
+  fixture.respondToHeartbeat = () => Promise.resolve({ term: 4, verdict: 'ok' })
   await fixture.time.runFor(5_000)
   t.ok((fixture.agent.lastAckedSentAtMs ?? Infinity) <= (acknowledged ?? 0) + 250)
 })
@@ -259,7 +260,7 @@ t.test('a machine registers when it starts, and when the leader asks', async (t)
   })
   t.equal(await ready(), 1)
   fixture.store.put(keyspace.machines.put({ ...record, status: 'lost' }, ownId))
-  fixture.respond = () => Promise.resolve({ term: 1, verdict: 'register' })
+  fixture.respondToHeartbeat = () => Promise.resolve({ term: 1, verdict: 'register' })
   await fixture.time.runFor(1_000)
   t.equal((await machine())?.status, 'ready')
   t.equal(await ready(), 2)

@@ -8,7 +8,16 @@ import { countHealths, healthOf } from '../../../../src/node/api/dashboard/healt
 import { LiveCluster } from '../../../../src/node/api/dashboard/live-cluster.ts'
 import { unitRows } from '../../../../src/node/api/rows.ts'
 import { readClusterWithFiles } from '../../../../src/node/cluster-state/cluster-records.ts'
-import { clock, ids, machine, makeNode, type Node, placement, state, unitFile } from '../fixture.ts'
+import {
+  clock,
+  ids,
+  machine,
+  makeNode,
+  type Node,
+  placement,
+  putUnitState,
+  unitFile,
+} from '../fixture.ts'
 import { putInstance, putJob } from '../sample-jobs.ts'
 
 /** A write or a deletion of any record on which the rows of units depend. */
@@ -22,7 +31,7 @@ function randomChange(node: Node, random: SeededRandom): Operation {
   const put = random.pick([
     keyspace.units.put({ v: 1, name: unit, file, hash: 'h', desired, submittedMs: 1 }, unit),
     placement(unit, id),
-    state(node, unit, id, { active: random.pick(['active', 'failed', 'unknown'] as const) }),
+    putUnitState(node, unit, id, { active: random.pick(['active', 'failed', 'unknown'] as const) }),
     machine(id, name, { status: random.pick(['ready', 'lost', 'left'] as const) }),
     keyspace.leavingUnits.put({ v: 1, unit, machine: id, needs, sinceMs: 1 }, id, unit),
     keyspace.crashes.put({ v: 1, unit, hash: 'h', ...crash }, unit),

@@ -18,7 +18,16 @@ import { encodeResults } from '../../../../src/node/jobs/packs.ts'
 import { loadRenderer } from '../../../../src/platform/dashboard.ts'
 import { fixedLogs, linesOf } from '../../../support/fixed-logs.ts'
 import { memoryBlobs } from '../../jobs/memory-blobs.ts'
-import { clock, ids, machine, makeNode, type Node, placement, state, unitFile } from '../fixture.ts'
+import {
+  clock,
+  ids,
+  machine,
+  makeNode,
+  type Node,
+  placement,
+  putUnitState,
+  unitFile,
+} from '../fixture.ts'
 import { putInstance, putJob } from '../sample-jobs.ts'
 
 const gibibyte = 2 ** 30
@@ -94,7 +103,7 @@ export function runOn(
 ): void {
   node.store.put(placement(unit, idOf(number)))
   const sinceMs = clock.wallMs() - (7 + 13 * number) * minuteMs
-  node.store.put(state(node, unit, idOf(number), { sinceMs, ...changes }))
+  node.store.put(putUnitState(node, unit, idOf(number), { sinceMs, ...changes }))
 }
 
 /** Twelve machines in three racks, with templates, a project, jobs, a failing unit, a volume, keys and a new machine. */

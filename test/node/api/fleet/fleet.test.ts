@@ -16,7 +16,7 @@ import {
   makeNode,
   type Node,
   placement,
-  state,
+  putUnitState,
 } from '../fixture.ts'
 
 const asJson = { headers: { 'content-type': 'application/json' } }
@@ -228,7 +228,7 @@ t.test('currentState follows a unit from submitted to launched and back', async 
   node.store.put(placement('web.service', ids.n2))
   t.same(await readState(), ['inactive', ids.n2], 'placed, but its machine has not reported it yet')
   const putState = (active: 'inactive' | 'activating' | 'failed' | 'active', containerId: string) =>
-    node.store.put(state(node, 'web.service', ids.n2, { active, sub: 'x', containerId }))
+    node.store.put(putUnitState(node, 'web.service', ids.n2, { active, sub: 'x', containerId }))
   putState('inactive', '')
   t.same(await readState(), ['loaded', ids.n2])
   putState('activating', '')
@@ -264,9 +264,9 @@ t.test('unit states use systemd terms, and are ordered by unit and machine', asy
   node.store.put(machine(ids.n2, 'n2'), machine(ids.n3, 'n3'))
   for (const name of ['b.service', 'a.service']) {
     await fleet('PUT', `/units/${name}`, { options: [execStart], desiredState: 'launched' })
-    for (const id of [ids.n3, ids.n2]) node.store.put(state(node, name, id))
+    for (const id of [ids.n3, ids.n2]) node.store.put(putUnitState(node, name, id))
   }
-  node.store.put(state(node, 'destroyed.service', ids.n2))
+  node.store.put(putUnitState(node, 'destroyed.service', ids.n2))
   const listed = async (query: string): Promise<unknown> => {
     const { states = [] } = JSON.parse((await fleet('GET', `/state${query}`)).text)
     return states.map((row: { name: string; machineID: string }) => `${row.name}/${row.machineID}`)

@@ -15,7 +15,7 @@ import {
   makeNode,
   type Node,
   placement,
-  state,
+  putUnitState,
   unitFile,
 } from '../fixture.ts'
 
@@ -60,7 +60,7 @@ async function populatedNode(changes: Partial<ApiContext> = {}): Promise<Node> {
   )
   await node.ask('PUT', '/v1/units/a.service', { file: unitFile(), desired: 'launched' })
   node.store.put(placement('a.service', ids.n1))
-  node.store.put(state(node, 'a.service', ids.n1))
+  node.store.put(putUnitState(node, 'a.service', ids.n1))
   return node
 }
 
@@ -164,7 +164,9 @@ t.test('the output of a failed unit is shown only to clients that may read logs'
     ),
   )
   node.store.put(
-    state(node, 'a.service', ids.n1, { message: 'exit code 1: "password hunter2 is wrong"' }),
+    putUnitState(node, 'a.service', ids.n1, {
+      message: 'exit code 1: "password hunter2 is wrong"',
+    }),
   )
   const publicStatus = await node.ask('GET', '/status', undefined, plain)
   const startLimitHit = publicStatus.value.events.find(

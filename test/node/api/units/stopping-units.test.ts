@@ -2,7 +2,7 @@
 import t from 'tap'
 import { leavingUnits, placements, states } from '../../../../src/core/records/keyspace.ts'
 import type { UnitRow } from '../../../../src/node/api/response-schemas.ts'
-import { ids, machine, makeNode, type Node, placement, state, unitFile } from '../fixture.ts'
+import { ids, machine, makeNode, type Node, placement, putUnitState, unitFile } from '../fixture.ts'
 
 const needs = { memoryBytes: 1, nanoCpus: 0, ports: [] }
 const leavingRecord = (on: string) =>
@@ -22,7 +22,7 @@ for (const change of ['unloaded', 'destroyed'] as const) {
     node.store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2', { status: 'lost' }))
     await node.ask('PUT', '/v1/units/a.service', { file: unitFile(), desired: 'launched' })
     node.store.put(placement('a.service', ids.n1))
-    node.store.put(state(node, 'a.service', ids.n1))
+    node.store.put(putUnitState(node, 'a.service', ids.n1))
     if (change === 'destroyed') await node.ask('DELETE', '/v1/units/a.service')
     else await node.ask('POST', '/v1/units/a.service/state', { desired: 'inactive' })
     t.same(
@@ -38,9 +38,9 @@ for (const change of ['unloaded', 'destroyed'] as const) {
     )
     t.same(await listUnits(node), [['a.service', 'n1', 'deactivating', 'waiting']])
     const silent = { active: 'unknown', sub: 'unknown' } as const
-    node.store.put(state(node, 'a.service', ids.n1, silent))
+    node.store.put(putUnitState(node, 'a.service', ids.n1, silent))
     t.same(await listUnits(node), [['a.service', 'n1', 'unknown', 'unknown']], 'its engine is down')
-    node.store.put(state(node, 'a.service', ids.n1, { active: 'deactivating', sub: 'stop' }))
+    node.store.put(putUnitState(node, 'a.service', ids.n1, { active: 'deactivating', sub: 'stop' }))
     t.same(await listUnits(node), [['a.service', 'n1', 'deactivating', 'stop']])
 
     node.store.put(

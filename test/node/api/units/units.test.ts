@@ -15,7 +15,7 @@ import type {
   UnitsResponse,
   WhyResponse,
 } from '../../../../src/node/api/response-schemas.ts'
-import { clock, ids, machine, makeNode, placement, state, unitFile } from '../fixture.ts'
+import { clock, ids, machine, makeNode, placement, putUnitState, unitFile } from '../fixture.ts'
 
 t.test('a unit is submitted, changed, started and destroyed', async (t) => {
   const node = await makeNode()
@@ -48,7 +48,7 @@ t.test('a unit is submitted, changed, started and destroyed', async (t) => {
   node.store.put(placement('web.service', ids.n2))
   const placed = await ask('GET', '/v1/units')
   t.match(placed.value.units, [{ machine: ids.n2, machineName: 'n2', active: 'inactive' }])
-  node.store.put(state(node, 'web.service', ids.n2, { restarts: 3, message: 'why' }))
+  node.store.put(putUnitState(node, 'web.service', ids.n2, { restarts: 3, message: 'why' }))
   const running = await ask('GET', '/v1/units')
   t.match(running.value.units, [
     { active: 'active', sub: 'running', restarts: 3, message: 'why', image: 'busybox' },
@@ -301,7 +301,7 @@ t.test('the last states of a lost machine are not shown as current', async (t) =
   node.store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2'))
   await node.ask('PUT', '/v1/units/a.service', { file: unitFile(), desired: 'launched' })
   node.store.put(placement('a.service', ids.n1))
-  node.store.put(state(node, 'a.service', ids.n1))
+  node.store.put(putUnitState(node, 'a.service', ids.n1))
   node.store.put(machine(ids.n1, 'n1', { status: 'lost' }))
   const { value } = await node.ask('GET', '/v1/units')
   t.match(value.units, [{ machine: ids.n1, active: 'unknown', sub: 'lost' }])

@@ -14,7 +14,7 @@ import type { PlacementRecord } from '../../../../src/core/records/unit-schemas.
 import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import { CrashLoops } from '../../../../src/node/leader/placement/crash-loops.ts'
 import type { UnitReport } from '../../../../src/node/replica/heartbeat-messages.ts'
-import { ids, makeNode, placement, state } from '../../api/fixture.ts'
+import { ids, makeNode, placement, putUnitState } from '../../api/fixture.ts'
 
 const loop = { active: 'activating', sub: 'auto-restart', crashLoop: 'run' } as const
 
@@ -44,7 +44,7 @@ async function leaderOf(level: number = binaryFeatureLevel) {
     place('last.service')
     const reports: UnitReport[] = []
     for (const unit of [...units, 'last.service']) {
-      node.store.put(state(node, unit, ids.n1, loop))
+      node.store.put(putUnitState(node, unit, ids.n1, loop))
       const record = await read(states, ids.n1, unit)
       if (record !== undefined) reports.push({ kind: 'state', state: record })
     }

@@ -7,7 +7,7 @@ import { formatUnexpanded } from '../../../../src/core/units/syntax/words.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
-import { ids, placement, state } from '../../../node/api/fixture.ts'
+import { ids, placement, putUnitState } from '../../../node/api/fixture.ts'
 import { changeStatus, recordOf, storeResults } from '../../../node/api/jobs/fixture.ts'
 import { pipedTerminal } from '../fixture.ts'
 import { makeJobsCluster } from './fixture.ts'
@@ -33,7 +33,7 @@ async function withInstance(t: Test, ...starts: readonly Exec[]) {
     node.store.put({ kind: 'delete', key: placements.key(ids.n1, unit) })
     node.store.put(placement(unit, machine, { hash }))
     const waiting = { active: 'activating', sub: 'waiting-for-client', sinceMs: attempt } as const
-    node.store.put(state(node, unit, machine, { ...waiting, hash }))
+    node.store.put(putUnitState(node, unit, machine, { ...waiting, hash }))
   }
   const end = async (
     exitCode: number | null,
