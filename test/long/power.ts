@@ -45,6 +45,6 @@ await t.test('an idle worker is switched off, and woken for a unit that waits', 
 
   await client.start('pinned.service', unitFile(`MachineID=${machines[3]!.id}`))
   await waitFor(rack, 'a magic packet has started a host', async () => woken.length > 0)
-  t.equal((await client.waitUntilEachHasOneCopy(['pinned.service']))('pinned.service'), worker)
+  t.equal((await client.waitUntilUnitsRunExactlyOnce(['pinned.service']))('pinned.service'), worker)
   t.same(woken, [worker])
 })

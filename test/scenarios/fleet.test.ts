@@ -113,7 +113,7 @@ await t.test(
     await runAndWaitForState(['load', 'web'], 'loaded')
     t.equal((await client.runningHosts())('web.service'), '')
     await runAndWaitForState(['start', 'web'], 'launched')
-    await client.waitUntilEachHasOneCopy(['web.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['web.service'])
     await client.waitUntilActive('web.service')
     await runAndWaitForState(['stop', 'web'], 'loaded')
     t.equal((await client.runningHosts())('web.service'), '')
@@ -126,7 +126,7 @@ await t.test(
       stderr: /JGD_UNIT_EXISTS/,
     })
     await runAndWaitForState(['start', '--replace', file], 'launched')
-    await client.waitUntilEachHasOneCopy(['web.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['web.service'])
     const [container = ''] = [...(await containerStarts(rack, hosts)).keys()]
     t.notOk(before.has(container), 'the container is replaced before the command returns')
     await runAndWaitForState(['destroy', 'web'], '')
@@ -147,7 +147,7 @@ await t.test(
       `main-${number}.service`,
       `aide-${number}.service`,
     ])
-    const hostsOf = await client.waitUntilEachHasOneCopy(pairs)
+    const hostsOf = await client.waitUntilUnitsRunExactlyOnce(pairs)
     for (const number of [1, 2, 3]) {
       t.equal(hostsOf(`aide-${number}.service`), hostsOf(`main-${number}.service`))
     }
@@ -180,12 +180,12 @@ await t.test(
 
     const onN2 = 'MachineMetadata=hostname=n2'
     await client.start('loud.service', unitFile(`${onN2}\nConflicts=quiet.service`))
-    await client.waitUntilEachHasOneCopy(['loud.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['loud.service'])
     await client.start('quiet.service', unitFile(onN2))
     t.match((await client.why('quiet.service')).join(), /loud\.service is there/)
     t.equal((await client.runningHosts())('quiet.service'), '')
     await client.destroy('loud.service')
-    await client.waitUntilEachHasOneCopy(['quiet.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['quiet.service'])
     await client.destroy('quiet.service')
   },
 )
@@ -194,7 +194,7 @@ await t.test(
   'Replaces= moves the other unit, and two units that replace each other do not flap',
   async (t) => {
     await client.start('old.service', unitFile('Strategy=pack'))
-    const originalHost = (await client.waitUntilEachHasOneCopy(['old.service']))('old.service')
+    const originalHost = (await client.waitUntilUnitsRunExactlyOnce(['old.service']))('old.service')
     await client.start(
       'new.service',
       unitFile(`Replaces=old.service\nMachineMetadata=hostname=${originalHost}`),
@@ -203,10 +203,10 @@ await t.test(
       hostsOf('new.service') === originalHost &&
       ![originalHost, ''].includes(hostsOf('old.service'))
     await client.waitForHosts('the replaced unit runs elsewhere', isMoved)
-    await client.waitUntilEachHasOneCopy(['old.service', 'new.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['old.service', 'new.service'])
     await client.start('this.service', unitFile('Replaces=that.service'))
     await client.start('that.service', unitFile('Replaces=this.service'))
-    await client.waitUntilEachHasOneCopy(['this.service', 'that.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['this.service', 'that.service'])
     const before = await containerStarts(rack, hosts)
     await sleep(rack.clock, 3000)
     t.same(await containerStarts(rack, hosts), before, 'no container changed in three seconds')
@@ -220,7 +220,7 @@ await t.test(
     await client.submit('wide@.service', unitFile('Spread=zone'))
     const spreadUnits = [1, 2, 3, 4].map((number) => `wide@${number}.service`)
     for (const name of spreadUnits) await client.start(name)
-    const spread = await client.waitUntilEachHasOneCopy(spreadUnits)
+    const spread = await client.waitUntilUnitsRunExactlyOnce(spreadUnits)
     t.equal(spreadUnits.filter((name) => spread(name) === 'n1').length, 2, 'two in each zone')
     const flags = '--pull never --publish 8080:80'
     await client.submit('port@.service', unitFile('', { flags }))
@@ -235,7 +235,7 @@ await t.test(
 
     await jangada(rack, 'n1', 'metadata', 'n1', 'disk=nvme')
     await client.start('fast.service', unitFile('MachineMetadata=disk=nvme'))
-    t.equal((await client.waitUntilEachHasOneCopy(['fast.service']))('fast.service'), 'n1')
+    t.equal((await client.waitUntilUnitsRunExactlyOnce(['fast.service']))('fast.service'), 'n1')
     const before = await containerStarts(rack, hosts)
     await jangada(rack, 'n1', 'metadata', 'n2', 'disk=nvme')
     await jangada(rack, 'n1', 'metadata', 'n1', 'disk=')
@@ -284,9 +284,9 @@ await t.test(
       return /127\.0\.0\.1:5000\/busybox:jangada/.test(row?.message ?? '') ? true : undefined
     })
     await client.start('other.service', plain)
-    await client.waitUntilEachHasOneCopy(['other.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['other.service'])
     await serveRegistry(rack, 'n1')
-    await client.waitUntilEachHasOneCopy(['late.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['late.service'])
     const after = await containerStarts(rack, hosts)
     for (const [id, text] of before) t.equal(after.get(id), text)
     await client.destroy('late.service')
@@ -377,7 +377,7 @@ await t.test(
     const slowRestart = { service: 'Restart=always\nRestartSec=60', command: `sh -c 'exit 1'` }
     await client.start('fails.service', unitFile('MachineMetadata=hostname=n3', slowRestart))
     await client.start('pinned.service', unitFile('MachineMetadata=hostname=n3'))
-    await client.waitUntilEachHasOneCopy(['pinned.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['pinned.service'])
     await client.waitUntilActive('pinned.service')
     await client.waitForRow('fails.service', 'waits', ({ sub }) => sub === 'auto-restart')
     const movableUnits = (await unitsOn(rack, 'n3')).filter(
@@ -393,7 +393,7 @@ await t.test(
     const others = ['n1', 'n2']
     const containersBefore = await containerStarts(rack, others)
     await rack.partition(['n3'], others)
-    const hostsOf = await client.waitUntilEachHasOneCopy(movableUnits, others)
+    const hostsOf = await client.waitUntilUnitsRunExactlyOnce(movableUnits, others)
     for (const aide of movableUnits.filter((unit) => unit.startsWith('aide'))) {
       t.equal(hostsOf(aide), hostsOf(aide.replace('aide', 'main')), `${aide} moved with its peer`)
     }
@@ -408,7 +408,7 @@ await t.test(
     for (const [id, text] of containersBefore) t.equal(replaced.get(id), text)
 
     await rack.heal('n3')
-    await client.waitUntilEachHasOneCopy([...movableUnits, 'pinned.service'])
+    await client.waitUntilUnitsRunExactlyOnce([...movableUnits, 'pinned.service'])
     const now = await containerStarts(rack, hosts)
     for (const [id, text] of replaced)
       t.equal(now.get(id), text, 'the replacements were not touched')
@@ -429,7 +429,7 @@ await t.test(
   async (t) => {
     await rack.heal()
     await client.start('stays.service', unitFile('MachineMetadata=hostname=n3'))
-    await client.waitUntilEachHasOneCopy(['stays.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['stays.service'])
     await moveToOwnDisk(rack, 'n3')
     const before = await waitForStatus(rack, 'n1', 'n3 votes from its own disk', (report) => {
       return readyMachines(report).includes('n3') && votersOf(report).includes('n3')
@@ -457,6 +457,6 @@ await t.test(
       `main-${number}.service`,
       `aide-${number}.service`,
     ])
-    await client.waitUntilEachHasOneCopy(pairs)
+    await client.waitUntilUnitsRunExactlyOnce(pairs)
   },
 )

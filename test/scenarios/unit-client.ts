@@ -124,7 +124,7 @@ export class UnitClient {
   }
 
   /** Resolves when each of these units runs exactly once. */
-  waitUntilEachHasOneCopy(
+  waitUntilUnitsRunExactlyOnce(
     names: readonly string[],
     hosts?: string[],
   ): Promise<(unit: string) => string> {

@@ -45,9 +45,9 @@ await t.test(
   async (t) => {
     await client.submit('web@.service', unitFile('MinAvailable=5'))
     for (const name of web) await client.start(name)
-    await client.waitUntilEachHasOneCopy(web)
+    await client.waitUntilUnitsRunExactlyOnce(web)
     await client.start('pinned.service', stubborn(onlyOn(follower), 1))
-    await client.waitUntilEachHasOneCopy(['pinned.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['pinned.service'])
     t.ok((await unitsOn(rack, follower)).length > 1, `${follower} runs units`)
 
     /** The lowest number of running instances that any check has seen. */
@@ -81,12 +81,12 @@ await t.test(
     await restartNode(rack, follower, 'KILL')
     await client.start('late.service', unitFile('Strategy=spread'))
     t.not(
-      (await client.waitUntilEachHasOneCopy(['late.service']))('late.service'),
+      (await client.waitUntilUnitsRunExactlyOnce(['late.service']))('late.service'),
       follower,
       'a drained host gets no units, even after its agent restarts',
     )
     await jangada(rack, leader, 'undrain', follower)
-    await client.waitUntilEachHasOneCopy(['pinned.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['pinned.service'])
     await client.destroy('pinned.service', 'late.service')
   },
 )
@@ -96,7 +96,7 @@ await t.test('`jangada rebalance --apply` moves units back after `undrain`', asy
   t.match(await jangada(rack, leader, 'rebalance'), /2 units would move/)
   t.same(await unitsOn(rack, follower), [], 'without --apply nothing changes')
   t.match(await jangada(rack, leader, 'rebalance', '--apply'), new RegExp(`to ${follower}`))
-  await client.waitUntilEachHasOneCopy(web)
+  await client.waitUntilUnitsRunExactlyOnce(web)
   t.equal((await unitsOn(rack, follower)).length, 2)
   t.match(await jangada(rack, leader, 'rebalance'), /no unit fits better on another machine/)
   await client.destroy(...web)
@@ -108,7 +108,7 @@ const crashLoopTest = t.test(
   'a unit in a crash loop is tried once on every host, and runs after its file is corrected',
   async (t) => {
     await client.start('good.service', unitFile(''))
-    await client.waitUntilEachHasOneCopy(['good.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['good.service'])
     const before = [...(await containerStarts(rack, hosts))].filter(([, text]) =>
       text.startsWith('good'),
     )
@@ -140,7 +140,7 @@ const crashLoopTest = t.test(
     const file = path.join(rack.spec.stateDir, 'bad.service')
     await writeFile(file, unitFile(''))
     await jangada(rack, leader, 'start', '--replace', file)
-    await client.waitUntilEachHasOneCopy(['bad.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['bad.service'])
     for (const [id, text] of before) t.equal((await containerStarts(rack, hosts)).get(id), text)
     await client.destroy('bad.service', 'good.service')
   },
@@ -176,7 +176,7 @@ await t.test(
     const containers = await containersOn(rack, [otherFollower])
     const { id = '' } = containers.find(({ unit }) => unit === 'old.service') ?? {}
     await rack.sh(otherFollower, ['docker', 'kill', id])
-    await client.waitUntilEachHasOneCopy(['next.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['next.service'])
     t.equal((await client.runningHosts())('old.service'), '')
     await client.destroy('old.service', 'next.service')
   },
@@ -190,9 +190,9 @@ await t.test(
     const command = `sh -c 'date >> /data/starts; trap "exit 0" TERM; while :; do sleep 60 & wait $$!; done'`
     const flags = '--pull never --volume db:/data'
     await client.start('db.service', unitFile(onlyOn(follower), { flags, command }))
-    await client.waitUntilEachHasOneCopy(['db.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['db.service'])
     await client.start('free.service', unitFile(`Prefer=hostname=${follower}:100`))
-    await client.waitUntilEachHasOneCopy(['free.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['free.service'])
     const readStarts = async (): Promise<string> => {
       const words = ['docker', 'run', '--rm', '--pull', 'never', '--volume', 'db:/data']
       const { stdout } = await rack.exec(follower, [
@@ -222,7 +222,7 @@ await t.test(
     await waitForStatus(rack, leader, `${follower} returns`, (now) =>
       readyMachines(now).includes(follower),
     )
-    t.equal((await client.waitUntilEachHasOneCopy(['db.service']))('db.service'), follower)
+    t.equal((await client.waitUntilUnitsRunExactlyOnce(['db.service']))('db.service'), follower)
     const after = await waitFor(rack, 'the unit has written again', async () => {
       const starts = await readStarts()
       return starts !== before && starts

@@ -73,7 +73,7 @@ async function copiesOn(rack: Rack, hosts: readonly string[]): Promise<Map<strin
 }
 
 /** Waits until each unit runs exactly once. Resolves with the time that this took. */
-async function waitUntilEachHasOneCopy(rack: Rack, units: readonly string[]): Promise<number> {
+async function waitUntilUnitsRunExactlyOnce(rack: Rack, units: readonly string[]): Promise<number> {
   const startedMs = rack.clock.monotonicMs()
   let problems = ''
   const wait = {
@@ -171,7 +171,9 @@ async function main(rack: Rack): Promise<void> {
   const files = unitFiles(Number(options.units))
   for (const [name, file] of files) await client.start(name, file)
   const units = [...files.keys()]
-  say(`${units.length} units run after ${seconds(await waitUntilEachHasOneCopy(rack, units))} s`)
+  say(
+    `${units.length} units run after ${seconds(await waitUntilUnitsRunExactlyOnce(rack, units))} s`,
+  )
   const endMs = rack.clock.monotonicMs() + Number(options.minutes) * 60_000
   const losses: Loss[] = []
   for (let nextMs = rack.clock.monotonicMs(); nextMs < endMs; nextMs += lossIntervalMs) {
@@ -180,7 +182,7 @@ async function main(rack: Rack): Promise<void> {
     losses.push(await loseHost(rack, random.chance(0.5) ? 'power' : 'cable'))
   }
   await Promise.all(returning.values())
-  const settledMs = await waitUntilEachHasOneCopy(rack, units)
+  const settledMs = await waitUntilUnitsRunExactlyOnce(rack, units)
   const before = await copiesOn(rack, hostNames(rack))
   const [first = ''] = hostNames(rack)
   await sleep(rack.clock, stableMs)

@@ -85,9 +85,9 @@ async function connectClients(host: string, unit = ''): Promise<() => Promise<vo
 await t.test('an agent restarts during a pull and a stop, and no unit moves', async (t) => {
   await client.submit('web@.service', unitFile(''))
   for (const name of web) await client.start(name)
-  const before = await client.waitUntilEachHasOneCopy(web)
+  const before = await client.waitUntilUnitsRunExactlyOnce(web)
   await client.start('slow.service', stubborn)
-  await client.waitUntilEachHasOneCopy(['slow.service'])
+  await client.waitUntilUnitsRunExactlyOnce(['slow.service'])
   const containers = await containersOn(rack, [follower])
   const { id: slow = '' } = containers.find(({ unit }) => unit === 'slow.service') ?? {}
   await waitForOutput(slow, 'ready')
@@ -110,7 +110,7 @@ await t.test('an agent restarts during a pull and a stop, and no unit moves', as
   t.notMatch(log, /some work has not finished/, 'everything was cancelled')
   const hasStopped = (hostsOf: (unit: string) => string): boolean => hostsOf('slow.service') === ''
   await client.waitForHosts('the next agent finishes the stop', hasStopped)
-  const after = await client.waitUntilEachHasOneCopy(web)
+  const after = await client.waitUntilUnitsRunExactlyOnce(web)
   for (const name of web) t.equal(after(name), before(name), name)
   t.same(await lostMachines(), [])
   await endClients()
@@ -119,13 +119,13 @@ await t.test('an agent restarts during a pull and a stop, and no unit moves', as
 await t.test(
   'two agents restart at the same time, one of them on the leader, and writes continue',
   async (t) => {
-    const before = await client.waitUntilEachHasOneCopy(web)
+    const before = await client.waitUntilUnitsRunExactlyOnce(web)
     await Promise.all([waitForPull(leader), waitForPull(follower)])
     await makeLeader(rack, leader, other)
     await Promise.all([restartNode(rack, leader, 'TERM'), restartNode(rack, follower, 'TERM')])
     await waitForLeader(rack, other)
     await client.start('late.service', unitFile(''))
-    const after = await client.waitUntilEachHasOneCopy([...web, 'late.service'])
+    const after = await client.waitUntilUnitsRunExactlyOnce([...web, 'late.service'])
     for (const name of web) t.equal(after(name), before(name), name)
     t.same(await lostMachines(), [])
   },

@@ -9,7 +9,7 @@ import type { SimulatedMachine } from '../../sim/machine.ts'
 import {
   destroyUnit,
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   setDesiredState,
   startUnit,
   request,
@@ -63,7 +63,7 @@ async function startIdleCluster(): Promise<SimulatedCluster> {
   for (const name of names) await startUnit(cluster, name, unitFile(''))
   await startUnit(cluster, fencedUnit, unitFile('Fencing=stop'))
   await startUnit(cluster, followingUnit, unitFile('MachineOf=job-0.service'))
-  await waitUntilEachHasOneCopy(cluster, ...names, fencedUnit, followingUnit)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names, fencedUnit, followingUnit)
   await cluster.runFor(idleMs)
   return cluster
 }

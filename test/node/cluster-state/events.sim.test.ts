@@ -14,7 +14,7 @@ import {
   setDesiredState,
   startUnit,
   unitFile,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
 
 async function listEvents(cluster: SimulatedCluster, query: string): Promise<string[]> {
@@ -26,7 +26,7 @@ t.test('the events of a unit say what happened to it, why, and who did it', asyn
   const cluster = await startCluster(3)
   const leader = `leader ${cluster.leader!.machine.name}`
   await startUnit(cluster, 'web.service', unitFile(''))
-  await waitUntilEachHasOneCopy(cluster, 'web.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'web.service')
   const first = cluster.machineNamed(machinesRunning(cluster, 'web.service')[0]!)!
   await request(cluster, 'POST', `/v1/machines/${first.id}/drain`, {})
   await cluster.runFor(10_000)

@@ -22,7 +22,7 @@ import {
   setMetadata,
   startUnit,
   unitFile,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
 
 const shape = { machines: 5, voters: 3, workers: 2 } as const
@@ -130,7 +130,7 @@ t.test('a standby answers the requests of workers, and checks their tokens', asy
   t.match(await requestFrom(cluster, worker!, 'PUT', '/v1/units/web.service', body), {
     status: 201,
   })
-  await waitUntilEachHasOneCopy(cluster, 'web.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'web.service')
   t.match(await requestFrom(cluster, worker!, 'GET', '/v1/units'), {
     status: 200,
     value: { units: [{ name: 'web.service' }] },
@@ -145,7 +145,7 @@ t.test('a standby answers the requests of workers, and checks their tokens', asy
 t.test('a stolen worker cannot write, read or ask for anything that is not its own', async (t) => {
   const cluster = await startWithWorkers(2)
   await startUnit(cluster, 'database.service', unitFile(''))
-  await waitUntilEachHasOneCopy(cluster, 'database.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'database.service')
   const [runsOn] = machinesRunning(cluster, 'database.service')
   const stolen = workersOf(cluster).find(({ name }) => name !== runsOn)!
   const victim = cluster.machines.find(({ name }) => name === runsOn)!
@@ -220,7 +220,7 @@ t.test('a stolen worker does not get the units that require a restricted label',
   t.equal(await claim({ zone: 'secure' }), 'accepted', 'it may set unrestricted labels')
   t.equal(await claim(label), 'JGD_FORBIDDEN')
   await setMetadata(cluster, secure!, label)
-  await waitUntilEachHasOneCopy(cluster, 'bank.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'bank.service')
   t.same(machinesRunning(cluster, 'bank.service'), [secure!.name])
 })
 

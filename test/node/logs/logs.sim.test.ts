@@ -28,7 +28,7 @@ import {
   setMetadata,
   startUnit,
   unitFile,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(300_000)
@@ -124,7 +124,7 @@ async function startOn(
 ): Promise<void> {
   await allow(cluster, machine, unit)
   await startUnit(cluster, unit, unitFile(`MachineMetadata=${labelOf(unit)}=yes`))
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
   await cluster.runFor(200)
 }
 
@@ -252,7 +252,7 @@ t.test('a follower gets every line once, whatever restarts or moves', async (t) 
   await setDesiredState(cluster, web, 'loaded')
   await cluster.runFor(5000)
   await setDesiredState(cluster, web, 'launched')
-  await waitUntilEachHasOneCopy(cluster, web)
+  await waitUntilUnitsRunExactlyOnce(cluster, web)
   await reader.untilText(printMore(first, 1))
   await setDesiredState(cluster, web, 'loaded')
   await reader.untilDone()

@@ -18,7 +18,7 @@ import {
   startUnit,
   submitUnit,
   unitFile,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(120_000)
@@ -121,7 +121,7 @@ t.test('the history survives the loss of the leader, and follows its unit', asyn
   await submitUnit(cluster, 'web@.service', unitFile('Conflicts=web@*.service'))
   const names = [1, 2, 3, 4, 5].map((number) => `web@${number}.service`)
   for (const name of names) await startUnit(cluster, name)
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   const unit = names.find((name) => machinesRunning(cluster, name).includes(leader.name))!
   await setDesiredState(
     cluster,
@@ -231,7 +231,7 @@ t.test('series end with their container and with leadership, and follow the sett
     return get<string>(cluster, machine, path)
   }
   await startUnit(cluster, 'secret.service', unitFile(`MachineID=${leader.id}`))
-  await waitUntilEachHasOneCopy(cluster, 'secret.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'secret.service')
   const container = /^jangada_container_memory_working_set_bytes secret\.service \w{12} 1048576$/m
   const full = await scrape()
   for (const line of [container, /^jangada_cluster_machines ready 4$/m, /_is_leader 1$/m]) {

@@ -23,7 +23,7 @@ import {
   submitUnit,
   unitFile,
   unitRows,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(300_000)
@@ -80,7 +80,7 @@ t.test('idle machines go off, and only as many wake as the waiting units need', 
   const { cluster, farm } = await startFarm(1, 4)
   await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
   await startUnit(cluster, 'large@0.service')
-  await waitUntilEachHasOneCopy(cluster, 'large@0.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'large@0.service')
   await change(cluster, { 'power-off-idle-seconds': '4' })
   await waitUntilOff(cluster, ...farm.slice(1))
   t.equal(statuses(cluster, cluster.machines), 'ready ready ready ready off off off')
@@ -108,7 +108,7 @@ t.test('idle machines go off, and only as many wake as the waiting units need', 
     reason: /the machine is off/,
     isTemporary: true,
   })
-  await waitUntilEachHasOneCopy(cluster, 'large@1.service', 'large@2.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'large@1.service', 'large@2.service')
   t.equal(statuses(cluster, farm), 'ready ready ready off')
   t.same((await eventMessages(cluster, 'machine.waking')).toSorted(), [
     'm5 is being woken, because large@1.service waits for a machine',
@@ -143,7 +143,7 @@ t.test(
     await changeLeader(cluster)
     await cluster.runFor(6000)
     t.equal(second.power.packets, 0, 'the new leader waits for the first machine')
-    await waitUntilEachHasOneCopy(cluster, 'large@1.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'large@1.service')
     t.equal(statuses(cluster, farm), 'lost ready off')
     t.equal(deaf.power.packets, 3, 'one from the first leader, and one each 5 s from the second')
     t.match(await eventMessages(cluster, 'machine.wake-failed'), [/^m4 is not ready 10 s after/])
@@ -180,7 +180,7 @@ t.test(
     await change(cluster, { 'power-on-timeout-seconds': '20' })
     for (const { power } of cluster.machines.slice(0, 2)) power.shouldDropWakePackets = true
     await startUnit(cluster, 'large@0.service')
-    await waitUntilEachHasOneCopy(cluster, 'large@0.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'large@0.service')
 
     await change(cluster, { 'power-on-timeout-seconds': '10' })
     for (const { power } of farm) power.ignoresPackets = true
@@ -217,7 +217,7 @@ t.test('a unit that arrives just before an idle power-off keeps the machine on',
   await change(cluster, { 'power-off-idle-seconds': '1' })
   await waitUntil(cluster, 'the request to enable Wake-on-LAN', () => isAsked)
   await startUnit(cluster, 'large@1.service')
-  await waitUntilEachHasOneCopy(cluster, 'large@1.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'large@1.service')
   response.resolve(undefined)
   await cluster.runFor(4000)
   t.same(await eventMessages(cluster, 'machine.stays-on'), [
@@ -254,7 +254,7 @@ t.test('a power-off moves the units first, and lost machines are not woken', asy
   const { cluster, farm } = await startFarm(5, 2)
   const [first, second] = farm as [SimulatedMachine, SimulatedMachine]
   await startUnit(cluster, 'large@1.service')
-  await waitUntilEachHasOneCopy(cluster, 'large@1.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'large@1.service')
   await second.power.enableWakeOnLan()
   second.losePower()
   await powerOff(cluster, first)
@@ -272,7 +272,7 @@ t.test('a power-off moves the units first, and lost machines are not woken', asy
   t.match(await eventMessages(cluster, 'machine.power-off-failed'), [
     /power-off of m4 is cancelled/,
   ])
-  await waitUntilEachHasOneCopy(cluster, 'large@1.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'large@1.service')
 
   await powerOff(cluster, first)
   await powerOff(cluster, second)
@@ -310,7 +310,7 @@ t.test('an upgrade and a rotation of the CA reach a machine when it is woken', a
   await powerOff(cluster, second)
   await waitUntilOff(cluster, second)
   await startUnit(cluster, 'large@1.service')
-  await waitUntilEachHasOneCopy(cluster, 'large@1.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'large@1.service')
   await waitUntil(cluster, 'the new binary', () => first.program!.sha256 === sha256Of(next))
   await waitUntil(
     cluster,

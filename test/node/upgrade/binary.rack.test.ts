@@ -44,7 +44,7 @@ await t.test(
     const web = [1, 2, 3].map((number) => `web@${number}.service`)
     await client.submit('web@.service', unitFile('Strategy=spread'))
     for (const name of web) await client.start(name)
-    await client.waitUntilEachHasOneCopy(web)
+    await client.waitUntilUnitsRunExactlyOnce(web)
     const before = await containerStarts(rack, hosts)
     const first = await digestOn('n1', jangadaPath)
 

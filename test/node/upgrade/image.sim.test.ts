@@ -30,7 +30,7 @@ import {
   request,
   startUnit,
   unitFile,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
 
 const walSizeLimits = { segmentBytes: 65_536 }
@@ -140,7 +140,7 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   await startUnit(cluster, 'pinned.service', unitFile(`MachineID=${worker.id}`))
   await startUnit(cluster, 'data.service', unitFile('', { flags: '-v data:/data' }))
   await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
-  await waitUntilEachHasOneCopy(cluster, 'web.service', 'pinned.service', 'data.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'web.service', 'pinned.service', 'data.service')
   await cluster.runUntil(
     () => machinesRunning(cluster, 'everywhere.service').length === 4,
     upgradeTimeoutMs,
@@ -193,7 +193,7 @@ t.test('a machine waits for its running job instance before it reboots', async (
   const cluster = await startCluster({ seed: 31, size: 4, netbooted: [3] })
   const worker = cluster.machines[3]!
   await startJob(cluster, 'long', { file: jobFile('sleep 10', '', `MachineID=${worker.id}`) })
-  await waitUntilEachHasOneCopy(cluster, 'long@1.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'long@1.service')
   await startUpgrade(cluster)
   t.ok(await cluster.runUntil(() => recordOf(cluster, worker).drain !== undefined, 8000))
   t.ok(recordOf(cluster, worker).drain?.jobsDeadlineMs, 'the wait has a time limit')
@@ -319,7 +319,7 @@ t.test('a machine does not reboot while the other machines are drained', async (
   for (const { id } of cluster.machines.slice(0, 3))
     await request(cluster, 'POST', `/v1/machines/${id}/drain`, {})
   await startUnit(cluster, 'web.service', unitFile(''))
-  await waitUntilEachHasOneCopy(cluster, 'web.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'web.service')
   await startUpgrade(cluster)
   await cluster.runFor(5000)
   t.match((await getUpgradeStatus(cluster)).upgrade, { reason: /web.service has not moved away/ })
@@ -397,16 +397,16 @@ t.test('units stop before the reboot, and start again if the reboot fails', asyn
     'db.service',
     unitFile(`MachineID=${worker.id}`, { service: 'Restart=no' }),
   )
-  await waitUntilEachHasOneCopy(cluster, 'db.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'db.service')
   systemOf(worker).rebootError = new Error('systemd does not answer')
   await startUpgrade(cluster)
   t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /cannot reboot/)
   t.equal(systemOf(worker).containersAtReboot, 0)
-  await waitUntilEachHasOneCopy(cluster, 'db.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'db.service')
 
   systemOf(worker).rebootError = undefined
   await request(cluster, 'POST', '/v1/upgrade/resume')
   await waitFor(cluster, 'done')
   t.match(systemOf(worker), { containersAtReboot: 0, reboots: 1 })
-  await waitUntilEachHasOneCopy(cluster, 'db.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'db.service')
 })

@@ -7,7 +7,7 @@ import {
   startUnit,
   submitUnit,
   unitFile,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
 import { runningState } from '../../support/unit-state.ts'
 
@@ -16,7 +16,7 @@ t.test('a single change of state does not wait for other changes', async (t) => 
   const cluster = await startCluster(3)
   const [machine] = nonLeaders(cluster)
   await startUnit(cluster, 'web.service', unitFile(`MachineID=${machine!.id}`))
-  await waitUntilEachHasOneCopy(cluster, 'web.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'web.service')
   await cluster.runFor(2000)
   const stateOf = () => {
     const item = cluster.leader!.store.member.store.get(states.key(machine!.id, 'web.service'))

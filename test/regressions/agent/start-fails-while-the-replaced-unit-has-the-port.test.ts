@@ -10,7 +10,7 @@ import {
   setMetadata,
   machinesRunning,
   unitRows,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
 } from '../../sim/helpers/unit-helpers.ts'
 
@@ -32,7 +32,7 @@ for (const rule of ['Replaces=old.service', 'Priority=90']) {
       await setMetadata(cluster, machine, { chosen: 'yes' })
       const onMachine = 'MachineMetadata=chosen=yes'
       await startUnit(cluster, 'old.service', file('always', onMachine))
-      await waitUntilEachHasOneCopy(cluster, 'old.service')
+      await waitUntilUnitsRunExactlyOnce(cluster, 'old.service')
       await startUnit(cluster, 'new.service', file('no', `${onMachine}\n${rule}`))
       const isWaiting = async (): Promise<boolean> =>
         (await unitRows(cluster, 'new.service')).some(({ message }) =>
@@ -46,7 +46,7 @@ for (const rule of ['Replaces=old.service', 'Priority=90']) {
         isReported = await isWaiting()
       }
       t.ok(isReported, 'the status shows what it waits for')
-      await waitUntilEachHasOneCopy(cluster, 'new.service')
+      await waitUntilUnitsRunExactlyOnce(cluster, 'new.service')
       t.same(machinesRunning(cluster, 'old.service'), [])
     },
   )

@@ -8,7 +8,7 @@ import {
   machinesRunning,
   unitRows,
   runningContainers,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   setDesiredState,
   startUnit,
   request,
@@ -24,7 +24,7 @@ for (const restart of ['always', 'no']) {
       const cluster = await startCluster(3)
       const file = (image: string): string => unitFile('', { image, service: `Restart=${restart}` })
       await startUnit(cluster, unit, file('busybox:jangada'))
-      await waitUntilEachHasOneCopy(cluster, unit)
+      await waitUntilUnitsRunExactlyOnce(cluster, unit)
       const before = runningContainers(cluster.machines)
       const replace = { file: file('next:2'), replace: true, desired: 'launched' }
       await request(cluster, 'PUT', `/v1/units/${unit}`, replace)
@@ -39,7 +39,7 @@ for (const restart of ['always', 'no']) {
           engine.running.some(({ image }) => image === 'next:2'),
         )
       t.ok(await cluster.runUntil(isNew, 2 * timeoutMs), 'the new image runs when it exists')
-      await waitUntilEachHasOneCopy(cluster, unit)
+      await waitUntilUnitsRunExactlyOnce(cluster, unit)
     },
   )
 }
@@ -47,7 +47,7 @@ for (const restart of ['always', 'no']) {
 t.test('the unit can be stopped while the new image is missing', async (t) => {
   const cluster = await startCluster(3)
   await startUnit(cluster, unit, unitFile(''))
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
   const file = unitFile('', { image: 'next:2' })
   await request(cluster, 'PUT', `/v1/units/${unit}`, { file, replace: true, desired: 'launched' })
   await cluster.runFor(2000)

@@ -8,7 +8,7 @@ import { startCluster, eventMessages } from '../../sim/helpers/cluster-helpers.t
 import {
   machinesRunning,
   runningContainers,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   unitFile,
 } from '../../sim/helpers/unit-helpers.ts'
@@ -28,7 +28,7 @@ for (const [cutMs, loopDelayMs] of [
       const cluster = await startCluster(3)
       const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
       for (const name of names) await startUnit(cluster, name, unitFile(''))
-      await waitUntilEachHasOneCopy(cluster, ...names)
+      await waitUntilUnitsRunExactlyOnce(cluster, ...names)
       for (const machine of cluster.machines) machine.loopDelayMs = loopDelayMs
       await cluster.runFor(5000)
       const before = runningContainers(cluster.machines)

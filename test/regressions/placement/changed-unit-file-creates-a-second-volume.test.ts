@@ -8,7 +8,7 @@ import type { VolumesResponse } from '../../../src/node/api/response-schemas.ts'
 import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import {
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   request,
   unitFile,
@@ -24,7 +24,7 @@ t.test('a unit that starts to use a volume moves to the machine of the volume', 
   const cluster = await startCluster(5)
   await startUnit(cluster, 'db.service', fileWithVolume)
   await startUnit(cluster, 'other.service', unitFile('Conflicts=db.service'))
-  await waitUntilEachHasOneCopy(cluster, 'db.service', 'other.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'db.service', 'other.service')
   const [volumeMachine] = machinesRunning(cluster, 'db.service')
   t.not(machinesRunning(cluster, 'other.service')[0], volumeMachine)
 

@@ -12,7 +12,7 @@ import {
   nonLeaders,
   setMetadata,
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   request,
   unitFile,
@@ -53,7 +53,7 @@ t.test(
   async (t) => {
     const cluster = await startCluster(3)
     await startUnit(cluster, unit, slowToStop('Fencing=stop\nFencingGrace=20s'))
-    await waitUntilEachHasOneCopy(cluster, unit)
+    await waitUntilUnitsRunExactlyOnce(cluster, unit)
     const partitioned = machineOf(cluster, unit)
     partition(cluster, partitioned)
     await cluster.runFor(4000)
@@ -61,7 +61,7 @@ t.test(
     const ranTwice = await cluster.runUntil(() => machinesRunning(cluster, unit).length > 1, 60_000)
     t.notOk(ranTwice, 'no second copy starts while the old one may run')
     cluster.network.healAll()
-    await waitUntilEachHasOneCopy(cluster, unit)
+    await waitUntilUnitsRunExactlyOnce(cluster, unit)
   },
 )
 
@@ -72,7 +72,7 @@ t.test(
     const partitioned = nonLeaders(cluster)[0] as SimulatedMachine
     await setMetadata(cluster, partitioned, { chosen: 'yes' })
     await startUnit(cluster, unit, unitFile('MachineMetadata=chosen=yes'))
-    await waitUntilEachHasOneCopy(cluster, unit)
+    await waitUntilUnitsRunExactlyOnce(cluster, unit)
     partition(cluster, partitioned)
     await cluster.runFor(8000)
     await replace(cluster, partitioned, unitFile('Fencing=stop'))
@@ -82,7 +82,7 @@ t.test(
     )
     t.notOk(ranTwice, 'no second copy starts while the old one may run')
     cluster.network.healAll()
-    await waitUntilEachHasOneCopy(cluster, unit)
+    await waitUntilUnitsRunExactlyOnce(cluster, unit)
   },
 )
 
@@ -91,10 +91,10 @@ t.test('Fencing=stop applies once the machine has received the new file', async 
   const partitioned = nonLeaders(cluster)[0] as SimulatedMachine
   await setMetadata(cluster, partitioned, { chosen: 'yes' })
   await startUnit(cluster, unit, unitFile('Prefer=chosen=yes:50'))
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
   await replace(cluster, partitioned, unitFile('Fencing=stop\nPrefer=chosen=yes:50'))
   await cluster.runFor(5000)
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
   t.same(machinesRunning(cluster, unit), [partitioned.name])
   partition(cluster, partitioned)
   const runsElsewhere = (): boolean =>
@@ -109,7 +109,7 @@ t.test('other units are still placed after a fenced unit becomes global', async 
   const cluster = await startCluster(3)
   await startUnit(cluster, unit, unitFile('Fencing=stop'))
   await startUnit(cluster, 'job.service', unitFile(''))
-  await waitUntilEachHasOneCopy(cluster, unit, 'job.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, unit, 'job.service')
   await request(cluster, 'PUT', `/v1/units/${unit}`, {
     file: unitFile('Global=true'),
     desired: 'launched',

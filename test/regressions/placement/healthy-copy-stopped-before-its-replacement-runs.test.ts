@@ -10,7 +10,7 @@ import {
   nonLeaders,
   setMetadata,
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   unitFile,
 } from '../../sim/helpers/unit-helpers.ts'
@@ -33,7 +33,7 @@ async function startMove(): Promise<{ cluster: SimulatedCluster; partitioned: Si
     unit,
     unitFile('Prefer=chosen=yes:50', { image: 'rare:1', flags: '--pull=always' }),
   )
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
   const others = cluster.machines.flatMap((each) => (each === partitioned ? [] : [each.host]))
   cluster.network.partition([partitioned.host], others)
   const isMoved = (): boolean =>
@@ -56,7 +56,7 @@ t.test(
     )
     t.notOk(isStopped, 'the healthy copy is not stopped')
     for (const { engine } of cluster.machines) engine.publish('rare:1')
-    await waitUntilEachHasOneCopy(cluster, unit)
+    await waitUntilUnitsRunExactlyOnce(cluster, unit)
   },
 )
 
@@ -69,7 +69,7 @@ t.test('the old copy stops if its machine returns after the replacement runs', a
   await cluster.runFor(2000)
   t.equal(cluster.records.placements.values.filter((each) => each.unit === unit).length, 1)
   cluster.network.healAll()
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
   t.notOk(machinesRunning(cluster, unit).includes(partitioned.name), 'the replacement stays')
 })
 

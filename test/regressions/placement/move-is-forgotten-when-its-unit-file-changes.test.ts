@@ -9,7 +9,7 @@ import {
   nonLeaders,
   setMetadata,
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   request,
   unitFile,
@@ -24,7 +24,7 @@ t.test('a unit whose file changes during a move still moves', async (t) => {
   source.engine.publish('rare:1')
   const file = unitFile('Prefer=chosen=yes:50', { image: 'rare:1' })
   await startUnit(cluster, unit, file)
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
 
   await setMetadata(cluster, source, { chosen: null })
   await request(cluster, 'POST', `/v1/units/${unit}/move`)
@@ -50,5 +50,5 @@ t.test('a unit whose file changes during a move still moves', async (t) => {
   for (const { engine } of cluster.machines) engine.publish('rare:1')
   const isGone = (): boolean => !machinesRunning(cluster, unit).includes(source.name)
   t.ok(await cluster.runUntil(isGone, 120_000), 'the old copy has stopped')
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
 })

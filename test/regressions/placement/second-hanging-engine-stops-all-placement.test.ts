@@ -8,7 +8,7 @@ import { startCluster, eventMessages } from '../../sim/helpers/cluster-helpers.t
 import {
   nonLeaders,
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   unitFile,
 } from '../../sim/helpers/unit-helpers.ts'
@@ -25,7 +25,7 @@ t.test('units start on a third machine when two engines hang one after the other
   second!.engine.hang()
   t.ok(await cluster.runUntil(isHangReported, 60_000))
   await cluster.runFor(60_000)
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   const placed = names.flatMap((name) => machinesRunning(cluster, name))
   t.notOk(placed.includes(first!.name) || placed.includes(second!.name))
   t.same(await eventMessages(cluster, 'placement.stuck'), [])
@@ -36,13 +36,13 @@ t.test('units of a lost machine start elsewhere although another engine hangs', 
   const cluster = await startCluster(5)
   const names = Array.from({ length: 10 }, (_, at) => `job-${at}.service`)
   for (const name of names) await startUnit(cluster, name, unitFile(''))
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   // Wait until the leader knows that the units run.
   await cluster.runFor(3000)
   const [lost, silent] = nonLeaders(cluster)
   silent!.engine.hang()
   lost!.losePower()
   await cluster.runFor(60_000)
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   t.same(await eventMessages(cluster, 'placement.stuck'), [])
 })

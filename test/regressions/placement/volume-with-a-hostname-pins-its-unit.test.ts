@@ -8,7 +8,7 @@ import type { VolumesResponse } from '../../../src/node/api/response-schemas.ts'
 import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import {
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   request,
   unitFile,
@@ -20,7 +20,7 @@ for (const specifier of ['%H', '%m']) {
     const file = unitFile('', { flags: `-v cache-${specifier}:/c -v own:/o` })
     await startUnit(cluster, 'web.service', unitFile('', { flags: `-v cache-${specifier}:/c` }))
     await startUnit(cluster, 'pinned.service', file)
-    await waitUntilEachHasOneCopy(cluster, 'web.service', 'pinned.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'web.service', 'pinned.service')
     const { volumes } = await request<VolumesResponse>(cluster, 'GET', '/v1/volumes')
     t.same(
       volumes.map(({ name }) => name),

@@ -148,7 +148,7 @@ export const runningContainers = (machines: readonly SimulatedMachine[]): string
     .toSorted()
 
 /** Resolves when each of these units runs exactly once in the cluster. Throws when that takes too long. */
-export async function waitUntilEachHasOneCopy(
+export async function waitUntilUnitsRunExactlyOnce(
   cluster: SimulatedCluster,
   ...units: readonly string[]
 ): Promise<void> {

@@ -3,7 +3,7 @@ import t from 'tap'
 import { startCluster, timeoutMs } from '../../../sim/helpers/cluster-helpers.ts'
 import {
   runningContainers,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   request,
   unitFile,
@@ -16,7 +16,7 @@ t.test(
     const cluster = await startCluster(3)
     const file = unitFiles(cluster.machines[0]!.id).find(({ name }) => name === pulledUnit)!
     await startUnit(cluster, pulledUnit, file.file)
-    await waitUntilEachHasOneCopy(cluster, pulledUnit)
+    await waitUntilUnitsRunExactlyOnce(cluster, pulledUnit)
     const before = runningContainers(cluster.machines)
     for (const { engine } of cluster.machines) {
       engine.publish(pulledImage)
@@ -27,11 +27,11 @@ t.test(
     await cluster.runFor(timeoutMs)
     t.same(runningContainers(cluster.machines), before)
     await startUnit(cluster, 'other.service', unitFile(''))
-    await waitUntilEachHasOneCopy(cluster, 'other.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'other.service')
     for (const { engine } of cluster.machines) engine.resumePulls()
     const isStopped = (): boolean =>
       !runningContainers(cluster.machines).some((each) => before.includes(each))
     t.ok(await cluster.runUntil(isStopped, timeoutMs), 'the old container is replaced')
-    await waitUntilEachHasOneCopy(cluster, pulledUnit)
+    await waitUntilUnitsRunExactlyOnce(cluster, pulledUnit)
   },
 )

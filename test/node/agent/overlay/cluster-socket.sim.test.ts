@@ -9,7 +9,7 @@ import {
   request,
   startUnit,
   unitFile,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../../sim/helpers/unit-helpers.ts'
 
 async function countDescriptions(cluster: SimulatedCluster): Promise<number> {
@@ -46,14 +46,14 @@ t.test(
       cluster.runUntil(() => routes() === wanted, 4 * timeoutMs)
 
     await startWeb('a.service', otherWorker.id, 'a')
-    await waitUntilEachHasOneCopy(cluster, 'a.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'a.service')
     const onOtherNetwork = unitFile('OverlayNetwork=private', { flags: '--label route=private' })
     await startUnit(cluster, 'private.service', onOtherNetwork)
-    await waitUntilEachHasOneCopy(cluster, 'private.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'private.service')
     const rules = `OverlayNetwork=edge\nClusterSocket=/var/run/docker.sock\nMachineID=${worker.id}`
     await startUnit(cluster, 'proxy.service', unitFile(rules))
     t.ok(await waitForRoutes('a'), 'only the container on the same network')
-    await waitUntilEachHasOneCopy(cluster, 'proxy.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'proxy.service')
     t.same(machinesRunning(cluster, 'proxy.service'), [worker.name])
     t.equal(otherWorker.socketServer.get('/_ping'), undefined, 'other machines serve no socket')
 

@@ -14,7 +14,7 @@ import {
   startUnit,
   submitUnit,
   unitFile,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(120_000)
@@ -179,7 +179,7 @@ t.test("fleet's registry shows units and machines, and unit files only to a toke
   const file = unitFile('', { flags: '-e PASSWORD=hunter2' })
   await submitUnit(cluster, 'web@.service', file)
   await startUnit(cluster, 'web@1.service')
-  await waitUntilEachHasOneCopy(cluster, 'web@1.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'web@1.service')
   await cluster.runFor(2000)
   const [machine] = cluster.machines
   const local = clientOn(machine!)

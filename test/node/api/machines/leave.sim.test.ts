@@ -21,7 +21,7 @@ import {
   nonLeaders,
   setMetadata,
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   setDesiredState,
   startUnit,
   request,
@@ -40,7 +40,7 @@ async function startWithUnits(): Promise<SimulatedCluster> {
   const cluster = await startCluster(5)
   for (const name of names) await startUnit(cluster, name, unitFile(''))
   await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   await cluster.runUntil(
     () => machinesRunning(cluster, 'everywhere.service').length === 5,
     timeoutMs,
@@ -93,7 +93,7 @@ for (const role of ['a follower', 'the leader'] as const) {
     t.notOk(votersOf(cluster).includes(machine))
     t.equal(votersOf(cluster).length, 3, 'another machine replaces it as voter')
     t.equal(cluster.records.get(admissions.key(machine.id)), undefined)
-    await waitUntilEachHasOneCopy(cluster, ...names)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names)
     await cluster.runFor(30_000)
     t.notOk(
       (await machineNames(cluster)).includes(machine.name),
@@ -104,7 +104,7 @@ for (const role of ['a follower', 'the leader'] as const) {
     machine.startIfStopped()
     await cluster.runFor(30_000)
     t.same(unitsOn(machine), [], 'it runs no units, even after its agent restarts')
-    await waitUntilEachHasOneCopy(cluster, ...names)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   })
 }
 
@@ -210,7 +210,7 @@ async function withUnreportedStop() {
   const { cluster, worker } = started
   await setMetadata(cluster, worker, { chosen: 'yes' })
   await startUnit(cluster, 'db.service', unitFile('MachineMetadata=chosen=yes'))
-  await waitUntilEachHasOneCopy(cluster, 'db.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'db.service')
   worker.engine.hang('changes')
   const file = unitFile('Fencing=stop')
   await request(cluster, 'PUT', '/v1/units/db.service', {
@@ -265,7 +265,7 @@ for (const revoker of ['the leader', 'leave --force'] as const) {
 
     worker.losePower()
     await leave({ force: true, isOff: true })
-    await waitUntilEachHasOneCopy(cluster, 'db.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'db.service')
     t.same(machinesRunning(cluster, 'db.service'), [voter.name])
   })
 }
@@ -282,7 +282,7 @@ t.test('a machine without power can be removed, and its units run elsewhere', as
   await t.rejects(request(cluster, 'POST', path), /switched off/)
   await removeMachine(cluster, machine, true)
   t.equal((await machineNames(cluster)).length, 4)
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
 })
 
 const slowToStop = `[Service]
@@ -301,7 +301,7 @@ async function startSlowToStopUnit(cluster: SimulatedCluster): Promise<Simulated
   await setMetadata(cluster, nonLeaders(cluster)[0]!, { chosen: 'yes' })
   const file = `${slowToStop}\n[X-Fleet]\nMachineMetadata=chosen=yes\n`
   await startUnit(cluster, 'slow.service', file)
-  await waitUntilEachHasOneCopy(cluster, 'slow.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'slow.service')
   return cluster.machines.find(({ name }) => name === machinesRunning(cluster, 'slow.service')[0])!
 }
 

@@ -53,7 +53,7 @@ await t.test('a unit publishes a port, and the firewall of its host is reloaded'
     'web.service',
     unitFile(`MachineMetadata=hostname=${hostWithoutRules}`, { flags }),
   )
-  await client.waitUntilEachHasOneCopy(['web.service'])
+  await client.waitUntilUnitsRunExactlyOnce(['web.service'])
   t.match(await shell(hostWithoutRules, findPortRule), /DNAT/)
   const reserved = await waitFor(rack, 'a port is reserved', async () => {
     const ports = await shell(hostWithoutRules, 'cat /proc/sys/net/ipv4/ip_local_reserved_ports')
@@ -74,7 +74,7 @@ await t.test(
     )
     const flags = '--pull never -v /srv/data/db:/db'
     await client.start('db.service', unitFile(`MachineMetadata=hostname=${faultyHost}`, { flags }))
-    await client.waitUntilEachHasOneCopy(['db.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['db.service'])
     await client.waitUntilActive('db.service')
     await jangada(rack, leader, 'stop', 'db')
     await shell(faultyHost, 'umount /srv/data')
@@ -92,7 +92,7 @@ await t.test(
       'nothing is written to the unmounted mount point',
     )
     await shell(faultyHost, mount)
-    await client.waitUntilEachHasOneCopy(['db.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['db.service'])
     await client.destroy('db.service')
     await waitForStatus(
       rack,
@@ -109,7 +109,7 @@ await t.test(
   async (t) => {
     await client.start('ends.service', unitFile(`Prefer=hostname=${faultyHost}:100`))
     await client.start('stays.service', unitFile(`Prefer=hostname=${faultyHost}:100`))
-    const hostsOf = await client.waitUntilEachHasOneCopy(['ends.service', 'stays.service'])
+    const hostsOf = await client.waitUntilUnitsRunExactlyOnce(['ends.service', 'stays.service'])
     t.same([hostsOf('ends.service'), hostsOf('stays.service')], [faultyHost, faultyHost])
     await waitForStatus(rack, leader, 'both units are reported as active', ({ units }) =>
       units.every(({ active }) => active === 'active'),
@@ -122,11 +122,11 @@ await t.test(
     try {
       await waitUntilEngineNotReady(faultyHost)
       await rack.exec(faultyHost, ['kill', '-9', String(pid)])
-      await client.waitUntilEachHasOneCopy(['ends.service'], othersThan(faultyHost))
+      await client.waitUntilUnitsRunExactlyOnce(['ends.service'], othersThan(faultyHost))
     } finally {
       await rack.signalService(faultyHost, 'docker', 'CONT')
     }
-    const after = await client.waitUntilEachHasOneCopy(['ends.service', 'stays.service'])
+    const after = await client.waitUntilUnitsRunExactlyOnce(['ends.service', 'stays.service'])
     t.equal(after('stays.service'), faultyHost, 'the unit that kept running was not moved')
     await client.destroy('ends.service', 'stays.service')
   },
@@ -151,7 +151,7 @@ const startForEachHungHost = (prefix: string): Promise<string[]> =>
 
 await t.test('while dockerd or containerd hangs, new units go to other hosts', async (t) => {
   const old = await startForEachHungHost('old')
-  t.same(old.map(await client.waitUntilEachHasOneCopy(old)), hungHosts)
+  t.same(old.map(await client.waitUntilUnitsRunExactlyOnce(old)), hungHosts)
   await waitForStatus(rack, leader, 'all units are reported as active', ({ units }) =>
     units.every(({ active }) => active === 'active'),
   )
@@ -164,10 +164,10 @@ await t.test('while dockerd or containerd hangs, new units go to other hosts', a
     for (const host of hungHosts) await waitUntilEngineNotReady(host)
     const machines = await jangada(rack, leader, 'machines')
     for (const host of hungHosts) t.match(machines, new RegExp(`${host} +ready, EngineReady=false`))
-    await client.waitUntilEachHasOneCopy(moved, othersThan(...hungHosts))
+    await client.waitUntilUnitsRunExactlyOnce(moved, othersThan(...hungHosts))
     const late = await startForEachHungHost('late')
     moved.push(...late)
-    await client.waitUntilEachHasOneCopy(late, othersThan(...hungHosts))
+    await client.waitUntilUnitsRunExactlyOnce(late, othersThan(...hungHosts))
     for (const name of late) {
       const reasons = await client.why(name)
       const refusals = reasons.filter((reason) =>
@@ -180,8 +180,8 @@ await t.test('while dockerd or containerd hangs, new units go to other hosts', a
   }
   for (const host of [faultyHost, ...hungHosts]) await waitUntilEngineReady(host)
   const back = await startForEachHungHost('back')
-  t.same(back.map(await client.waitUntilEachHasOneCopy([...back, ...old])), hungHosts)
-  await client.waitUntilEachHasOneCopy(moved)
+  t.same(back.map(await client.waitUntilUnitsRunExactlyOnce([...back, ...old])), hungHosts)
+  await client.waitUntilUnitsRunExactlyOnce(moved)
   const after = await containerStarts(rack, hosts)
   for (const [id, text] of before) t.equal(after.get(id), text, 'the container was not touched')
   await client.destroy(...old, ...moved, ...back)

@@ -11,7 +11,7 @@ import {
   nonLeaders,
   machinesRunning,
   runningContainers,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   unitFile,
   explainPlacement,
@@ -50,7 +50,7 @@ t.test(
     const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
     for (const name of names) await startUnit(cluster, name, plainUnit)
     await startUnit(cluster, 'alone.service', unitFile('Fencing=stop'))
-    await waitUntilEachHasOneCopy(cluster, ...names, 'alone.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names, 'alone.service')
     // Units that have just started might not have been reported yet.
     await cluster.runFor(5000)
     const [machine] = nonLeaders(cluster)
@@ -60,10 +60,10 @@ t.test(
     const earlyUnits = [1, 2, 3].map((number) => `early-${number}.service`)
     for (const name of earlyUnits) await startUnit(cluster, name, plainUnit)
     t.ok(await waitForConditions(cluster, machine!, ['EngineReady=false']))
-    await waitUntilEachHasOneCopy(cluster, ...earlyUnits)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...earlyUnits)
     const lateUnits = [1, 2, 3].map((number) => `late-${number}.service`)
     for (const name of lateUnits) await startUnit(cluster, name, plainUnit)
-    await waitUntilEachHasOneCopy(cluster, ...lateUnits)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...lateUnits)
     const placed = [...earlyUnits, ...lateUnits].flatMap((name) => machinesRunning(cluster, name))
     t.notOk(placed.includes(machine!.name))
     const { machines } = await explainPlacement(cluster, 'late-1.service')
@@ -85,13 +85,13 @@ t.test(
     machine!.engine.killContainer(killed!.id)
     const [stoppedUnit] = names.filter((name) => machinesRunning(cluster, name).length === 0)
     t.ok(stoppedUnit !== undefined, 'a container ends while its engine cannot report it')
-    await waitUntilEachHasOneCopy(cluster, stoppedUnit!)
+    await waitUntilUnitsRunExactlyOnce(cluster, stoppedUnit!)
     t.notSame(machinesRunning(cluster, stoppedUnit!), [machine!.name])
 
     machine!.engine.resume()
     t.ok(await waitForConditions(cluster, machine!, []), 'the condition ends')
     await startUnit(cluster, 'back.service', unitFile(`MachineID=${machine!.id}`))
-    await waitUntilEachHasOneCopy(
+    await waitUntilUnitsRunExactlyOnce(
       cluster,
       'back.service',
       ...names,
@@ -111,7 +111,7 @@ t.test('an agent that starts while its engine hangs keeps its running units', as
   const cluster = await startCluster(3)
   const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
   for (const name of names) await startUnit(cluster, name, plainUnit)
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   // Units that have just started might not have been reported yet.
   await cluster.runFor(5000)
   const [machine] = nonLeaders(cluster)
@@ -129,12 +129,12 @@ t.test('a machine with a read-only disk keeps its units and gets no new ones', a
   const cluster = await startCluster(3)
   const [machine, ...others] = cluster.machines
   await startUnit(cluster, 'here.service', unitFile(`MachineID=${machine!.id}`))
-  await waitUntilEachHasOneCopy(cluster, 'here.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'here.service')
   for (const number of [1, 2, 3, 4]) {
     const other = others[number % 2]!
     await startUnit(cluster, `old-${number}.service`, unitFile(`MachineID=${other.id}`))
   }
-  await waitUntilEachHasOneCopy(
+  await waitUntilUnitsRunExactlyOnce(
     cluster,
     'old-1.service',
     'old-2.service',
@@ -147,7 +147,7 @@ t.test('a machine with a read-only disk keeps its units and gets no new ones', a
   t.ok(await waitForConditions(cluster, machine!, ['ReadonlyFilesystem=true']))
   const lateUnits = [1, 2].map((number) => `late-${number}.service`)
   for (const name of lateUnits) await startUnit(cluster, name, plainUnit)
-  await waitUntilEachHasOneCopy(cluster, 'early.service', ...lateUnits)
+  await waitUntilUnitsRunExactlyOnce(cluster, 'early.service', ...lateUnits)
   for (const name of ['early.service', ...lateUnits])
     t.notSame(machinesRunning(cluster, name), [machine!.name])
   const { machines } = await explainPlacement(cluster, 'late-1.service')
@@ -157,7 +157,7 @@ t.test('a machine with a read-only disk keeps its units and gets no new ones', a
   machine!.engine.imageStore.isReadOnly = false
   t.ok(await waitForConditions(cluster, machine!, []))
   await startUnit(cluster, 'back.service', plainUnit)
-  await waitUntilEachHasOneCopy(cluster, 'back.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'back.service')
   t.same(machinesRunning(cluster, 'back.service'), [machine!.name])
 })
 
@@ -170,7 +170,7 @@ t.test('machines without firewall rules or conntrack space get new units last', 
   t.ok(await waitForConditions(cluster, withoutConnections!, ['ConntrackPressure=true']))
   const names = [1, 2, 3].map((number) => `job-${number}.service`)
   for (const name of names) await startUnit(cluster, name, plainUnit)
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   t.same(new Set(names.flatMap((name) => machinesRunning(cluster, name))), new Set([healthy!.name]))
   withoutRules!.hasEngineRules = true
   withoutConnections!.kernelTables = []
@@ -187,10 +187,10 @@ t.test('machines out of inodes or memory get new units last, but stay eligible',
   t.ok(await waitForConditions(cluster, lowMemory!, ['MemoryPressure=true']))
   const names = [1, 2, 3, 4].map((number) => `job-${number}.service`)
   for (const name of names) await startUnit(cluster, name, plainUnit)
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   t.same(new Set(names.flatMap((name) => machinesRunning(cluster, name))), new Set([healthy!.name]))
   await startUnit(cluster, 'there.service', unitFile(`MachineID=${withoutInodes!.id}`))
-  await waitUntilEachHasOneCopy(cluster, 'there.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'there.service')
   t.match(
     (await eventMessages(cluster, 'machine.condition')).join('\n'),
     /inodes at \/var\/lib\/docker/,
@@ -208,7 +208,7 @@ t.test(
     const { machine } = cluster.leader!
     const [other] = nonLeaders(cluster)
     await startUnit(cluster, 'there.service', unitFile(`MachineID=${other!.id}`))
-    await waitUntilEachHasOneCopy(cluster, 'there.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'there.service')
     const before = await eventMessages(cluster, 'machine.ready')
     machine.stepWallClock(yearMs)
     const drain = { deadlineMs: 100_000 }

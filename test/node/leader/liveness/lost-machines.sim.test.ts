@@ -4,7 +4,7 @@ import { startCluster, eventMessages } from '../../../sim/helpers/cluster-helper
 import {
   nonLeaders,
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   unitFile,
 } from '../../../sim/helpers/unit-helpers.ts'
@@ -17,7 +17,7 @@ const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
 async function startSettledCluster() {
   const cluster = await startCluster(3)
   for (const name of names) await startUnit(cluster, name, unitFile(''))
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   await cluster.runFor(5000)
   const [target] = nonLeaders(cluster)
   const lostEvents = async (): Promise<string> =>

@@ -14,7 +14,7 @@ import {
 } from '../../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedMachine } from '../../../sim/machine.ts'
 import {
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   request,
   unitFile,
@@ -194,7 +194,7 @@ t.test('a drain ends only when all containers have stopped', async (t) => {
   // The program ignores SIGTERM.
   const file = '[Service]\nTimeoutStopSec=10\nExecStart=/usr/bin/docker run busybox:jangada\n'
   await startUnit(cluster, 'slow.service', file)
-  await waitUntilEachHasOneCopy(cluster, 'slow.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'slow.service')
   await cluster.runFor(1000)
   const machine = cluster.machines.find((each) => runsOn(each, 'slow.service'))!
   await drain(cluster, machine)
@@ -213,7 +213,7 @@ t.test(
     for (const { engine } of cluster.machines) engine.publish('big:1')
     const file = unitFile('', { image: 'big:1', service: 'Restart=always\nRestartSec=1' })
     await startUnit(cluster, 'big.service', file)
-    await waitUntilEachHasOneCopy(cluster, 'big.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'big.service')
     await cluster.runFor(30_000)
     const machine = cluster.machines.find((each) => runsOn(each, 'big.service'))!
     for (const other of cluster.machines) if (other !== machine) other.engine.stallPulls('big:1')

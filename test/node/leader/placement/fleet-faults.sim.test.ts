@@ -21,7 +21,7 @@ import {
   machinesRunning,
   unitRows,
   runningContainers,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   submitUnit,
   request,
@@ -87,7 +87,7 @@ t.test(
     }
     await startUnit(cluster, 'fails.service', unitFile(`MachineID=${machine!.id}`, slowRestart))
     await startUnit(cluster, 'stays.service', unitFile(`MachineID=${machine!.id}`))
-    await waitUntilEachHasOneCopy(cluster, 'stays.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'stays.service')
     const hasFailed = (): boolean => machine!.engine.all.some(({ state }) => state === 'exited')
     t.ok(await cluster.runUntil(hasFailed, timeoutMs))
     const others = cluster.machines.filter((each) => each !== machine).map(({ host }) => host)
@@ -121,7 +121,7 @@ t.test(
     await submitUnit(cluster, 'wide@.service', unitFile('Spread=zone'))
     const spreadUnits = [1, 2, 3, 4].map((number) => `wide@${number}.service`)
     for (const name of spreadUnits) await startUnit(cluster, name)
-    await waitUntilEachHasOneCopy(cluster, ...spreadUnits)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...spreadUnits)
     const inZoneA = spreadUnits.filter((name) => machinesRunning(cluster, name)[0] === 'm1')
     t.equal(inZoneA.length, 2, 'two in each zone, although zone b has two machines')
 
@@ -151,7 +151,7 @@ t.test('removing metadata moves or stops only the units that require it', async 
   await startUnit(cluster, 'aide.service', unitFile('MachineOf=fast.service'))
   const others = unitNames('job', 3)
   for (const name of others) await startUnit(cluster, name, plainUnit)
-  await waitUntilEachHasOneCopy(cluster, 'fast.service', 'aide.service', ...others)
+  await waitUntilUnitsRunExactlyOnce(cluster, 'fast.service', 'aide.service', ...others)
   t.same(machinesRunning(cluster, 'fast.service'), ['m1'])
   const before = runningContainers(cluster.machines).filter((each) => each.startsWith('job'))
   await setMetadata(cluster, second!, { disk: 'nvme' })
@@ -163,7 +163,7 @@ t.test('removing metadata moves or stops only the units that require it', async 
   const isGone = (): boolean => machinesRunning(cluster, 'fast.service').length === 0
   t.ok(await cluster.runUntil(isGone, timeoutMs), 'it stops when no machine has the metadata')
   await setMetadata(cluster, first!, { disk: 'nvme' })
-  await waitUntilEachHasOneCopy(cluster, 'fast.service', 'aide.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'fast.service', 'aide.service')
   t.same(
     runningContainers(cluster.machines).filter((each) => each.startsWith('job')),
     before,
@@ -176,7 +176,7 @@ t.test(
     const cluster = await startCluster(5)
     const names = unitNames('job', 10)
     for (const name of names) await startUnit(cluster, name, plainUnit)
-    await waitUntilEachHasOneCopy(cluster, ...names)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names)
     for (const cutLeader of [false, true]) {
       const machine = cutLeader ? cluster.leader!.machine : nonLeaders(cluster)[0]!
       const others = cluster.machines.filter((each) => each !== machine)
@@ -196,14 +196,14 @@ t.test(
         [],
       )
       cluster.network.healAll()
-      await waitUntilEachHasOneCopy(cluster, ...names)
+      await waitUntilUnitsRunExactlyOnce(cluster, ...names)
       await cluster.runFor(5000)
       t.same(runningContainers(others), replaced, 'the replacements keep running')
       t.same(unitsOn(machine), [])
       // New units are started for the next round, because existing units do not move back by themselves.
       for (const name of unitNames(`more-${String(cutLeader)}`, 10)) {
         await startUnit(cluster, name, plainUnit)
-        await waitUntilEachHasOneCopy(cluster, name)
+        await waitUntilUnitsRunExactlyOnce(cluster, name)
       }
     }
   },
@@ -213,7 +213,7 @@ t.test('containers keep running while agents and engines crash repeatedly', asyn
   const cluster = await startCluster(3)
   const names = unitNames('job', 12)
   for (const name of names) await startUnit(cluster, name, plainUnit)
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   const [machine] = nonLeaders(cluster)
   const before = runningContainers(cluster.machines)
   for (let round = 1; round <= 20; round += 1) {
@@ -238,7 +238,7 @@ t.test(
     await startUnit(cluster, 'late.service', unitFile('', { image: 'late:1' }))
     const names = unitNames('job', 6)
     for (const name of names) await startUnit(cluster, name, plainUnit)
-    await waitUntilEachHasOneCopy(cluster, ...names)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names)
     const before = runningContainers(cluster.machines)
     await cluster.runFor(60_000)
     const [row] = await unitRows(cluster, 'late.service')
@@ -265,7 +265,7 @@ t.test(
     const cluster = await startCluster(3)
     const names = unitNames('job', 6)
     for (const name of names) await startUnit(cluster, name, plainUnit)
-    await waitUntilEachHasOneCopy(cluster, ...names)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names)
     const [machine] = nonLeaders(cluster)
     const ownContainers = runningContainers([machine!])
     t.ok(ownContainers.length > 0)
@@ -284,6 +284,6 @@ t.test(
       return record?.status === 'ready' && machine!.process?.server !== undefined
     }
     t.ok(await cluster.runUntil(hasRecovered, timeoutMs))
-    await waitUntilEachHasOneCopy(cluster, ...names)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   },
 )

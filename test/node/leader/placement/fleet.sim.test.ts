@@ -11,7 +11,7 @@ import {
   machinesRunning,
   unitRows,
   runningContainers,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   setDesiredState,
   startUnit,
   submitUnit,
@@ -31,14 +31,14 @@ t.test(
     const cluster = await startCluster(5)
     const names = unitNames('job', 10)
     for (const name of names) await startUnit(cluster, name, plainUnit)
-    await waitUntilEachHasOneCopy(cluster, ...names)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names)
     const [victim] = nonLeaders(cluster)
     const lostUnits = unitsOn(victim!)
     t.equal(lostUnits.length, 2)
     const others = cluster.machines.filter((machine) => machine !== victim)
     const before = runningContainers(others)
     victim!.losePower()
-    await waitUntilEachHasOneCopy(cluster, ...names)
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names)
     const after = runningContainers(others)
     t.same(
       before.filter((each) => !after.includes(each)),
@@ -55,7 +55,7 @@ t.test('no container changes while all machines are isolated for eleven minutes'
   const names = unitNames('job', 10)
   for (const name of names) await startUnit(cluster, name, plainUnit)
   await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   await cluster.runUntil(
     () => machinesRunning(cluster, 'everywhere.service').length === 7,
     timeoutMs,
@@ -99,7 +99,7 @@ t.test('units with MachineOf run on the same machine, and move together', async 
     await startUnit(cluster, `aide-${number}.service`, unitFile(`MachineOf=main-${number}.service`))
   }
   const names = [...unitNames('main', 3), ...unitNames('aide', 3)]
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   const machinesOfPairs = (): string[][] =>
     [1, 2, 3].map((n) =>
       ['main', 'aide'].flatMap((name) => machinesRunning(cluster, `${name}-${n}.service`)),
@@ -107,7 +107,7 @@ t.test('units with MachineOf run on the same machine, and move together', async 
   for (const [main, aide] of machinesOfPairs()) t.equal(aide, main)
   const [victim] = nonLeaders(cluster).filter((machine) => unitsOn(machine).length > 0)
   victim!.losePower()
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   for (const [main, aide] of machinesOfPairs()) {
     t.equal(aide, main)
     t.not(main, victim!.name)
@@ -146,7 +146,7 @@ t.test('a conflict applies to both units, even if only one declares it', async (
   const onMachine = 'MachineMetadata=chosen=yes'
   await setMetadata(cluster, cluster.machines[0]!, { chosen: 'yes' })
   await startUnit(cluster, 'loud.service', unitFile(`${onMachine}\nConflicts=quiet.service`))
-  await waitUntilEachHasOneCopy(cluster, 'loud.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'loud.service')
   await startUnit(cluster, 'quiet.service', unitFile(onMachine))
   await cluster.runFor(5000)
   t.same(machinesRunning(cluster, 'quiet.service'), [])
@@ -155,13 +155,13 @@ t.test('a conflict applies to both units, even if only one declares it', async (
   )
   t.equal(reasons.filter((reason) => /loud\.service is there/.test(reason)).length, 1)
   await destroyUnit(cluster, 'loud.service')
-  await waitUntilEachHasOneCopy(cluster, 'quiet.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'quiet.service')
 })
 
 t.test('Replaces moves the replaced unit to another machine', async (t) => {
   const cluster = await startCluster(3)
   await startUnit(cluster, 'old.service', plainUnit)
-  await waitUntilEachHasOneCopy(cluster, 'old.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'old.service')
   const [original] = machinesRunning(cluster, 'old.service')
   // The new unit may run only on the machine of the unit that it replaces.
   await setMetadata(cluster, cluster.machineNamed(original!)!, { chosen: 'yes' })
@@ -170,7 +170,7 @@ t.test('Replaces moves the replaced unit to another machine', async (t) => {
     'new.service',
     unitFile('Replaces=old.service\nMachineMetadata=chosen=yes'),
   )
-  await waitUntilEachHasOneCopy(cluster, 'new.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'new.service')
   const isMoved = (): boolean => {
     const places = machinesRunning(cluster, 'old.service')
     return places.length === 1 && places[0] !== original
@@ -186,7 +186,7 @@ t.test('two units that replace each other both run, and do not keep moving', asy
   const cluster = await startCluster(3)
   await startUnit(cluster, 'one.service', unitFile('Replaces=two.service'))
   await startUnit(cluster, 'two.service', unitFile('Replaces=one.service'))
-  await waitUntilEachHasOneCopy(cluster, 'one.service', 'two.service')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'one.service', 'two.service')
   const before = runningContainers(cluster.machines)
   await cluster.runFor(20_000)
   t.same(runningContainers(cluster.machines), before)
@@ -227,7 +227,7 @@ t.test(
     await submitUnit(cluster, 'on@.service', unitFile('MachineMetadata=hostname=%i'))
     for (const { name } of cluster.machines) {
       await startUnit(cluster, `on@${name}.service`)
-      await waitUntilEachHasOneCopy(cluster, `on@${name}.service`)
+      await waitUntilUnitsRunExactlyOnce(cluster, `on@${name}.service`)
       t.same(machinesRunning(cluster, `on@${name}.service`), [name])
     }
     await startUnit(cluster, 'on@nowhere.service')
@@ -261,7 +261,7 @@ t.test('submit, load, start, stop, unload and destroy change the state of a unit
   t.equal(await state(), 'loaded')
   t.same(machinesRunning(cluster, unit), [], 'it is placed and not started')
   await setDesiredState(cluster, unit, 'launched')
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
   await cluster.runFor(1000)
   t.equal(await state(), 'launched')
   const edited = plainUnit.replace('[Service]', '[Service]\nEnvironment=EDIT=1')
@@ -277,7 +277,7 @@ t.test('submit, load, start, stop, unload and destroy change the state of a unit
     replace: true,
   })
   await cluster.runFor(5000)
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
   t.not(runningContainers(cluster.machines)[0], before, 'with --replace the unit is changed')
   await setDesiredState(cluster, unit, 'loaded')
   const isGone = (): boolean => machinesRunning(cluster, unit).length === 0
@@ -286,7 +286,7 @@ t.test('submit, load, start, stop, unload and destroy change the state of a unit
   await cluster.runFor(1000)
   t.equal(await state(), 'inactive')
   await startUnit(cluster, unit)
-  await waitUntilEachHasOneCopy(cluster, unit)
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
   await destroyUnit(cluster, unit)
   t.ok(await cluster.runUntil(isGone, timeoutMs), 'a running unit can be destroyed')
   t.equal(await state(), 'none')

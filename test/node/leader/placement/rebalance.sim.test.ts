@@ -5,7 +5,7 @@ import { startCluster, timeoutMs } from '../../../sim/helpers/cluster-helpers.ts
 import {
   nonLeaders,
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   startUnit,
   request,
   unitFile,
@@ -17,10 +17,10 @@ const names = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map((number) => `job-${number}.ser
 t.test('units move back to a restarted machine, and keep running while they move', async (t) => {
   const cluster = await startCluster(5)
   for (const name of names) await startUnit(cluster, name, unitFile(''))
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   const [victim] = nonLeaders(cluster)
   victim!.losePower()
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   victim!.restorePower()
   const areAllReady = (): boolean =>
     cluster.records.machines.values.every(({ status }) => status === 'ready')
@@ -49,9 +49,9 @@ t.test('units move back to a restarted machine, and keep running while they move
     t.ok(await cluster.runUntil(hasMovedBack, timeoutMs), unit)
   }
   t.same([...unitsWithGaps], [], 'no unit had any downtime')
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   t.equal(unitsOn(victim!).length, 2)
   t.same((await request<RebalanceResponse>(cluster, 'GET', '/v1/rebalance')).moves, [])
   await cluster.runFor(10_000)
-  await waitUntilEachHasOneCopy(cluster, ...names)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
 })

@@ -10,7 +10,7 @@ import {
   destroyUnit,
   nonLeaders,
   machinesRunning,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   setDesiredState,
   startUnit,
   explainPlacement,
@@ -45,14 +45,14 @@ for (const action of ['unloaded', 'destroyed'] as const) {
     const machine = nonLeaders(cluster)[0]!
     const flags = '--publish 80:80 --memory 1536m'
     await startUnit(cluster, 'old.service', slowToStop(machine, flags, 20))
-    await waitUntilEachHasOneCopy(cluster, 'old.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'old.service')
     await (action === 'unloaded'
       ? setDesiredState(cluster, 'old.service', 'inactive')
       : destroyUnit(cluster, 'old.service'))
     await startUnit(cluster, 'port.service', slowToStop(machine, '--publish 80:80', 1))
     await startUnit(cluster, 'big.service', slowToStop(machine, '--memory 1g', 1))
     await startUnit(cluster, 'small.service', slowToStop(machine, '--memory 128m', 1))
-    await waitUntilEachHasOneCopy(cluster, 'small.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'small.service')
     await cluster.runFor(10_000)
     t.equal(machinesRunning(cluster, 'old.service').length, 1, 'it is still stopping')
     t.same(machinesRunning(cluster, 'port.service'), [])
@@ -66,7 +66,7 @@ for (const action of ['unloaded', 'destroyed'] as const) {
         ?.reason,
       /more when units that are being stopped have ended/,
     )
-    await waitUntilEachHasOneCopy(cluster, 'port.service', 'big.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'port.service', 'big.service')
     t.same(
       machinesRunning(cluster, 'old.service'),
       [],
@@ -81,7 +81,7 @@ t.test(
     const cluster = await startCluster(3)
     const machine = nonLeaders(cluster)[0]!
     await startUnit(cluster, 'old.service', slowToStop(machine, '--publish 80:80', 5))
-    await waitUntilEachHasOneCopy(cluster, 'old.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'old.service')
     const units = recordPlacedUnits(cluster)
     await setDesiredState(cluster, 'old.service', 'inactive')
     await startUnit(cluster, 'next.service', slowToStop(machine, '--publish 80:80', 1))
@@ -89,7 +89,7 @@ t.test(
     await setDesiredState(cluster, 'old.service', 'launched')
     await cluster.runFor(timeoutMs / 2)
     t.same(units, ['old.service'])
-    await waitUntilEachHasOneCopy(cluster, 'old.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'old.service')
   },
 )
 
@@ -105,7 +105,7 @@ t.test(
       }
     })
     await startUnit(cluster, 'old.service', slowToStop(machine, `--publish 80:80`, 5))
-    await waitUntilEachHasOneCopy(cluster, 'old.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'old.service')
     machine.crash()
     await setDesiredState(cluster, 'old.service', 'inactive')
     await cluster.runFor(8000)
@@ -122,7 +122,7 @@ for (const action of ['unloaded', 'destroyed'] as const) {
       const cluster = await startCluster(3)
       const machine = nonLeaders(cluster)[0]!
       await startUnit(cluster, 'old.service', slowToStop(machine, '--memory 64m', 1))
-      await waitUntilEachHasOneCopy(cluster, 'old.service')
+      await waitUntilUnitsRunExactlyOnce(cluster, 'old.service')
       const others = cluster.machines.flatMap(({ host }) => (host === machine.host ? [] : [host]))
       cluster.network.partition([machine.host], others)
       await cluster.runFor(5_000)

@@ -11,7 +11,7 @@ import {
   requestFrom,
   machinesRunning,
   unitRows,
-  waitUntilEachHasOneCopy,
+  waitUntilUnitsRunExactlyOnce,
   setDesiredState,
   startUnit,
   request,
@@ -40,7 +40,7 @@ t.test(
     await startUnit(cluster, 'db.service', unitWithFlags('-v data:/d'))
     await startUnit(cluster, 'backup.service', unitWithFlags('--mount source=data,target=/d'))
     await startUnit(cluster, 'web.service', unitWithFlags('-v /srv:/s'))
-    await waitUntilEachHasOneCopy(cluster, 'db.service', 'backup.service', 'web.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'db.service', 'backup.service', 'web.service')
     const [machineName] = machinesRunning(cluster, 'db.service')
     t.same(
       machinesRunning(cluster, 'backup.service'),
@@ -53,7 +53,7 @@ t.test(
     await setDesiredState(cluster, 'db.service', 'inactive')
     await cluster.runUntil(() => machinesRunning(cluster, 'db.service').length === 0, timeoutMs)
     await startUnit(cluster, 'db.service')
-    await waitUntilEachHasOneCopy(cluster, 'db.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'db.service')
     t.same(
       machinesRunning(cluster, 'db.service'),
       [machineName],
@@ -86,7 +86,7 @@ t.test(
     for (const { reason } of reasons) t.match(reason, /its volume data is on /)
 
     await request(cluster, 'DELETE', '/v1/volumes/data')
-    await waitUntilEachHasOneCopy(cluster, 'db.service', 'backup.service')
+    await waitUntilUnitsRunExactlyOnce(cluster, 'db.service', 'backup.service')
     t.same(
       machinesRunning(cluster, 'db.service'),
       machinesRunning(cluster, 'backup.service'),

@@ -95,7 +95,7 @@ await t.test('the job does not run again after a power cut of its host', async (
   await rack.powerOn(host)
   await waitForStatus(rack, observer, `${host} returns`, (now) => readyMachines(now).includes(host))
   await client.start('late.service', unitFile(`MachineMetadata=hostname=${host}`))
-  await client.waitUntilEachHasOneCopy(['late.service'])
+  await client.waitUntilUnitsRunExactlyOnce(['late.service'])
   t.equal(await countRuns(host), 1)
 })
 
@@ -107,7 +107,7 @@ await t.test(
   async (t) => {
     const server = { service: 'Restart=no', flags, command: serverCommand }
     await client.start('server.service', unitFile(`MachineMetadata=hostname=${host}`, server))
-    await client.waitUntilEachHasOneCopy(['server.service'])
+    await client.waitUntilUnitsRunExactlyOnce(['server.service'])
     await client.waitUntilActive('server.service')
     await waitFor(
       rack,
@@ -129,7 +129,7 @@ await t.test(
         async () => (await countRuns(host, serverRunsFile)) === at + 2 || undefined,
       )
       t.not(await rack.servicePid(host, 'docker'), before)
-      await client.waitUntilEachHasOneCopy(['server.service'])
+      await client.waitUntilUnitsRunExactlyOnce(['server.service'])
       await client.waitUntilActive('server.service')
     }
     t.equal(await countRuns(host), 1, 'the job does not run again')
