@@ -61,7 +61,7 @@ export interface Outcome {
   readonly retried: readonly JobRow[]
 }
 
-/** `attempts`: how often a row may be tried. */
+/** `attempts`: how many times a row may be tried. */
 export function outcomeOf(
   instance: Pick<JobInstance, 'rows' | 'isBatch' | 'attempt'>,
   report: InstanceReport,

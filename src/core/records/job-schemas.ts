@@ -43,7 +43,7 @@ export const jobSpecSchema = Type.Object({
   parallel: Type.Optional(between(1, jobLimits.parallel)),
   /** The maximum number of instances that start in a second. */
   ratePerSecond: Type.Optional(Type.Number({ minimum: 1 / 86_400, maximum: 100_000 })),
-  /** How often a row is tried before it has failed. An interruption does not count. */
+  /** How many times a row is tried before it has failed. An interruption does not count. */
   attempts: between(1, jobLimits.attempts),
   /**
    * The job succeeds with up to this many failed rows, and starts no more rows once there are more. If absent, all rows

@@ -118,7 +118,7 @@ export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields
   image: Type.Optional(string('The image of the container. It is not public for a job instance.')),
   job: jobField,
   hash: hashField,
-  restarts: integer('How often the machine has restarted the unit.'),
+  restarts: integer('How many times the machine has restarted the unit.'),
   ...fieldsOf(unitStateSchema, {
     health: "The result of the container's health check; absent without a health check.",
     outOfMemory: 'The unit ran out of memory in its last finished run.',

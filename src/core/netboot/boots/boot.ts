@@ -41,7 +41,7 @@ const stageSchema = Type.Object({
   beganMs: timeMs,
   /** When a step of this stage was last observed. */
   lastMs: timeMs,
-  /** How often the machine has begun this stage. */
+  /** How many times the machine has begun this stage. */
   tries: Type.Integer({ minimum: 1 }),
 })
 export type BootStage = Readonly<Type.Static<typeof stageSchema>>

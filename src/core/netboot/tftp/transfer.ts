@@ -49,7 +49,7 @@ export class Transfer {
   #sent = 0
   /** True until the client has answered the OACK with ACK 0. */
   #negotiating: boolean
-  /** How often the window was sent again without a response. Any progress resets it to zero. */
+  /** How many times the window was sent again without a response. Any progress resets it to zero. */
   #timeouts = 0
   /**
    * Whether to ignore duplicate ACKs for the current window. Clients also repeat an ACK for each duplicate packet,

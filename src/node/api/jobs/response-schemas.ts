@@ -36,7 +36,7 @@ export const jobSettingsSchema = component(
     batch: 'The most rows of one instance. If absent, each instance gets one row, as variables.',
     parallel: 'The most instances at a time. The default is one for each processor of the cluster.',
     ratePerSecond: 'The most instances that start in a second.',
-    attempts: 'How often a row is tried before it has failed. The default is 1.',
+    attempts: 'How many times a row is tried before it has failed. The default is 1.',
     failuresAllowed:
       'The job succeeds with up to this many failed rows, and starts no more rows once there are more. ' +
       'If absent, all rows run, and the job fails if any row fails.',
@@ -142,7 +142,7 @@ export const jobResultSchema = component('JobResult', 'The result of the last at
   machineName: string('The name of the machine.'),
   startedMs: time('When the container started.'),
   finishedMs: time('When the container exited.'),
-  interruptions: integer('How often the row lost its machine and ran again.'),
+  interruptions: integer('How many times the row ran again because its machine was lost.'),
   output: string('The end of the output. In a batch, only one row has it.'),
   files: map(
     Type.Union([Type.Object({ text: string() }), Type.Object({ base64: string() })]),

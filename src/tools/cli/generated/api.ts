@@ -1031,7 +1031,7 @@ export interface JobResult {
   startedMs: number
   /** When the container exited. In Unix milliseconds. */
   finishedMs: number
-  /** How often the row lost its machine and ran again. */
+  /** How many times the row ran again because its machine was lost. */
   interruptions: number
   /** The end of the output. In a batch, only one row has it. */
   output: string
@@ -1083,7 +1083,7 @@ export interface JobSettings {
    */
   ratePerSecond?: number
   /**
-   * How often a row is tried before it has failed. The default is 1.
+   * How many times a row is tried before it has failed. The default is 1.
    * @min 1
    * @max 100
    */
@@ -1875,7 +1875,7 @@ export interface NewJob {
    */
   ratePerSecond?: number
   /**
-   * How often a row is tried before it has failed. The default is 1.
+   * How many times a row is tried before it has failed. The default is 1.
    * @min 1
    * @max 100
    */
@@ -2201,7 +2201,7 @@ export interface ProjectRow {
     job?: string
     /** The SHA-1 of the options of the unit file, as in fleet. */
     hash: string
-    /** How often the machine has restarted the unit. */
+    /** How many times the machine has restarted the unit. */
     restarts: number
     /** The result of the container's health check; absent without a health check. */
     health?: 'starting' | 'healthy' | 'unhealthy'
@@ -2325,7 +2325,7 @@ export interface PublicUnitRow {
   job?: string
   /** The SHA-1 of the options of the unit file, as in fleet. */
   hash: string
-  /** How often the machine has restarted the unit. */
+  /** How many times the machine has restarted the unit. */
   restarts: number
   /** The result of the container's health check; absent without a health check. */
   health?: 'starting' | 'healthy' | 'unhealthy'
@@ -3152,7 +3152,7 @@ export interface UnitRow {
   job?: string
   /** The SHA-1 of the options of the unit file, as in fleet. */
   hash: string
-  /** How often the machine has restarted the unit. */
+  /** How many times the machine has restarted the unit. */
   restarts: number
   /** The result of the container's health check; absent without a health check. */
   health?: 'starting' | 'healthy' | 'unhealthy'

@@ -17,7 +17,7 @@ import { followJob, openNodeWithTimeout, isOutage, StallWatch } from './wait.ts'
 
 export interface AttachOptions {
   readonly hasTerminal: boolean
-  /** How often the command may start. A start that loses its machine counts too, because its output was printed. */
+  /** How many times the command may start. A start that loses its machine counts too, because its output was printed. */
   readonly attempts: number
   /** The job has a deadline, so it may wait for a machine that can run it. */
   readonly waitsForMachine: boolean
