@@ -159,8 +159,8 @@ function parseFile(value: unknown): ImageFile {
   return { name, sha256, size: size as number }
 }
 
-function invalidManifestError(what: string, cause?: unknown): JangadaError {
-  return new JangadaError('JGD_IMAGE_FORMAT', `the manifest of the image is invalid: ${what}`, {
+function invalidManifestError(problem: string, cause?: unknown): JangadaError {
+  return new JangadaError('JGD_IMAGE_FORMAT', `the manifest of the image is invalid: ${problem}`, {
     hint: 'import an image that was built with "jangada image build" of this version or an older one',
     ...(cause === undefined ? {} : { cause }),
   })

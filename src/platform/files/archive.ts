@@ -58,10 +58,10 @@ export async function* readTarZstd(source: AsyncIterable<Uint8Array>): AsyncIter
   }
 }
 
-function invalidArchiveError(what: string, cause?: unknown): JangadaError {
+function invalidArchiveError(problem: string, cause?: unknown): JangadaError {
   return new JangadaError(
     'JGD_IMAGE_FORMAT',
-    `the file is not an archive of regular files: ${what}`,
+    `the file is not an archive of regular files: ${problem}`,
     {
       hint: 'use the .tar.zst file that "jangada image build" creates',
       ...(cause === undefined ? {} : { cause }),

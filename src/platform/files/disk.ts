@@ -202,16 +202,16 @@ function staysInside(relative: string): boolean {
 }
 
 /** Runs `work`. An error of the system becomes a `DiskError` with the system's error code. */
-async function attempt<T>(what: string, name: string, work: () => Promise<T>): Promise<T> {
+async function attempt<T>(operation: string, name: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work()
   } catch (error) {
     if (!isSystemError(error)) throw error
     // A directory must be opened before it is synced. If only the open fails, no data was lost.
-    const isSyncFailure = what.startsWith('sync') && error.syscall !== 'open'
+    const isSyncFailure = operation.startsWith('sync') && error.syscall !== 'open'
     throw new DiskError(
       error.code,
-      `cannot ${what} ${name === '' ? '.' : name}`,
+      `cannot ${operation} ${name === '' ? '.' : name}`,
       error,
       isSyncFailure,
     )
