@@ -53,7 +53,8 @@ export interface Stream {
   readonly peer: PeerIdentity
   handlers: StreamHandlers
   /**
-   * Queues `bytes`. For backpressure, the caller must check `bufferedBytes` against its own limit.
+   * Queues `bytes` without copying them, so the caller must not change them afterwards. For backpressure, the caller
+   * must check `bufferedBytes` against its own limit.
    */
   write(bytes: Uint8Array): void
   readonly bufferedBytes: number

@@ -36,7 +36,6 @@ export class SimulatedTime {
   readonly #heap: Event[] = []
   #nowUs = 0
   #sequence = 0
-  #steps = 0
 
   constructor(random: SeededRandom) {
     this.#random = random
@@ -57,7 +56,7 @@ export class SimulatedTime {
     const delayUs = Math.ceil(Math.max(0, delayMs) * 1000)
     this.#sequence += 1
     const dueUs = this.#nowUs + delayUs
-    const event = new Event(dueUs, this.#random.uint32(), this.#sequence, fire)
+    const event = new Event(dueUs, this.#random.uint32() | 0, this.#sequence, fire)
     push(this.#heap, event)
     return event
   }
@@ -79,25 +78,24 @@ export class SimulatedTime {
 
   /**
    * Runs the events that are due up to `endUs` until `condition` holds, and checks `condition` before each
-   * event. Resolves to true when it held. Uses callbacks, because a promise per event would be too slow for millions
-   * of events.
+   * event. Resolves to true when it held.
    */
   #run(condition: () => boolean, endUs: number): Promise<boolean> {
     const { promise, resolve, reject } = Promise.withResolvers<boolean>()
-    const next = (): void => {
+    const runTurn = (): void => {
       try {
-        if (condition()) resolve(true)
-        else if (this.#nextDueUs() > endUs) resolve(false)
-        else {
+        for (let count = 0; count < eventsPerTurn; count += 1) {
+          if (condition()) return resolve(true)
+          if (this.#nextDueUs() > endUs) return resolve(false)
           this.#fireNext()
-          if (this.#steps % eventsPerTurn === 0) setImmediate(next)
-          else afterMicrotasks(next)
+          runMicrotasks()
         }
+        setImmediate(runTurn)
       } catch (error) {
         reject(error)
       }
     }
-    afterMicrotasks(next)
+    setImmediate(runTurn)
     return promise
   }
 
@@ -105,7 +103,6 @@ export class SimulatedTime {
     const event = pop(this.#heap)
     assert(event?.fire !== undefined && event.dueUs >= this.#nowUs, 'time never goes back')
     this.#nowUs = event.dueUs
-    this.#steps += 1
     event.fire()
   }
 
@@ -128,25 +125,22 @@ export class SimulatedTime {
 }
 
 /**
- * Resolves after all promises that can settle have settled. If a microtask requests a `nextTick` callback,
- * Node runs it when the microtask queue is empty, however long the promise chains are. That is enough,
- * because nothing in the simulation waits for real I/O. A turn of the event loop would have the same effect
- * and take ten times as long.
+ * Resolves after all promises that can settle have settled. Nothing in the simulation waits for real I/O, so one
+ * turn of the event loop is enough.
  */
-export const settlePromises = (): Promise<void> => new Promise(afterMicrotasks)
+export const settlePromises = (): Promise<void> => new Promise(setImmediate)
+
+/**
+ * Runs all pending promise callbacks, including those that they create, and reports unhandled rejections. Node calls
+ * this function between two timers. It does nothing inside a promise callback. Node has deprecated it without a
+ * replacement, but waiting for `process.nextTick` after each event takes a tenth of an idle simulation's time.
+ */
+const runMicrotasks = Reflect.get(process, '_tickCallback') as () => void
 
 const resolved = Promise.resolve()
 
-function afterMicrotasks(call: () => void): void {
-  // `queueMicrotask` would cost several times as much, because Node tracks each of its calls.
-  void resolved.then(() => process.nextTick(call))
-}
-
-/**
- * After this many events, Node gets a real turn of its event loop. Only then can it report unhandled rejections and
- * handle signals.
- */
-const eventsPerTurn = 256
+/** After this many events, Node gets a real turn of its event loop, in which it can handle signals. */
+const eventsPerTurn = 1024
 
 export interface SimulatedClockOptions {
   /** Local milliseconds per true millisecond; 1.01 is a clock that runs 1 % fast. */

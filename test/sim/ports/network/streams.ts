@@ -4,7 +4,6 @@
  * process, and `losePower` a power loss.
  */
 import { assert } from '../../../../src/base/assert.ts'
-import { pooledBytes } from '../../../../src/base/encoding/bytes.ts'
 import { StreamError } from '../../../../src/ports/network/streams.ts'
 import type { OnBroadcast } from '../../../../src/ports/network/broadcasts.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
@@ -414,10 +413,7 @@ class StreamEnd implements Stream {
 
   write(bytes: Uint8Array): void {
     if (this.#state !== 'open') return
-    // The bytes are copied, because the writer may reuse its buffer.
-    const copy = pooledBytes(bytes.length)
-    copy.set(bytes)
-    this.#pipe?.send({ kind: 'data', bytes: copy })
+    this.#pipe?.send({ kind: 'data', bytes })
     if (this.bufferedBytes > 0) this.#mustReportDrain = true
   }
 
