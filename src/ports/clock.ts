@@ -40,3 +40,33 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
     signal?.addEventListener('abort', stop, { once: true })
   })
 }
+
+/**
+ * The pauses of one long-running loop. Unlike `sleep`, it listens to the signal only once, because adding and removing
+ * a listener costs more than a timer. Invariant: at most one pause is in progress.
+ */
+export class Sleeper {
+  readonly #clock: Clock
+  readonly #signal: AbortSignal
+  #pause: { readonly timer: Timer; readonly resolve: (isWoken: boolean) => void } | undefined
+
+  constructor(clock: Clock, signal: AbortSignal) {
+    this.#clock = clock
+    this.#signal = signal
+    signal.addEventListener('abort', () => this.wake(), { once: true })
+  }
+
+  /** Resolves with false after `delayMs`, or with true at `wake` or when the signal is aborted. Never rejects. */
+  sleep(delayMs: number): Promise<boolean> {
+    if (this.#signal.aborted) return Promise.resolve(true)
+    return new Promise((resolve) => {
+      this.#pause = { timer: this.#clock.after(delayMs, () => resolve(false)), resolve }
+    })
+  }
+
+  /** Ends the pause that is in progress. Has no effect on later pauses. */
+  wake(): void {
+    this.#pause?.timer.cancel()
+    this.#pause?.resolve(true)
+  }
+}

@@ -9,7 +9,7 @@
  */
 import { describeError } from '../../base/errors.ts'
 import { members } from '../../core/records/keyspace.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { type Clock, Sleeper } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { MemberStore } from './store/member-store.ts'
 import type { StoreAccess } from './store-access.ts'
@@ -39,8 +39,9 @@ export interface RemovalOptions {
 /** Runs until `signal` aborts. Never rejects. */
 export async function leaveWhenRemoved(options: RemovalOptions): Promise<void> {
   const { localStore, otherMembers, clock, log, signal, onRemoved } = options
+  const sleeper = new Sleeper(clock, signal)
   while (!signal.aborted) {
-    await sleep(clock, checkEveryMs, signal)
+    await sleeper.sleep(checkEveryMs)
     const store = localStore()
     if (signal.aborted || store === undefined || !mayHaveBeenRemoved(store)) continue
     try {

@@ -4,7 +4,7 @@
  */
 import type { LocalAddress } from '../../base/network/local-address.ts'
 import { announcedAddress } from '../../core/addresses/announced.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { type Clock, Sleeper } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerStreams } from '../../ports/network/streams.ts'
 
@@ -45,9 +45,10 @@ export class OwnAddress {
 
   /** Runs until `signal` aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
+    const sleeper = new Sleeper(this.#options.clock, signal)
     while (!signal.aborted) {
       this.update()
-      await sleep(this.#options.clock, updateEveryMs, signal)
+      await sleeper.sleep(updateEveryMs)
     }
   }
 

@@ -16,7 +16,7 @@ import {
 } from '../../../core/liveness/heartbeat-table.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
-import { sleep } from '../../../ports/clock.ts'
+import { sleep, Sleeper } from '../../../ports/clock.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
@@ -242,6 +242,7 @@ export class LivenessController {
   async #run(): Promise<void> {
     const { context, leaderTerm } = this.#options
     await this.#collectTables()
+    const sleeper = new Sleeper(context.clock, leaderTerm.signal)
     while (!leaderTerm.signal.aborted) {
       let waitMs = checkEveryMsMax
       try {
@@ -251,7 +252,7 @@ export class LivenessController {
           context.log.warn('cannot write that a machine is lost', { cause: describeError(error) })
         }
       }
-      await sleep(context.clock, waitMs, leaderTerm.signal)
+      await sleeper.sleep(waitMs)
     }
   }
 

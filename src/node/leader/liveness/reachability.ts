@@ -6,7 +6,7 @@
 import { describeError } from '../../../base/errors.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
-import { sleep } from '../../../ports/clock.ts'
+import { Sleeper } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
@@ -48,8 +48,9 @@ export class Reachability {
 
   async start(): Promise<void> {
     const { context, leaderTerm } = this.#options
+    const sleeper = new Sleeper(context.clock, leaderTerm.signal)
     while (!leaderTerm.signal.aborted) {
-      await sleep(context.clock, checkEveryMs, leaderTerm.signal)
+      await sleeper.sleep(checkEveryMs)
       const machine = this.#next()
       if (machine === undefined || leaderTerm.signal.aborted) continue
       try {

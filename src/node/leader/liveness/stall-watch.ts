@@ -3,8 +3,7 @@
  * suspended. A gap in the heartbeats during a stall does not mean that a machine was silent: its heartbeats may be
  * waiting in a socket buffer.
  */
-import type { Clock } from '../../../ports/clock.ts'
-import { sleep } from '../../../ports/clock.ts'
+import { type Clock, Sleeper } from '../../../ports/clock.ts'
 
 const updateEveryMs = 100
 /** The heartbeat interval. Shorter stalls are well within the time that a machine may be silent. */
@@ -44,8 +43,9 @@ export class StallWatch {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
+    const sleeper = new Sleeper(this.#clock, signal)
     while (!signal.aborted) {
-      await sleep(this.#clock, updateEveryMs, signal)
+      await sleeper.sleep(updateEveryMs)
       this.#update()
     }
   }

@@ -2,7 +2,7 @@
 import type { MemberId } from '../../../base/ids.ts'
 import type { ProgressStatus, RaftStatus } from '../../../core/raft/types.ts'
 import { CommitTimes } from '../../../core/voters/commit-times.ts'
-import { sleep } from '../../../ports/clock.ts'
+import { Sleeper } from '../../../ports/clock.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import type { MemberReport, QuorumReport } from './quorum-report.ts'
 
@@ -39,9 +39,10 @@ export class MemberProgress {
   }
 
   async #run({ signal }: LeaderTerm): Promise<void> {
+    const sleeper = new Sleeper(this.#context.clock, signal)
     while (!signal.aborted) {
       this.#update()
-      await sleep(this.#context.clock, updateEveryMs, signal)
+      await sleeper.sleep(updateEveryMs)
     }
   }
 

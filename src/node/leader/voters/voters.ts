@@ -32,7 +32,7 @@ import type {
   VotersStep,
   VotersView,
 } from '../../../core/voters/view.ts'
-import { sleep } from '../../../ports/clock.ts'
+import { sleep, Sleeper } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
@@ -42,6 +42,12 @@ import type { QuorumReport } from './quorum-report.ts'
 import { type VotersOptions, VotersSteps } from './steps.ts'
 
 const checkEveryMs = 100
+/**
+ * The voters are settled when no record has changed and no step was needed for this long. Each check examines all
+ * machines, so settled voters are checked less often, until a record changes.
+ */
+const settledAfterMs = 5000
+const checkSettledEveryMs = 1000
 const defaultVoterCount = 3
 /** The backoff for a machine on which a member failed to start. */
 const backoffMs = 10_000
@@ -90,15 +96,20 @@ export class VotersController {
   readonly #transferFailedUntilMs = new Map<MemberId, number>()
   /** Why a needed change of the voters is impossible, and since when. `why` is '' if no change is needed. */
   #obstacle = { why: '', sinceMs: 0, isReported: false }
+  readonly #sleeper: Sleeper
+  /** When a record last changed, or a step was last needed. */
+  #unsettledAtMs = -Infinity
 
   constructor(options: VotersOptions) {
     this.#options = options
     const { context, leaderTerm } = options
-    this.#machines = viewOf(context, machines, leaderTerm, () => undefined)
-    this.#admissions = viewOf(context, admissions, leaderTerm, () => undefined)
-    this.#members = viewOf(context, members, leaderTerm, () => undefined)
-    this.#votingPreferences = viewOf(context, votingPreferences, leaderTerm, () => undefined)
-    this.#settings = viewOf(context, clusterSettings, leaderTerm, () => undefined)
+    this.#sleeper = new Sleeper(context.clock, leaderTerm.signal)
+    const onChange = (): void => this.#unsettle()
+    this.#machines = viewOf(context, machines, leaderTerm, onChange)
+    this.#admissions = viewOf(context, admissions, leaderTerm, onChange)
+    this.#members = viewOf(context, members, leaderTerm, onChange)
+    this.#votingPreferences = viewOf(context, votingPreferences, leaderTerm, onChange)
+    this.#settings = viewOf(context, clusterSettings, leaderTerm, onChange)
     this.#memberProgress = new MemberProgress(context, leaderTerm)
     this.#steps = new VotersSteps(options, this.#machines, this.#members)
   }
@@ -121,7 +132,7 @@ export class VotersController {
       this.#settings,
     ]
     while (!leaderTerm.signal.aborted) {
-      await sleep(context.clock, checkEveryMs, leaderTerm.signal)
+      await this.#waitForNextCheck()
       if (leaderTerm.signal.aborted) return
       if (views.some(({ revision }) => revision === undefined)) continue
       try {
@@ -136,6 +147,21 @@ export class VotersController {
         }
       }
     }
+  }
+
+  async #waitForNextCheck(): Promise<void> {
+    if (this.#isSettled && !(await this.#sleeper.sleep(checkSettledEveryMs))) return
+    // Changes that closely follow each other are checked together.
+    await this.#sleeper.sleep(checkEveryMs)
+  }
+
+  get #isSettled(): boolean {
+    return this.#options.context.clock.monotonicMs() - this.#unsettledAtMs >= settledAfterMs
+  }
+
+  #unsettle(): void {
+    if (this.#isSettled) this.#sleeper.wake()
+    this.#unsettledAtMs = this.#options.context.clock.monotonicMs()
   }
 
   #view(): VotersView {
@@ -211,6 +237,7 @@ export class VotersController {
   }
 
   async #runStep(step: VotersStep): Promise<void> {
+    if (step.kind !== 'none' || step.why !== '') this.#unsettle()
     if (step.kind !== 'none') this.#obstacle = { why: '', sinceMs: 0, isReported: false }
     switch (step.kind) {
       case 'none':
