@@ -50,9 +50,9 @@ export class DelayWindows {
  */
 function keepLongest(longest: number[], ms: number, max: number): boolean {
   if (longest.length >= max && ms <= (longest.at(-1) ?? 0)) return false
-  const at = longest.findIndex((each) => each < ms)
-  longest.splice(at < 0 ? longest.length : at, 0, ms)
-  if (longest.length > max) longest.pop()
+  let at = Math.min(longest.length, max - 1)
+  for (; at > 0 && longest[at - 1]! < ms; at -= 1) longest[at] = longest[at - 1]!
+  longest[at] = ms
   return true
 }
 

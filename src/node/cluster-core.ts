@@ -3,6 +3,7 @@
  * machine has one, access to the store, heartbeats and, while the machine leads, the leader's controllers.
  * The daemon and the simulation both use this class, so that the simulation runs the same code as production.
  */
+import { memoize } from '../base/collections/memoize.ts'
 import * as Type from 'typebox'
 import { describeError, JangadaError } from '../base/errors.ts'
 import {
@@ -561,7 +562,7 @@ export class ClusterCore {
   /** The transport for the heartbeats of this machine's agent. */
   heartbeatTransport(): HeartbeatTransport {
     return {
-      targets: () => this.#memberMachines().map((id) => ({ machine: machineId(id) })),
+      targets: () => toHeartbeatTargets(this.#memberMachines()),
       send: async ({ machine }, heartbeat) => {
         const response = await this.#sendHeartbeat(machine, heartbeat)
         this.#leaderAnsweredMs = this.#options.clock.monotonicMs()
@@ -796,7 +797,7 @@ export class ClusterCore {
 
   #knownMembers(): readonly KnownMember[] {
     const inLocalStore = this.#replica.store?.knownMembers() ?? []
-    return inLocalStore.length > 0 ? inLocalStore : this.#members.values.map(toKnownMember)
+    return inLocalStore.length > 0 ? inLocalStore : toKnownMembers(this.#members.values)
   }
 
   /**
@@ -805,11 +806,7 @@ export class ClusterCore {
    */
   #memberMachines(): readonly string[] {
     const knownMembers = this.#knownMembers()
-    return [
-      ...new Set(
-        (knownMembers.length > 0 ? knownMembers : this.#peers).map((each) => each.machineId),
-      ),
-    ]
+    return machinesOf(knownMembers.length > 0 ? knownMembers : this.#peers)
   }
 
   /**
@@ -832,6 +829,15 @@ export class ClusterCore {
     }
   }
 }
+
+// Every heartbeat and most calls need these lists, which rarely change.
+const toKnownMembers = memoize((records: readonly MemberRecord[]) => records.map(toKnownMember))
+const machinesOf = memoize((list: readonly (KnownMember | Peer)[]): readonly string[] => [
+  ...new Set(list.map((each) => each.machineId)),
+])
+const toHeartbeatTargets = memoize((ids: readonly string[]) =>
+  ids.map((id) => ({ machine: machineId(id) })),
+)
 
 function merge(all: readonly CallMethods[]): CallMethods {
   return {

@@ -2,6 +2,7 @@
  * The names and labels by which an agent recognises the containers that it, or an earlier agent process,
  * created. The engine keeps both, so this works after a restart of the agent and without its state directory.
  */
+import { memoize } from '../../base/collections/memoize.ts'
 import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/units/host-units.ts'
 import type { Generation, UnitName } from '../../base/ids.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
@@ -78,26 +79,24 @@ export const overlayLabels = (overlay: Ownership['overlay']): Record<string, str
   'jangada.overlay-networks': overlay?.networks.join(',') ?? '',
 })
 
+interface LabelledContainer {
+  readonly id: string
+  readonly name: string
+  readonly labels: Readonly<Record<string, string>>
+}
+
 /**
  * Returns the owner of a container; undefined when no agent has created the container. Labels alone prove
  * nothing: `docker commit` copies them into the image, and every container of that image inherits them. A
  * name is not inherited, and only one container at a time can have it.
  */
-export function ownerOf({
-  id,
-  name,
-  labels,
-}: {
-  readonly id: string
-  readonly name: string
-  readonly labels: Readonly<Record<string, string>>
-}): Ownership | undefined {
+export const ownerOf = memoize(({ id, name, labels }: LabelledContainer): Ownership | undefined => {
   const owner = readLabels(labels)
   if (owner === undefined) return undefined
   const plainName = containerName(owner.unit, owner.generation)
   const names = [plainName, nameWithHash(plainName, owner.hash)]
   return names.some((each) => name === each || name === leftoverName(each, id)) ? owner : undefined
-}
+})
 
 /** Undefined when `writeLabels` did not write these labels. Labels alone prove nothing: see `ownerOf`. */
 export function readLabels(labels: Readonly<Record<string, string>>): Ownership | undefined {
@@ -153,7 +152,7 @@ export function containerOfHostUnit(
 
 /** The host unit that has created a container; undefined for any other container. */
 export function hostUnitOf(
-  container: Parameters<typeof ownerOf>[0],
+  container: LabelledContainer,
 ): Pick<Ownership, 'clusterId' | 'unit'> | undefined {
   const { [hostUnitLabel]: unit, 'jangada.cluster': clusterId } = container.labels
   // The container of a container unit may have the label from its file or its image.

@@ -5,7 +5,7 @@
  */
 import { type Static, type TSchema } from 'typebox'
 import { Compile } from 'typebox/compile'
-import { assert } from '../../base/assert.ts'
+import { assert, AssertionError } from '../../base/assert.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import type { Revision } from '../../base/ids.ts'
 import type { KeyValue, Operation } from '../store/types.ts'
@@ -58,8 +58,9 @@ export function recordKind<S extends TSchema, Parts extends readonly string[]>(
     return check.Check(value)
   }
   const join = (parts: readonly string[]): string => {
-    for (const part of parts) assert(isKeyPart(part), `"${part}" is valid in a key`)
-    return prefix + parts.join('/')
+    const invalid = parts.find((part) => !isKeyPart(part))
+    if (invalid !== undefined) throw new AssertionError(`"${invalid}" is not valid in a key`)
+    return prefix + (parts.length === 1 ? parts[0] : parts.join('/'))
   }
   return {
     prefix,

@@ -1,5 +1,5 @@
 /** Reads the members from their records in the store. Their current addresses are in the machine records. */
-import { type MemberId, memberId, type Revision } from '../../base/ids.ts'
+import { type MemberId, memberId, type Revision, revision } from '../../base/ids.ts'
 import { members } from '../../core/records/keyspace.ts'
 import type { MemberRecord } from '../../core/records/cluster-schemas.ts'
 import type { Store } from '../../core/store/store.ts'
@@ -22,14 +22,17 @@ interface CachedMember {
 export class MemberDirectory {
   #cache = new Map<string, CachedMember>()
   /** The last result of `readAll`, which every heartbeat needs. */
-  #all: { readonly revision: Revision; readonly members: readonly KnownMember[] } | undefined
+  #all: { revision: Revision; readonly members: readonly KnownMember[] } | undefined
 
   /**
    * `store` must always belong to the same cluster, because the cache identifies a value by its key and
-   * revision.
+   * revision. Usually returns the same array until a member's record changes.
    */
-  readAll(store: Pick<Store, 'range' | 'revision'>): readonly KnownMember[] {
-    if (this.#all?.revision === store.revision) return this.#all.members
+  readAll(store: Pick<Store, 'history' | 'range' | 'revision'>): readonly KnownMember[] {
+    if (this.#all !== undefined && areMembersUnchanged(store, this.#all.revision)) {
+      this.#all.revision = store.revision
+      return this.#all.members
+    }
     const response = store.range(members.range)
     const items = response.kind === 'range' ? response.result.items : []
     const cache = new Map<string, CachedMember>()
@@ -51,6 +54,13 @@ export class MemberDirectory {
     this.#cache.set(item.key, { revision: item.modRevision, known })
     return known
   }
+}
+
+/** False if a member's record has changed after revision `since`, or if one read of the history cannot tell. */
+function areMembersUnchanged(store: Pick<Store, 'history' | 'revision'>, since: Revision): boolean {
+  if (since >= store.revision) return since === store.revision
+  const changes = store.history(revision(since + 1), members.range.key, members.range.rangeEnd)
+  return changes.kind === 'history' && changes.batches.length === 0 && changes.next > store.revision
 }
 
 function knownMemberOf(item: KeyValue): KnownMember | undefined {

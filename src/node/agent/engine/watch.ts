@@ -134,7 +134,10 @@ export class EngineWatch {
 
   #withFirstNames(listed: readonly ContainerFacts[]): readonly ContainerFacts[] {
     this.#firstNames = new Map(listed.map(({ id, name }) => [id, this.#firstNames.get(id) ?? name]))
-    return listed.map((each) => ({ ...each, name: this.#firstNames.get(each.id) ?? each.name }))
+    return listed.map((each) => {
+      const name = this.#firstNames.get(each.id) ?? each.name
+      return name === each.name ? each : { ...each, name }
+    })
   }
 
   #setContainers(

@@ -3,11 +3,12 @@
  * one of them on another machine. The first heartbeat is sent as soon as the agent starts. It does not wait
  * for the engine or the store.
  */
+import { memoize } from '../../../base/collections/memoize.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { deadlines } from '../../../core/liveness/deadlines.ts'
 import type { ReportedCondition } from '../../../core/records/machine-schemas.ts'
-import { sleep, type Clock } from '../../../ports/clock.ts'
+import { sleep, Sleeper, type Clock } from '../../../ports/clock.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'
 import type { Heartbeat, AgentHeartbeatResponse } from '../../replica/heartbeat-messages.ts'
@@ -77,17 +78,24 @@ export function chooseTargets(
   ownMachine: MachineId,
   isAvoided: (machine: MachineId) => boolean,
 ): readonly HeartbeatTarget[] {
-  const others = targets
-    .filter(({ machine }) => machine !== ownMachine)
-    .toSorted((a, b) => (a.machine < b.machine ? -1 : 1))
+  const sorted = sortByMachine(targets)
+  const others = sorted.filter(({ machine }) => machine !== ownMachine)
   const start = others.length === 0 ? 0 : Number.parseInt(ownMachine.slice(-8), 16) % others.length
-  const rotated = [...others.slice(start), ...others.slice(0, start)]
-  const preferred = rotated.filter(({ machine }) => !isAvoided(machine))
-  const avoided = rotated.filter(({ machine }) => isAvoided(machine))
   // The records may contain two members on this machine: the previous one and its successor.
-  const self = targets.filter(({ machine }) => machine === ownMachine).slice(0, 1)
-  return [...self, ...preferred, ...avoided].slice(0, targetsPerHeartbeat)
+  const self = sorted.find(({ machine }) => machine === ownMachine)
+  const chosen = self === undefined ? [] : [self]
+  const avoided: HeartbeatTarget[] = []
+  for (let at = 0; at < others.length && chosen.length < targetsPerHeartbeat; at += 1) {
+    const target = others[(start + at) % others.length]!
+    if (isAvoided(target.machine)) avoided.push(target)
+    else chosen.push(target)
+  }
+  return chosen.concat(avoided).slice(0, targetsPerHeartbeat)
 }
+
+const sortByMachine = memoize((targets: readonly HeartbeatTarget[]) =>
+  targets.toSorted((a, b) => (a.machine < b.machine ? -1 : 1)),
+)
 
 export class HeartbeatLoop {
   readonly #options: HeartbeatLoopOptions
@@ -97,8 +105,8 @@ export class HeartbeatLoop {
   #term = 0
   #bootId: string | undefined
   #lastAckedSentAtMs: number | undefined
-  /** Ends the pause between two heartbeats. */
-  #wake = new AbortController()
+  /** Pauses between two heartbeats. Undefined until the loop runs. */
+  #sleeper: Sleeper | undefined
   #isStopping = false
   #sequence = 0
 
@@ -118,21 +126,20 @@ export class HeartbeatLoop {
   async run(signal: AbortSignal): Promise<void> {
     const { clock, machineCount } = this.#options
     this.#bootId = await this.#options.bootId()
-    signal.addEventListener('abort', () => this.#wake.abort(), { once: true })
+    this.#sleeper = new Sleeper(clock, signal)
     while (!signal.aborted && !this.#isStopping) {
       const sentMs = clock.monotonicMs()
       void this.#sendAll(this.#targets(), {})
       const { agentHeartbeatMs } = deadlines(machineCount())
-      this.#wake = new AbortController()
-      await sleep(clock, agentHeartbeatMs, this.#wake.signal)
-      if (!this.#wake.signal.aborted) continue
+      const isWoken = await this.#sleeper.sleep(agentHeartbeatMs)
+      if (!isWoken) continue
       await sleep(clock, Math.max(0, sentMs + combineChangesMs - clock.monotonicMs()), signal)
     }
   }
 
   /** Sends the next heartbeat soon, because there is a change to report. */
   sendSoon(): void {
-    this.#wake.abort()
+    this.#sleeper?.wake()
   }
 
   /**
