@@ -34,9 +34,6 @@ const treeShakenPackages = ['typebox']
 export const separatePackages = ['@peculiar/x509', 'dbus-native', 'nodemailer', 're2js']
 export const bundleNameOf = (name) => name.replace('@', '').replace('/', '-')
 
-/** An optional native package. msgpackr works without it when loading it fails. */
-const absentPackages = ['msgpackr-extract']
-
 const stubSource = (name) => `
   const refuse = () => {
     throw new Error(${JSON.stringify(`${name} is left out of the jangada binary (scripts/lib/bundle.mjs)`)})
@@ -44,7 +41,6 @@ const stubSource = (name) => `
   const stub = new Proxy(refuse, { get: () => stub, apply: refuse, construct: refuse })
   module.exports = stub
 `
-const absentSource = (name) => `throw new Error(${JSON.stringify(`${name} is not installed`)})`
 
 const packagesPlugin = {
   name: 'packages',
@@ -61,18 +57,11 @@ const packagesPlugin = {
       kind === 'entry-point' ? undefined : { path, namespace: 'separate' },
     )
     build.onResolve({ filter: /.*/ }, dropUnusedModules(build))
-    build.onResolve({ filter: exactly(absentPackages) }, ({ path }) => ({
-      path,
-      namespace: 'absent',
-    }))
     build.onLoad({ filter: /.*/, namespace: 'stub' }, ({ path }) => {
       return { contents: stubSource(path), loader: 'js' }
     })
     build.onLoad({ filter: /.*/, namespace: 'separate' }, ({ path }) => {
       return { contents: `module.exports = loadBundle('${bundleNameOf(path)}')`, loader: 'js' }
-    })
-    build.onLoad({ filter: /.*/, namespace: 'absent' }, ({ path }) => {
-      return { contents: absentSource(path), loader: 'js' }
     })
   },
 }

@@ -1,5 +1,5 @@
 /** Packs are the blobs that hold results. A pack is a sequence of `RowResult`s in MessagePack, so packs can be concatenated. */
-import { Packr } from 'msgpackr'
+import { Packr } from 'msgpackr/pack'
 import { concat, fromHex } from '../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { RowResult } from '../../core/jobs/results.ts'

@@ -2,7 +2,8 @@
  * Keeps the copies of lost machines in the state directory. A machine that is up sends its copies again when this member
  * has restarted, but a lost machine cannot. Each machine has one file, which is written once.
  */
-import { pack, unpack } from 'msgpackr'
+import { pack } from 'msgpackr/pack'
+import { unpack } from 'msgpackr/unpack'
 import * as Type from 'typebox'
 import { describeError } from '../../base/errors.ts'
 import type { MachineRecord } from '../../core/records/machine-schemas.ts'

@@ -3,7 +3,7 @@
  * sends the items may be at most `streamingWindow` items ahead of the side that reads
  * them. Pings detect a silent peer, because a machine that lost its power sends no FIN.
  */
-import { Packr } from 'msgpackr'
+import { Packr } from 'msgpackr/pack'
 import { assert } from '../../base/assert.ts'
 import { describeError, type ErrorBody, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { InFlightMap } from '../../base/collections/in-flight-map.ts'

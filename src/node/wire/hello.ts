@@ -4,7 +4,7 @@
  */
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
-import { Packr } from 'msgpackr'
+import { Packr } from 'msgpackr/pack'
 
 /** Increased when frames change in a way that an older node could misread. */
 export const wireFormat = 1

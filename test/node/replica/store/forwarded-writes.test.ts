@@ -1,7 +1,7 @@
 /**
  * The result of a write that is forwarded to the leader, whatever happens to the leader's response.
  */
-import { Packr } from 'msgpackr'
+import { Packr } from 'msgpackr/pack'
 import t from 'tap'
 import { memberId } from '../../../../src/base/ids.ts'
 import { SeededRandom } from '../../../../src/base/random.ts'
