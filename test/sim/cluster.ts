@@ -71,6 +71,12 @@ export class Stopped extends Error {
   override readonly name = 'Stopped'
 }
 
+interface MemberOfMachine {
+  /** The index of the machine in `machines`. */
+  readonly at: number
+  readonly memberStore: MemberStore
+}
+
 /** The state of a machine's member when it was last checked. */
 interface ObservedMember {
   readonly memberStore: MemberStore
@@ -104,10 +110,10 @@ export class SimulatedCluster {
   readonly #joinTokens = { voter: '', worker: '' }
   /** A token with all permissions, for requests through any machine. */
   adminToken = ''
-  /** The machines that had a member at the last scan; see `eventsPerScan`. */
-  #machinesWithMember: readonly number[] = []
+  /** The members at the last scan; see `eventsPerScan`. */
+  #members: readonly MemberOfMachine[] = []
   /** Members whose processes ended during the current event, in their last state. */
-  #endedMembers: { readonly at: number; readonly memberStore: MemberStore }[] = []
+  #endedMembers: MemberOfMachine[] = []
   #containerStops: Parameters<MachineEnvironment['onContainerStop']>[0][] = []
   #failure: { readonly reason: unknown } | undefined
   eventCount = 0
@@ -237,13 +243,14 @@ export class SimulatedCluster {
     if (this.#endedMembers.length > 0) {
       const endedMembers = this.#endedMembers
       this.#endedMembers = []
-      for (const { at, memberStore } of endedMembers) this.#checkMember(at, memberStore)
+      for (const { at, memberStore } of endedMembers) {
+        if (this.#hasChanged(at, memberStore)) this.#checkMember(at, memberStore)
+      }
+      this.#scanForMembers()
     }
-    const { machines } = this
     if (this.eventCount % eventsPerScan === 0) this.#scanForMembers()
-    for (const at of this.#machinesWithMember) {
-      const memberStore = machines[at]?.process?.core?.memberStore
-      if (memberStore !== undefined) this.#checkMember(at, memberStore)
+    for (const { at, memberStore } of this.#members) {
+      if (this.#hasChanged(at, memberStore)) this.#checkMember(at, memberStore)
     }
     if (this.#containerStops.length > 0) this.#checkContainerStops()
     for (const invariant of this.#checkedAlways) invariant.always?.()
@@ -251,23 +258,29 @@ export class SimulatedCluster {
   }
 
   #scanForMembers(): void {
-    const found: number[] = []
+    const found: MemberOfMachine[] = []
     this.machines.forEach(({ process }, at) => {
-      if (process?.core?.memberStore !== undefined) found.push(at)
+      const memberStore = process?.core?.memberStore
+      if (memberStore !== undefined) found.push({ at, memberStore })
     })
-    this.#machinesWithMember = found
+    this.#members = found
   }
 
-  /** Checks the invariants if the member of machine `at` has changed since the last call. */
+  /** Whether the member of machine `at` has changed since it was last checked. */
+  #hasChanged(at: number, memberStore: MemberStore): boolean {
+    const observed = this.#observed[at]
+    const { leadership, store } = memberStore.member
+    return (
+      observed?.memberStore !== memberStore ||
+      observed.leadership !== leadership ||
+      observed.appliedIndex !== store.appliedIndex
+    )
+  }
+
   #checkMember(at: number, memberStore: MemberStore): void {
     const { leadership, store } = memberStore.member
     const { appliedIndex } = store
     const observed = this.#observed[at]
-    const isSame =
-      observed?.memberStore === memberStore &&
-      observed.leadership === leadership &&
-      observed.appliedIndex === appliedIndex
-    if (isSame) return
     if (observed?.memberStore === memberStore && observed.store !== store)
       this.effects.count('snapshot installed')
     this.#observed[at] = { memberStore, leadership, appliedIndex, store }

@@ -24,7 +24,8 @@ export function committedEntries(cluster: SimulatedCluster): Invariant {
         const term = raftLogs.termOf(member.id, at)
         if (term === undefined) continue
         const knownTerm = terms.get(at)
-        const text = `member ${member.id} has committed entry ${at} of term ${term}, not of ${knownTerm}`
+        const text = (): string =>
+          `member ${member.id} has committed entry ${at} of term ${term}, not of ${knownTerm}`
         assertHolds(knownTerm === undefined || knownTerm === term, name, text)
         if (knownTerm !== undefined) continue
         terms.set(at, term)
@@ -54,7 +55,8 @@ function requireMajority(
   }
   for (const voters of [config.voters, config.outgoing]) {
     const holders = voters.filter(holdsEntry)
-    const text = `entry ${at} of term ${term} is committed, and of voters ${voters.join(' ')} only ${holders.join(' ')} have it`
+    const text = (): string =>
+      `entry ${at} of term ${term} is committed, and of voters ${voters.join(' ')} only ${holders.join(' ')} have it`
     assertHolds(voters.length === 0 || 2 * holders.length > voters.length, name, text)
   }
 }

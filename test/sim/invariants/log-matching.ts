@@ -13,25 +13,28 @@ interface KnownEntry {
   termBefore: number | undefined
 }
 
+const positionOf = ({ index, term }: ObservedEntry): string => `${index} of term ${term}`
+
 export function logMatching({ raftLogs }: SimulatedCluster): Invariant {
   const name = 'log matching'
-  const known = new Map<string, KnownEntry>()
+  /** By index. Several terms can have an entry at one index. */
+  const known = new Map<number, KnownEntry[]>()
   return {
     name,
     log: ({ member, newEntries }) => {
       for (const entry of newEntries) {
-        const position = `${entry.index} of term ${entry.term}`
         const termBefore = raftLogs.termOf(member.id, entry.index - 1)
-        const first = known.get(position)
+        const atIndex = known.get(entry.index) ?? []
+        const first = atIndex.find((each) => each.entry.term === entry.term)
         if (first === undefined) {
-          known.set(position, { entry, termBefore })
+          known.set(entry.index, [...atIndex, { entry, termBefore }])
           continue
         }
         const isSame = hasSameContent(first.entry, entry)
         assertHolds(
           isSame,
           name,
-          () => `entry ${position} has different content at member ${member.id}`,
+          () => `entry ${positionOf(entry)} has different content at member ${member.id}`,
         )
         first.termBefore ??= termBefore
         const isSameBefore = termBefore === undefined || termBefore === first.termBefore
@@ -39,7 +42,7 @@ export function logMatching({ raftLogs }: SimulatedCluster): Invariant {
           isSameBefore,
           name,
           () =>
-            `before entry ${position}, member ${member.id} has term ${termBefore} and others ${first.termBefore}`,
+            `before entry ${positionOf(entry)}, member ${member.id} has term ${termBefore} and others ${first.termBefore}`,
         )
       }
     },

@@ -25,11 +25,15 @@ export function stateOrdering(): Invariant {
       })
       const isVoter = config.voters.includes(member.id) || config.outgoing.includes(member.id)
       const isLearner = config.learners.includes(member.id)
-      assertHolds(!(isVoter && isLearner), name, `member ${member.id} is both voter and learner`)
+      assertHolds(
+        !(isVoter && isLearner),
+        name,
+        () => `member ${member.id} is both voter and learner`,
+      )
       assertHolds(
         role !== 'leader' || !isLearner,
         name,
-        `member ${member.id} leads although it is a learner`,
+        () => `member ${member.id} leads although it is a learner`,
       )
     },
   }

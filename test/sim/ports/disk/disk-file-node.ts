@@ -115,32 +115,47 @@ function sectorsOf(change: Change & { kind: 'write' }): Change[] {
   return pieces
 }
 
+/** Only `zeros` has views of this buffer. */
+let zeroBuffer = new ArrayBuffer(0)
+
+/** Bytes for `FileNode.write` that are not copied if they extend a file. Most of a log segment is never written. */
+export function zeros(length: number): Uint8Array {
+  if (length > zeroBuffer.byteLength) zeroBuffer = new ArrayBuffer(length)
+  return new Uint8Array(zeroBuffer, 0, length)
+}
+
 /**
- * Bytes with a length, in a buffer that doubles when it is full. Invariant: bytes after `length` are zero.
+ * Bytes with a length, in a buffer that doubles when it is full. The buffer may be shorter than `length`: the rest of
+ * the content is then zero. Invariant: bytes after `length` are zero.
  */
 class Content {
   #bytes = new Uint8Array(0)
   length = 0
 
   read(offset: number, length: number): Uint8Array {
-    return this.#bytes.slice(Math.min(offset, this.length), Math.min(offset + length, this.length))
+    const bytes = new Uint8Array(Math.max(0, Math.min(length, this.length - offset)))
+    bytes.set(this.#bytes.subarray(offset, offset + bytes.length))
+    return bytes
   }
 
   apply(change: Change): void {
     if (change.kind === 'truncate') {
-      this.#reserve(change.length)
       this.#bytes.fill(0, change.length, Math.max(change.length, this.length))
       this.length = change.length
       return
     }
     const end = change.offset + change.bytes.length
-    this.#reserve(end)
-    this.#bytes.set(change.bytes, change.offset)
+    if (change.bytes.buffer !== zeroBuffer || change.offset < this.length) {
+      this.#reserve(end)
+      this.#bytes.set(change.bytes, change.offset)
+    }
     this.length = Math.max(this.length, end)
   }
 
   flipBit(offset: number, bit: number): void {
-    if (offset < this.length) this.#bytes[offset] = (this.#bytes[offset] as number) ^ (1 << bit)
+    if (offset >= this.length) return
+    this.#reserve(offset + 1)
+    this.#bytes[offset] = (this.#bytes[offset] as number) ^ (1 << bit)
   }
 
   clone(): Content {

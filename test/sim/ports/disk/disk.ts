@@ -4,10 +4,11 @@
  * process never return.
  */
 import { assert } from '../../../../src/base/assert.ts'
+import { pooledBytes } from '../../../../src/base/encoding/bytes.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import { DiskError } from '../../../../src/ports/files/disk.ts'
 import type { Disk, DiskFile } from '../../../../src/ports/files/disk.ts'
-import { FileNode } from './disk-file-node.ts'
+import { FileNode, zeros } from './disk-file-node.ts'
 import { DirectoryNode, NameJournal } from './disk-names.ts'
 
 export interface SimulatedDiskOptions {
@@ -192,17 +193,15 @@ export class SimulatedDisk {
   }
 
   /** Waits as long as a call takes. Never resolves if the process has ended. */
-  async waitForCall(mount: Mount, kind: 'call' | 'sync'): Promise<void> {
-    if (!mount.isAlive) return neverSettles()
-    const after = this.#after
-    if (after !== undefined) {
+  waitForCall(mount: Mount, kind: 'call' | 'sync'): Promise<void> {
+    return new Promise((resolve) => {
+      if (!mount.isAlive) return
+      if (this.#after === undefined) return resolve()
       const delayMsMin = kind === 'sync' ? this.syncDelayMs : 0
-      const delayMs = delayMsMin + this.#random.fraction() * this.#durationMsMax(kind)
-      await new Promise<void>((resolve) => {
-        after(delayMs, resolve)
+      this.#after(delayMsMin + this.#random.fraction() * this.#durationMsMax(kind), () => {
+        if (mount.isAlive) resolve()
       })
-    }
-    if (!mount.isAlive) return neverSettles()
+    })
   }
 
   #durationMsMax(kind: 'call' | 'sync'): number {
@@ -334,9 +333,9 @@ class Mount implements Disk {
     }
   }
 
-  async #beginCall(...paths: string[]): Promise<void> {
+  #beginCall(...paths: string[]): Promise<void> {
     for (const path of paths) assertInside(path)
-    await this.#disk.waitForCall(this, 'call')
+    return this.#disk.waitForCall(this, 'call')
   }
 }
 
@@ -365,7 +364,8 @@ class OpenFile implements DiskFile {
 
   async write(offset: number, bytes: Uint8Array): Promise<void> {
     // The file gets the bytes as they are now, even if the caller changes its buffer during the call.
-    const copy = bytes.slice()
+    const copy = pooledBytes(bytes.length)
+    copy.set(bytes)
     await this.#beginCall()
     if (this.#disk.drawFault('failedWrite')) {
       this.#disk.counts.failedWrites += 1
@@ -378,7 +378,7 @@ class OpenFile implements DiskFile {
   async allocate(length: number): Promise<void> {
     await this.#beginCall()
     const size = this.#file.length
-    if (length > size) this.#writeWithinCapacity(size, new Uint8Array(length - size))
+    if (length > size) this.#writeWithinCapacity(size, zeros(length - size))
   }
 
   async truncate(length: number): Promise<void> {
@@ -416,17 +416,13 @@ class OpenFile implements DiskFile {
     if (this.#closed) throw new DiskError('EBADF', `${this.path} is closed`)
   }
 
-  async #beginCall(): Promise<void> {
+  #beginCall(): Promise<void> {
     this.#requireOpen()
-    await this.#disk.waitForCall(this.#mount, 'call')
+    return this.#disk.waitForCall(this.#mount, 'call')
   }
 }
 
 function assertInside(path: string): void {
   const inside = !path.startsWith('/') && !path.split('/').includes('..')
   assert(inside, 'a path on a disk is relative and stays in its directory')
-}
-
-function neverSettles(): Promise<never> {
-  return new Promise(() => undefined)
 }

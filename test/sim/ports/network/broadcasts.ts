@@ -22,10 +22,10 @@ export const simulatedBroadcasts = (
     const { network } = endpoints
     const send = (message: Uint8Array, other: string): void => {
       const from = endpoints.addressOf(host)
-      network.time.after(network.delayMs(host, other), () => {
+      network.time.after(network.path(host, other).delayMs(), () => {
         const target = endpoints.broadcastReceivers.get(other)
         if (target?.port !== port || network.isPaused(other)) return
-        if (network.canReach(host, other)) target.onMessage(message, from)
+        if (network.path(host, other).isOpen) target.onMessage(message, from)
       })
     }
     return {

@@ -36,18 +36,72 @@ const switchQuality: PathQuality = {
   overtakeProbability: 0,
 }
 
+/** The state of one host. */
+class NetworkHost {
+  /** Without power, no packet reaches the host or leaves it. */
+  hasPower = true
+  /** While its process is paused, the host's kernel receives packets, but the process does not read them. */
+  isPaused = false
+  /** The paths from this host, by their destination. */
+  readonly paths = new Map<string, NetworkPath>()
+}
+
+/** One direction between two hosts. A connection keeps its paths, because it reads them several times per packet. */
+export class NetworkPath {
+  readonly from: NetworkHost
+  readonly to: NetworkHost
+  readonly #network: SimulatedNetwork
+  isCut = false
+  quality: PathQuality
+
+  constructor(network: SimulatedNetwork, from: NetworkHost, to: NetworkHost) {
+    this.#network = network
+    this.from = from
+    this.to = to
+    this.quality = network.defaultQuality
+  }
+
+  /** Whether a packet can arrive at the other host now. Random loss is separate (`isLost`). */
+  get isOpen(): boolean {
+    return !this.isCut && this.from.hasPower && this.to.hasPower
+  }
+
+  /** Whether a packet can arrive now, and the process on the other host reads it. */
+  get reachesProcess(): boolean {
+    return this.isOpen && !this.to.isPaused
+  }
+
+  /** The delay of one packet. */
+  delayMs(): number {
+    const { delayMsMin, delayMsMax } = this.quality
+    return delayMsMin + this.#network.random.fraction() * (delayMsMax - delayMsMin)
+  }
+
+  /** Decides whether one packet is lost. */
+  isLost(): boolean {
+    return this.#drawFault('lost', this.quality.lossProbability)
+  }
+
+  /** Decides whether a Raft message arrives normally, twice, or after later messages. */
+  outcomeOfMessage(): 'normal' | 'repeated' | 'overtaken' {
+    if (this.#drawFault('repeated', this.quality.repeatProbability)) return 'repeated'
+    return this.#drawFault('overtaken', this.quality.overtakeProbability) ? 'overtaken' : 'normal'
+  }
+
+  #drawFault(fault: keyof SimulatedNetwork['counts'], probability: number): boolean {
+    const happens = probability > 0 && this.#network.random.chance(probability)
+    if (happens) this.#network.counts[fault] += 1
+    return happens
+  }
+}
+
 export class SimulatedNetwork {
   readonly time: SimulatedTime
   readonly random: SeededRandom
   /** The number of packets or Raft messages with each of these faults. */
   readonly counts = { lost: 0, repeated: 0, overtaken: 0 }
-  readonly #defaultQuality: PathQuality
-  readonly #quality = new PathTable<PathQuality>()
-  readonly #cut = new PathTable<true>()
-  /** Hosts without power: no packet reaches them or leaves them. */
-  readonly #poweredOff = new Set<string>()
-  /** Hosts whose process is paused: the kernel receives packets, but the process does not read them. */
-  readonly #paused = new Set<string>()
+  readonly defaultQuality: PathQuality
+  readonly #hosts = new Map<string, NetworkHost>()
   readonly #healListeners = new Set<() => void>()
 
   constructor(
@@ -57,22 +111,43 @@ export class SimulatedNetwork {
   ) {
     this.time = time
     this.random = random
-    this.#defaultQuality = defaultQuality
+    this.defaultQuality = defaultQuality
+  }
+
+  /** Always returns the same object for the same direction. */
+  path(from: string, to: string): NetworkPath {
+    const host = this.#host(from)
+    let path = host.paths.get(to)
+    if (path === undefined) {
+      path = new NetworkPath(this, host, this.#host(to))
+      host.paths.set(to, path)
+    }
+    return path
+  }
+
+  #host(name: string): NetworkHost {
+    let host = this.#hosts.get(name)
+    if (host === undefined) {
+      host = new NetworkHost()
+      this.#hosts.set(name, host)
+    }
+    return host
   }
 
   /** Blocks all packets from `from` to `to`. The other direction does not change. */
   cut(from: string, to: string): void {
-    this.#cut.set(from, to, true)
+    this.path(from, to).isCut = true
   }
 
   heal(from: string, to: string): void {
-    if (this.#cut.delete(from, to)) this.#notifyListeners()
+    this.healPaths([[from, to]])
   }
 
   /** Same as `heal` for each path, but listeners are notified only once. */
   healPaths(paths: readonly (readonly [from: string, to: string])[]): void {
-    const healed = paths.filter(([from, to]) => this.#cut.delete(from, to))
-    if (healed.length > 0) this.#notifyListeners()
+    const cutPaths = paths.map(([from, to]) => this.path(from, to)).filter(({ isCut }) => isCut)
+    for (const path of cutPaths) path.isCut = false
+    if (cutPaths.length > 0) this.#notifyListeners()
   }
 
   /** Cuts both directions between every host of one side and every host of the other side. */
@@ -87,20 +162,23 @@ export class SimulatedNetwork {
 
   /** Heals every path and resets its quality. */
   healAll(): void {
-    this.#cut.clear()
-    this.#quality.clear()
+    for (const host of this.#hosts.values()) {
+      for (const path of host.paths.values()) {
+        path.isCut = false
+        path.quality = this.defaultQuality
+      }
+    }
     this.#notifyListeners()
   }
 
   setQuality(from: string, to: string, quality: Partial<PathQuality>): void {
-    const newQuality = { ...this.qualityOf(from, to), ...quality }
+    const path = this.path(from, to)
+    const newQuality = { ...path.quality, ...quality }
     assert(
       newQuality.delayMsMin <= newQuality.delayMsMax,
       'the smallest delay is not above the largest',
     )
-    const isDefault = qualities.every((name) => newQuality[name] === this.#defaultQuality[name])
-    if (isDefault) this.#quality.delete(from, to)
-    else this.#quality.set(from, to, newQuality)
+    path.quality = newQuality
   }
 
   /** Resets the qualities in `names` to their default values. */
@@ -109,69 +187,35 @@ export class SimulatedNetwork {
     this.setQuality(
       from,
       to,
-      Object.fromEntries(restored.map((name) => [name, this.#defaultQuality[name]])),
+      Object.fromEntries(restored.map((name) => [name, this.defaultQuality[name]])),
     )
   }
 
-  qualityOf(from: string, to: string): PathQuality {
-    return this.#quality.get(from, to) ?? this.#defaultQuality
-  }
-
   /** Switches a host off. From now on no packet reaches or leaves it. */
-  powerOff(host: string): void {
-    this.#poweredOff.add(host)
+  powerOff(name: string): void {
+    this.#host(name).hasPower = false
   }
 
-  powerOn(host: string): void {
-    if (this.#poweredOff.delete(host)) this.#notifyListeners()
+  powerOn(name: string): void {
+    const host = this.#host(name)
+    if (host.hasPower) return
+    host.hasPower = true
+    this.#notifyListeners()
   }
 
-  pauseHost(host: string): void {
-    this.#paused.add(host)
+  pauseHost(name: string): void {
+    this.#host(name).isPaused = true
   }
 
-  resumeHost(host: string): void {
-    if (this.#paused.delete(host)) this.#notifyListeners()
+  resumeHost(name: string): void {
+    const host = this.#host(name)
+    if (!host.isPaused) return
+    host.isPaused = false
+    this.#notifyListeners()
   }
 
-  isUp(host: string): boolean {
-    return !this.#poweredOff.has(host)
-  }
-
-  isPaused(host: string): boolean {
-    return this.#paused.has(host)
-  }
-
-  /** Whether a packet can arrive at the other host now. Random loss is separate (`isLost`). */
-  canReach(from: string, to: string): boolean {
-    return this.isUp(from) && this.isUp(to) && this.#cut.get(from, to) === undefined
-  }
-
-  /** The delay of one packet. */
-  delayMs(from: string, to: string): number {
-    const { delayMsMin, delayMsMax } = this.qualityOf(from, to)
-    return delayMsMin + this.random.fraction() * (delayMsMax - delayMsMin)
-  }
-
-  isLost(from: string, to: string): boolean {
-    const { lossProbability } = this.qualityOf(from, to)
-    const isLost = lossProbability > 0 && this.random.chance(lossProbability)
-    if (isLost) this.counts.lost += 1
-    return isLost
-  }
-
-  /** Decides whether a Raft message arrives normally, twice, or after later messages. */
-  outcomeOfMessage(from: string, to: string): 'normal' | 'repeated' | 'overtaken' {
-    const { repeatProbability, overtakeProbability } = this.qualityOf(from, to)
-    const drawEvent = (probability: number): boolean =>
-      probability > 0 && this.random.chance(probability)
-    if (drawEvent(repeatProbability)) {
-      this.counts.repeated += 1
-      return 'repeated'
-    }
-    if (!drawEvent(overtakeProbability)) return 'normal'
-    this.counts.overtaken += 1
-    return 'overtaken'
+  isPaused(name: string): boolean {
+    return this.#host(name).isPaused
   }
 
   /**
@@ -185,29 +229,5 @@ export class SimulatedNetwork {
 
   #notifyListeners(): void {
     for (const listener of this.#healListeners) listener()
-  }
-}
-
-/** A sparse map from directed paths to values. It is read several times per packet. */
-class PathTable<T> {
-  readonly #byFrom = new Map<string, Map<string, T>>()
-
-  get(from: string, to: string): T | undefined {
-    return this.#byFrom.get(from)?.get(to)
-  }
-
-  set(from: string, to: string, value: T): void {
-    const byTo = this.#byFrom.get(from)
-    if (byTo === undefined) this.#byFrom.set(from, new Map([[to, value]]))
-    else byTo.set(to, value)
-  }
-
-  /** Returns whether the direction had a value. */
-  delete(from: string, to: string): boolean {
-    return this.#byFrom.get(from)?.delete(to) ?? false
-  }
-
-  clear(): void {
-    this.#byFrom.clear()
   }
 }

@@ -67,8 +67,8 @@ function deliverMessage(
   to: string,
   arrive: () => void,
 ): void {
-  network.time.after(network.delayMs(host, to), () => {
-    if (network.canReach(host, to) && !network.isPaused(to)) arrive()
+  network.time.after(network.path(host, to).delayMs(), () => {
+    if (network.path(host, to).isOpen && !network.isPaused(to)) arrive()
   })
 }
 

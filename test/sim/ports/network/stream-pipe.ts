@@ -9,7 +9,7 @@
  * arrive twice.
  */
 import { frameKind } from '../../../../src/node/wire/kinds.ts'
-import type { SimulatedNetwork } from './network.ts'
+import type { NetworkPath, SimulatedNetwork } from './network.ts'
 
 export type Segment =
   | { readonly kind: 'data'; readonly bytes: Uint8Array }
@@ -45,6 +45,9 @@ const overtakenDelayMsMax = 80
 export class StreamPipe {
   readonly #network: SimulatedNetwork
   readonly #options: PipeOptions
+  readonly #path: NetworkPath
+  /** The path of the acknowledgements. */
+  readonly #returnPath: NetworkPath
   readonly #stopListening: () => void
   #queue: Segment[] = []
   #isArrivalScheduled = false
@@ -60,6 +63,8 @@ export class StreamPipe {
   constructor(network: SimulatedNetwork, options: PipeOptions) {
     this.#network = network
     this.#options = options
+    this.#path = network.path(options.from, options.to)
+    this.#returnPath = network.path(options.to, options.from)
     this.#stopListening = network.onHealed(() => this.#retry())
   }
 
@@ -69,16 +74,16 @@ export class StreamPipe {
 
   send(segment: Segment): void {
     if (this.#isDead) return
-    const { from, to } = this.#options
-    const outcome = isRaftMessage(segment) ? this.#network.outcomeOfMessage(from, to) : 'normal'
-    if (outcome === 'overtaken') {
-      const delayMs = this.#network.random.fraction() * overtakenDelayMsMax
-      // If the connection ends during this delay, the segment is lost.
-      this.#network.time.after(delayMs, () => this.#enqueue(segment))
-      return
-    }
+    const outcome = isRaftMessage(segment) ? this.#path.outcomeOfMessage() : 'normal'
     if (outcome === 'repeated') this.#enqueue(segment)
-    this.#enqueue(segment)
+    if (outcome === 'overtaken') this.#enqueueLater(segment)
+    else this.#enqueue(segment)
+  }
+
+  /** If the connection ends during the delay, the segment is lost. */
+  #enqueueLater(segment: Segment): void {
+    const delayMs = this.#network.random.fraction() * overtakenDelayMsMax
+    this.#network.time.after(delayMs, () => this.#enqueue(segment))
   }
 
   #enqueue(segment: Segment): void {
@@ -86,7 +91,7 @@ export class StreamPipe {
     this.#isFinishing = segment.kind === 'fin'
     this.#queue.push(segment)
     if (segment.kind === 'data') this.#unacknowledgedBytes += segment.bytes.length
-    this.#scheduleArrival(this.#network.delayMs(this.#options.from, this.#options.to))
+    this.#scheduleArrival(this.#path.delayMs())
   }
 
   /** Drops all data that has not arrived, without any callback. */
@@ -107,20 +112,21 @@ export class StreamPipe {
   #scheduleArrival(delayMs: number): void {
     if (this.#isArrivalScheduled || this.#queue.length === 0) return
     this.#isArrivalScheduled = true
-    this.#network.time.after(delayMs, () => {
-      this.#isArrivalScheduled = false
-      if (!this.#isDead) this.#deliverNext()
-    })
+    this.#network.time.after(delayMs, this.#arrive)
+  }
+
+  readonly #arrive = (): void => {
+    this.#isArrivalScheduled = false
+    if (!this.#isDead) this.#deliverNext()
   }
 
   #deliverNext(): void {
-    const { from, to } = this.#options
-    if (!this.#network.canReach(from, to) || this.#network.isPaused(to)) {
+    if (!this.#path.reachesProcess) {
       this.#waitForHealing()
       return
     }
     this.#blockedSinceMs = undefined
-    if (this.#network.isLost(from, to)) {
+    if (this.#path.isLost()) {
       this.#lossesInARow += 1
       if (this.#lossesInARow > lossesInARowMax) this.#breakConnection('too many packets were lost')
       else this.#scheduleArrival(retransmitMs * 2 ** (this.#lossesInARow - 1))
@@ -158,9 +164,7 @@ export class StreamPipe {
   }
 
   #acknowledge(): void {
-    const { from, to } = this.#options
-    if (this.#arrivedBytes === 0) return
-    if (!this.#network.canReach(to, from) || this.#network.isPaused(from)) return
+    if (this.#arrivedBytes === 0 || !this.#returnPath.reachesProcess) return
     this.#unacknowledgedBytes -= this.#arrivedBytes
     this.#arrivedBytes = 0
     this.#options.onAcknowledged()

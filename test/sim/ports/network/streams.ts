@@ -205,12 +205,15 @@ export class SimulatedStreams implements PeerStreams {
     const isDelivered =
       host !== undefined &&
       [0, 1, 2].some(
-        () => !this.#network.isLost(localHost, host) && !this.#network.isLost(host, localHost),
+        () =>
+          !this.#network.path(localHost, host).isLost() &&
+          !this.#network.path(host, localHost).isLost(),
       )
     const roundTripMs =
       host === undefined
         ? 0
-        : this.#network.delayMs(localHost, host) + this.#network.delayMs(host, localHost)
+        : this.#network.path(localHost, host).delayMs() +
+          this.#network.path(host, localHost).delayMs()
     const isReachable = isDelivered && hasPath() && roundTripMs < timeoutMs
     return new Promise((resolve) => {
       this.#options.clock.after(isReachable ? roundTripMs : timeoutMs, () => {
@@ -258,15 +261,20 @@ export class SimulatedStreams implements PeerStreams {
   #hasPathTo(host: string): boolean {
     const { host: localHost } = this
     const hasPath =
-      this.#network.canReach(localHost, host) && this.#network.canReach(host, localHost)
+      this.#network.path(localHost, host).isOpen && this.#network.path(host, localHost).isOpen
     return hasPath && (host === localHost || !this.#endpoints.firewalled.has(host))
   }
 
   /** The time until a connection is open: one round trip for TCP, and one for TLS. */
   #handshakeMs(host: string): number {
     const { host: localHost } = this
-    const tcpMs = this.#network.delayMs(localHost, host) + this.#network.delayMs(host, localHost)
-    return tcpMs + this.#network.delayMs(localHost, host) + this.#network.delayMs(host, localHost)
+    const tcpMs =
+      this.#network.path(localHost, host).delayMs() + this.#network.path(host, localHost).delayMs()
+    return (
+      tcpMs +
+      this.#network.path(localHost, host).delayMs() +
+      this.#network.path(host, localHost).delayMs()
+    )
   }
 
   #handshake(
@@ -450,8 +458,8 @@ class StreamEnd implements Stream {
   sendReset(): void {
     if (this.#isLost) return
     const remote = this.#remote
-    this.#network.time.after(this.#network.delayMs(this.#host, this.remoteHost), () => {
-      if (!this.#network.canReach(this.#host, this.remoteHost)) return
+    this.#network.time.after(this.#network.path(this.#host, this.remoteHost).delayMs(), () => {
+      if (!this.#network.path(this.#host, this.remoteHost).isOpen) return
       if (!this.#network.isPaused(this.remoteHost)) {
         remote?.receiveReset()
         return
