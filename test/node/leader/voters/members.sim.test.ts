@@ -76,6 +76,17 @@ t.test('when the leader stops, there is a new leader within 100 ms', async (t) =
   }
 })
 
+t.test('settled voters change within 300 ms of a demotion, whenever it comes', async (t) => {
+  for (const idleMs of [10_000, 10_500]) {
+    const cluster = await startCluster(5)
+    await cluster.runFor(idleMs)
+    const demoted = followersOf(cluster)[0]!
+    await write(cluster, putVotingRecord(demoted, 'worker'))
+    const isReplaced = (): boolean => !votersOf(cluster).includes(demoted)
+    t.ok(await cluster.runUntil(isReplaced, 300), `after ${idleMs} ms without a change`)
+  }
+})
+
 t.test('a demoted leader transfers its leadership and is no longer a voter', async (t) => {
   const cluster = await startCluster(4)
   await cluster.runFor(2000)

@@ -200,3 +200,16 @@ t.test('`corrupt` flips one bit of synced data', async (t) => {
   t.same([bytes[0], bytes[1], bytes[3]], [...utf8('ket')])
   t.not(bytes[2], utf8('p')[0])
 })
+
+t.test('allocated space reads as zeros, and can be written and corrupted', async (t) => {
+  const medium = new SimulatedDisk(new SeededRandom(1))
+  const file = await medium.mount().open('a', { create: true })
+  await file.allocate(6)
+  await file.write(1, Uint8Array.of(7))
+  t.same([...(await file.read(0, 100))], [0, 7, 0, 0, 0, 0])
+  medium.corrupt('a', 5)
+  t.not((await file.read(5, 1))[0], 0)
+  await file.truncate(1)
+  await file.allocate(3)
+  t.same([...(await file.read(0, 100))], [0, 0, 0], 'truncated bytes do not return')
+})

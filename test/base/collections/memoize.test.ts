@@ -1,0 +1,15 @@
+import t from 'tap'
+import { memoize } from '../../../src/base/collections/memoize.ts'
+
+t.test('each object is computed once, even if its result is undefined', async (t) => {
+  let calls = 0
+  const firstOf = memoize((list: readonly number[]) => {
+    calls += 1
+    return list[0]
+  })
+  const [list, equalList, empty] = [[7], [7], []]
+  t.same([list, list, empty, empty].map(firstOf), [7, 7, undefined, undefined])
+  t.equal(calls, 2)
+  t.equal(firstOf(equalList), 7)
+  t.equal(calls, 3, 'objects are told apart by their identity')
+})

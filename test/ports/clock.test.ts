@@ -1,0 +1,33 @@
+import t from 'tap'
+import { SeededRandom } from '../../src/base/random.ts'
+import { Sleeper } from '../../src/ports/clock.ts'
+import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
+
+const limitMs = 10_000
+
+function createSleeper() {
+  const time = new SimulatedTime(new SeededRandom(1))
+  const stop = new AbortController()
+  const sleeper = new Sleeper(new SimulatedClock(time, new SeededRandom(2)), stop.signal)
+  const sleep = async (delayMs: number) => ({
+    isWoken: await time.runUntilSettled(sleeper.sleep(delayMs), limitMs),
+    atMs: time.nowMs,
+  })
+  return { time, stop, sleeper, sleep }
+}
+
+t.test('`wake` ends the pause that is in progress, and no later one', async (t) => {
+  const { time, sleeper, sleep } = createSleeper()
+  time.after(30, () => sleeper.wake())
+  t.same(await sleep(100), { isWoken: true, atMs: 30 })
+  t.equal(time.pending, 0, 'the timer is cancelled')
+  sleeper.wake()
+  t.same(await sleep(100), { isWoken: false, atMs: 130 })
+})
+
+t.test('an abort ends the pause that is in progress, and all later ones', async (t) => {
+  const { time, stop, sleep } = createSleeper()
+  time.after(30, () => stop.abort())
+  t.same(await sleep(100), { isWoken: true, atMs: 30 })
+  t.same(await sleep(100), { isWoken: true, atMs: 30 })
+})
