@@ -4,6 +4,7 @@
  *
  * Source: Ongaro's thesis, 4; tested against etcd-io/raft's confchange scripts.
  */
+import { memoize } from '../../base/collections/memoize.ts'
 import { assert, assertNever } from '../../base/assert.ts'
 import { noMember, type MemberId } from '../../base/ids.ts'
 import type { ConfState, MemberChange, MemberStep } from './types.ts'
@@ -24,20 +25,10 @@ export const configOfVoters = (...voters: readonly MemberId[]): ConfState => ({
 
 export const isJoint = (config: ConfState): boolean => config.outgoing.length > 0
 
-/**
- * Caches the results of `memberIds`, which every message needs. A configuration is never changed,
- * only replaced.
- */
-const membersOf = new WeakMap<ConfState, readonly MemberId[]>()
-
-/** The ids of all members that receive the log, in ascending order. */
-export function memberIds(config: ConfState): readonly MemberId[] {
-  const known = membersOf.get(config)
-  if (known !== undefined) return known
-  const ids = sorted([...config.voters, ...config.outgoing, ...config.learners])
-  membersOf.set(config, ids)
-  return ids
-}
+/** The ids of all members that receive the log, in ascending order. Every message needs them. */
+export const memberIds = memoize((config: ConfState): readonly MemberId[] =>
+  sorted([...config.voters, ...config.outgoing, ...config.learners]),
+)
 
 /** Whether `id` is a voter. The outgoing voters of a joint configuration are still voters. */
 export const isVoter = (config: ConfState, id: MemberId): boolean =>

@@ -4,6 +4,7 @@
  *
  * Source: Ongaro's thesis, 4.3 (joint consensus); tested against etcd-io/raft's quorum scripts.
  */
+import { memoize } from '../../base/collections/memoize.ts'
 import { assert } from '../../base/assert.ts'
 import type { MemberId } from '../../base/ids.ts'
 
@@ -80,18 +81,7 @@ export function jointVote(config: JointConfig, votes: ReadonlyMap<MemberId, bool
   return incoming === 'lost' || outgoing === 'lost' ? 'lost' : 'pending'
 }
 
-/**
- * Caches the results of `voterIds`, which every read needs. A configuration is never changed,
- * only replaced.
- */
-const voterIdsOf = new WeakMap<JointConfig, readonly MemberId[]>()
-
 /** The ids of all members whose vote or acknowledgement counts, in ascending order. */
-export function voterIds(config: JointConfig): readonly MemberId[] {
-  const known = voterIdsOf.get(config)
-  if (known !== undefined) return known
-  const { voters, outgoing } = config
-  const ids = [...new Set([...voters, ...outgoing])].toSorted((a, b) => a - b)
-  voterIdsOf.set(config, ids)
-  return ids
-}
+export const voterIds = memoize(({ voters, outgoing }: JointConfig): readonly MemberId[] =>
+  [...new Set([...voters, ...outgoing])].toSorted((a, b) => a - b),
+)

@@ -1,4 +1,5 @@
 /** Follows the host units in the machine's systemd, and carries out the actions of `core/reconcile/host-units.ts`. */
+import { memoize } from '../../base/collections/memoize.ts'
 import { assertNever } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
@@ -362,11 +363,9 @@ export class HostUnitRunner {
   }
 }
 
-const rulesBySpec = new WeakMap<HostUnitSpec, HostUnitRules>()
-
-function rulesOf(spec: HostUnitSpec): HostUnitRules {
+const rulesOf = memoize((spec: HostUnitSpec): HostUnitRules => {
   const { activates, restart, isOneshot, remainsAfterExit, usesEngine, mayStayStopped } = spec
-  const rules = rulesBySpec.get(spec) ?? {
+  return {
     dependencies: hostDependencyRules(spec),
     required: [
       ...new Set([...requiredUnits(spec), ...(activates === undefined ? [] : [activates])]),
@@ -378,6 +377,4 @@ function rulesOf(spec: HostUnitSpec): HostUnitRules {
     remainsAfterExit,
     usesEngine,
   }
-  rulesBySpec.set(spec, rules)
-  return rules
-}
+})

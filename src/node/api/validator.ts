@@ -4,6 +4,7 @@
  */
 import type { Static, TSchema } from 'typebox'
 import { Compile, type Validator } from 'typebox/compile'
+import { memoize } from '../../base/collections/memoize.ts'
 import { plainTextPattern } from '../../base/text/control-characters.ts'
 import type { JangadaError } from '../../base/errors.ts'
 import { badRequest } from './errors.ts'
@@ -33,15 +34,7 @@ export function readBodyOf<Schema extends TSchema>(
  * Caches the compiled validators. Compiling a schema takes about a millisecond, and every forwarded request asks for
  * its validator again.
  */
-const validators = new WeakMap<TSchema, Validator>()
-
-function validatorOf(schema: TSchema): Validator {
-  const known = validators.get(schema)
-  if (known !== undefined) return known
-  const validator = Compile(schema)
-  validators.set(schema, validator)
-  return validator
-}
+const validatorOf = memoize((schema: TSchema): Validator => Compile(schema))
 
 type Validated = { readonly value: unknown } | { readonly error: JangadaError }
 

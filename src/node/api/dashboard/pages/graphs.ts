@@ -1,4 +1,5 @@
 /** The graphs of the cluster, a machine or a unit, from the history that the cluster keeps. */
+import { memoize } from '../../../../base/collections/memoize.ts'
 import type { TimeSeries } from '../../../../core/metrics/history.ts'
 import { type Graph, graphRangeSeconds } from '../views.ts'
 import type { PageSource } from './source.ts'
@@ -29,7 +30,7 @@ const graphDefinitions: readonly GraphDefinition[] = [
 ]
 
 /** Memoised per response, so that the diff of two views can skip unchanged graphs by reference. */
-const graphsByResponse = new WeakMap<TimeSeries, readonly Graph[]>()
+const graphsOfHistory = memoize(buildGraphs)
 
 /** Undefined without a history, or without the permission to read it. */
 export function graphsOf(
@@ -45,9 +46,7 @@ export function graphsOf(
     maxAgeMs: metricsMaxAgeMs,
   })
   if (history === undefined) return undefined
-  const built = graphsByResponse.get(history) ?? buildGraphs(history)
-  graphsByResponse.set(history, built)
-  return built
+  return graphsOfHistory(history)
 }
 
 /** Hides empty graphs, unless all are empty. Some kernels do not report every metric. */

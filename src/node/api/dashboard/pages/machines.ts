@@ -1,4 +1,5 @@
 /** The pages about machines: the list, one machine, and the members. */
+import { memoize } from '../../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../../base/errors.ts'
 import type { MachineRecord } from '../../../../core/records/machine-schemas.ts'
 import type { MachineLoads } from '../../../metrics/messages.ts'
@@ -12,16 +13,14 @@ import { jobsOnMachine } from './jobs.ts'
 import { instancesOf, latestEvents, matches, pageOf, type PageSource } from './source.ts'
 
 type Loads = ReadonlyMap<string, MachineLoads['machines'][number]>
-const loadsByResponse = new WeakMap<MachineLoads, Loads>()
+const byMachine = memoize(
+  ({ machines }: MachineLoads): Loads => new Map(machines.map((load) => [load.machine, load])),
+)
 
 function loadsOf(source: PageSource): Loads {
   const request = { url: '/v1/metrics/loads', maxAgeMs: metricsMaxAgeMs }
   const { value } = source.getCached<MachineLoads>(request)
-  if (value === undefined) return new Map()
-  const loads =
-    loadsByResponse.get(value) ?? new Map(value.machines.map((load) => [load.machine, load]))
-  loadsByResponse.set(value, loads)
-  return loads
+  return value === undefined ? new Map() : byMachine(value)
 }
 
 function stateOf({ status, drain, power, conditions = [] }: MachineRecord): string {

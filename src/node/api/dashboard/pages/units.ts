@@ -1,4 +1,5 @@
 /** The pages about units: the list, and one unit or template. */
+import { memoize } from '../../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../../base/errors.ts'
 import { unitsOfService } from '../../../../base/units/projects.ts'
 import { allowsOneReplica } from '../../../../core/compose/replicas.ts'
@@ -40,22 +41,15 @@ export function serviceItem(service: Service): ServiceItem {
   return { name, health, counts, state, image: imageOf(service) }
 }
 
-const sortedServices = new WeakMap<Overview, readonly Service[]>()
-
 /** Sorted by name, with the problems first. All viewers share the result. */
-export function servicesOf(overview: Overview): readonly Service[] {
-  const known = sortedServices.get(overview)
-  if (known !== undefined) return known
-  const { groups } = overview
+export const servicesOf = memoize(({ groups }: Overview): readonly Service[] => {
   const all = Array.from(groups.services, ([name, units]) => ({
     name,
     units,
     counts: groups.ofService(name),
   }))
-  const services = problemsFirst(all, ({ counts }) => worstOf(counts))
-  sortedServices.set(overview, services)
-  return services
-}
+  return problemsFirst(all, ({ counts }) => worstOf(counts))
+})
 
 export function unitsPage({ overview, query }: PageSource): UnitsPage {
   const listed = servicesOf(overview).filter((service) =>
@@ -121,12 +115,10 @@ export function whyOf(source: PageSource, { name, machine, sub }: UnitRow): Unit
     dependsOn: `${machine} ${sub} ${source.live.machinesRevision}`,
   })
   if (value === undefined) return undefined
-  const reasons = reasonsByResponse.get(value) ?? groupReasons(value)
-  reasonsByResponse.set(value, reasons)
-  return { unit: name, reasons }
+  return { unit: name, reasons: reasonsOf(value) }
 }
 
-const reasonsByResponse = new WeakMap<WhyResponse, readonly PlacementReason[]>()
+const reasonsOf = memoize(groupReasons)
 
 /** The machines that may run the unit form one group, whatever their rank is. Rare refusals share the last group. */
 function groupReasons({ machines, isPlaced, unit }: WhyResponse): PlacementReason[] {
