@@ -57,6 +57,7 @@ const groups = [
       'test/tools/image/initramfs-disk',
       'test/node/boot/wake',
       'test/platform/network/address-probe',
+      'test/platform/network/interfaces',
       'test/platform/sockets/datagrams',
       'test/platform/overlay/device',
       'test/platform/syslog',

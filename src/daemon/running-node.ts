@@ -44,6 +44,7 @@ import { systemPower } from '../platform/host/power.ts'
 import { directorySecretFiles } from '../platform/files/secret-files.ts'
 import { kernelEntropy } from '../platform/crypto/entropy.ts'
 import { localAddresses, systemHost } from '../platform/host/host.ts'
+import { cacheNetworkInterfaces } from '../platform/network/interfaces.ts'
 import {
   type ListenerAddress,
   type ListenerOptions,
@@ -202,6 +203,7 @@ export class RunningNode {
   async start(): Promise<void> {
     const key = await this.#crypto.importKey(this.#identityFiles.privateKeyPem)
     const disk = await openStateDirectory(this.#config)
+    this.#cacheNetworkInterfaces()
     await this.#reservePorts()
     await this.#readMachineFacts(disk)
     const metricsRegistry = await openMetrics()
@@ -390,6 +392,14 @@ export class RunningNode {
       await this.#host.reservePorts([plain, api, peer])
     } catch (error) {
       this.#log.debug('cannot reserve ports', { cause: describeError(error) })
+    }
+  }
+
+  #cacheNetworkInterfaces(): void {
+    try {
+      cacheNetworkInterfaces(this.#config.stateDirectory)
+    } catch (error) {
+      this.#log.debug('cannot watch the network interfaces', { cause: describeError(error) })
     }
   }
 

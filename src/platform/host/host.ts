@@ -9,6 +9,7 @@ import type { LocalAddress } from '../../base/network/local-address.ts'
 import type { Host, HostFacts } from '../../ports/host/host.ts'
 import { containersWithProcesses } from '../engine/container-processes.ts'
 import { hasEngineFirewallRules } from '../engine/firewall.ts'
+import { networkInterfaces } from '../network/interfaces.ts'
 import { readKernelTables, readMountPoints, reserveLocalPorts, whyNotWritable } from './limits.ts'
 import { readHostMemory } from './memory.ts'
 import { readMachineUsage, virtualLink } from './kernel-usage.ts'
@@ -40,7 +41,7 @@ export function systemHost(options: HostOptions = {}): Host {
 
 /** The current IPv4 addresses of this machine, in the kernel's order. */
 export const localAddresses = (): LocalAddress[] =>
-  Object.entries(os.networkInterfaces()).flatMap(([name, addresses = []]) =>
+  Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
     addresses
       .filter(({ family }) => family === 'IPv4')
       .map(({ address, internal }) => ({

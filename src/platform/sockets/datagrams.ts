@@ -1,7 +1,6 @@
 /** Implements `ports/Datagrams` with UDP over IPv4. */
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram'
 import { closeSync, readFileSync } from 'node:fs'
-import { networkInterfaces } from 'node:os'
 import { JangadaError } from '../../base/errors.ts'
 import type {
   ConnectionOptions,
@@ -12,6 +11,7 @@ import type {
   Endpoint,
   Link,
 } from '../../ports/network/datagrams.ts'
+import { networkInterfaces } from '../network/interfaces.ts'
 import { DatagramDrain } from './datagram-drain.ts'
 import { DatagramSender } from './datagram-sender.ts'
 import { LinkSocketError, openLinkSocket, setShared } from './link-sockets.ts'

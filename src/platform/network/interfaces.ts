@@ -1,0 +1,123 @@
+/**
+ * Lists the network interfaces without blocking the event loop. `os.networkInterfaces` waits for a kernel lock (RTNL)
+ * that every change of the network takes, in any namespace. While containers start and stop, a call can take tens of
+ * milliseconds. So a node keeps the list, and reads it again only after the kernel has announced a change (rtnetlink(7)).
+ */
+import { closeSync } from 'node:fs'
+import os from 'node:os'
+import { linux, loadSocketCalls, type SocketCalls } from '../sockets/socket-calls.ts'
+
+type Interfaces = ReturnType<typeof os.networkInterfaces>
+
+/** Linux's values, from `linux/netlink.h`, `linux/rtnetlink.h` and `linux/if.h`. */
+const netlink = {
+  AF_NETLINK: 16,
+  NETLINK_ROUTE: 0,
+  RTMGRP_LINK: 0x1,
+  RTMGRP_IPV4_IFADDR: 0x10,
+  RTM_NEWLINK: 16,
+  RTM_DELLINK: 17,
+  IFLA_ADDRESS: 1,
+  IFLA_IFNAME: 3,
+  IFF_UP: 0x1,
+  IFF_RUNNING: 0x40,
+} as const
+const { EAGAIN, ENOBUFS } = os.constants.errno
+/** Offsets in a message about a link: `struct nlmsghdr`, then `struct ifinfomsg`, then the attributes. */
+const offsets = { type: 4, index: 20, flags: 24, attributes: 32 } as const
+/** A longer message is cut off. The attributes that matter here come early. */
+const messageBytesMax = 4096
+/** Docker's names for both ends of a container's link, until it moves one end into the container. */
+const containerLink = /^veth[0-9a-f]{7}$/
+
+let cache: InterfaceCache | undefined
+
+/**
+ * Like `os.networkInterfaces`. After `cacheNetworkInterfaces`, the IPv6 addresses and the links of containers may be
+ * outdated. The caller must not change the result.
+ */
+export const networkInterfaces = (): Interfaces => cache?.read() ?? os.networkInterfaces()
+
+/**
+ * Makes `networkInterfaces` keep its result. Writes a temporary file to `codeDirectory`. Throws if that directory
+ * allows no programs, or if the kernel refuses the socket; `networkInterfaces` then works as before.
+ */
+export function cacheNetworkInterfaces(codeDirectory: string): void {
+  cache ??= new InterfaceCache(loadSocketCalls(codeDirectory))
+}
+
+/** Invariant: the socket has a notification for every change that `#interfaces` lacks, or reports an overflow. */
+class InterfaceCache {
+  readonly #calls: SocketCalls
+  readonly #socket: number
+  readonly #message = Buffer.alloc(messageBytesMax)
+  /** The last announced state of each existing link, by its index. A bridge announces itself again for each container. */
+  readonly #links = new Map<number, string>()
+  #interfaces: Interfaces | undefined
+
+  constructor(calls: SocketCalls) {
+    this.#calls = calls
+    this.#socket = subscribe(calls)
+  }
+
+  read(): Interfaces {
+    let errno = this.#readNotifications()
+    if (errno !== EAGAIN) {
+      // Notifications were lost. Those that are still queued are older, so they must not stay in `#links`.
+      while (errno === ENOBUFS) errno = this.#readNotifications()
+      this.#links.clear()
+      this.#interfaces = undefined
+    }
+    this.#interfaces ??= os.networkInterfaces()
+    return this.#interfaces
+  }
+
+  /** Reads until `recv` fails, and returns its error: EAGAIN if the queue is empty, ENOBUFS after an overflow. */
+  #readNotifications(): number {
+    for (;;) {
+      const length = this.#calls.recv(this.#socket, this.#message, messageBytesMax, 0)
+      if (length < 0) return this.#calls.errno()
+      if (this.#isChange(this.#message.subarray(0, length))) this.#interfaces = undefined
+    }
+  }
+
+  #isChange(message: Buffer): boolean {
+    const type = message.readUInt16LE(offsets.type)
+    if (type !== netlink.RTM_NEWLINK && type !== netlink.RTM_DELLINK) return true
+    const index = message.readInt32LE(offsets.index)
+    const previous = this.#links.get(index)
+    this.#links.delete(index)
+    const name = attributeOf(message, netlink.IFLA_IFNAME)?.toString('latin1').replace(/\0$/, '')
+    if (name !== undefined && containerLink.test(name)) return previous !== undefined
+    if (type === netlink.RTM_DELLINK) return true
+    const flags = message.readUInt32LE(offsets.flags) & (netlink.IFF_UP | netlink.IFF_RUNNING)
+    const state = `${name} ${attributeOf(message, netlink.IFLA_ADDRESS)?.toString('hex')} ${flags}`
+    this.#links.set(index, state)
+    return state !== previous
+  }
+}
+
+/** Opens a socket that receives one datagram for each change of a link or of an IPv4 address. */
+function subscribe(calls: SocketCalls): number {
+  const type = linux.SOCK_DGRAM | linux.SOCK_NONBLOCK | linux.SOCK_CLOEXEC
+  const socket = calls.socket(netlink.AF_NETLINK, type, netlink.NETLINK_ROUTE)
+  if (socket < 0) throw new Error(`cannot open a netlink socket: errno ${calls.errno()}`)
+  // This is a `struct sockaddr_nl`: the family, a port id of 0, and the groups.
+  const address = Buffer.alloc(12)
+  address.writeUInt16LE(netlink.AF_NETLINK, 0)
+  address.writeUInt32LE(netlink.RTMGRP_LINK | netlink.RTMGRP_IPV4_IFADDR, 8)
+  if (calls.bind(socket, address, address.length) === 0) return socket
+  const errno = calls.errno()
+  closeSync(socket)
+  throw new Error(`cannot subscribe to changes of the network: errno ${errno}`)
+}
+
+/** Each attribute has a length that includes its header, a type, and a value that is padded to four bytes. */
+function attributeOf(message: Buffer, type: number): Buffer | undefined {
+  for (let at = offsets.attributes; at + 4 <= message.length;) {
+    const length = Math.max(4, message.readUInt16LE(at))
+    if (message.readUInt16LE(at + 2) === type) return message.subarray(at + 4, at + length)
+    at += Math.ceil(length / 4) * 4
+  }
+  return undefined
+}

@@ -1,0 +1,24 @@
+/**
+ * Runs in an empty network namespace. Runs each argument as a shell command, and prints a line of JSON after each: the
+ * IPv4 addresses that `networkInterfaces` lists, and whether it has asked the kernel again.
+ */
+import { execFileSync } from 'node:child_process'
+import {
+  cacheNetworkInterfaces,
+  networkInterfaces,
+} from '../../../src/platform/network/interfaces.ts'
+
+const [codeDirectory = '', ...commands] = process.argv.slice(2)
+cacheNetworkInterfaces(codeDirectory)
+let previous = networkInterfaces()
+for (const command of commands) {
+  execFileSync('sh', ['-ec', command])
+  const interfaces = networkInterfaces()
+  const addresses = Object.entries(interfaces).flatMap(([name, all = []]) =>
+    all
+      .filter(({ family }) => family === 'IPv4')
+      .map(({ address, mac }) => `${name} ${address} ${mac}`),
+  )
+  process.stdout.write(`${JSON.stringify({ addresses, isReadAgain: interfaces !== previous })}\n`)
+  previous = interfaces
+}
