@@ -24,7 +24,11 @@ const rangeSchema = Type.Object({
 })
 
 /** `command` has the encoding of the log (`core/store/command-codec`), and its decoder checks it. */
-const proposeSchema = Type.Object({ command: binary })
+const proposeSchema = Type.Object({
+  command: binary,
+  /** Marks the later commands of a revocation. A leader of an earlier release ignores it. */
+  isContinuation: Type.Optional(Type.Boolean()),
+})
 
 const rangeCallSchema = Type.Object({
   request: rangeSchema,
@@ -73,12 +77,17 @@ const proposeChecker = checker(proposeSchema)
 const rangeChecker = checker(rangeCallSchema)
 const watchChecker = checker(watchSchema)
 
+export interface ProposeCall {
+  readonly command: Command
+  readonly isContinuation: boolean
+}
+
 /**
  * Decodes and checks a proposal. Commands with a term guard are refused: only the leader's controllers use
  * them, and they always propose locally.
  */
-export function checkPropose(body: unknown): Command {
-  const { command: bytes } = proposeChecker(body)
+export function checkPropose(body: unknown): ProposeCall {
+  const { command: bytes, isContinuation = false } = proposeChecker(body)
   const decoded = bytes instanceof Uint8Array ? decodeCommand(bytes) : undefined
   if (decoded?.kind !== 'command') {
     throw new JangadaError('JGD_BAD_REQUEST', 'the proposal is not a valid command of the store')
@@ -90,7 +99,7 @@ export function checkPropose(body: unknown): Command {
   if (guard !== undefined || (command.kind === 'leaseRevoke' && command.term !== undefined)) {
     throw new JangadaError('JGD_BAD_REQUEST', 'a command with a term guard is never forwarded')
   }
-  return command
+  return { command, isContinuation }
 }
 
 export interface RangeCall {

@@ -24,7 +24,7 @@ t.test('a malformed command never reaches the log', (t) => {
   const grant = (ttlMs: number) => ({
     command: encodeCommand({ kind: 'leaseGrant', id: 'a lease', ttlMs }),
   })
-  t.match(checkPropose(grant(1)), { kind: 'leaseGrant', ttlMs: 1 })
+  t.match(checkPropose(grant(1)).command, { kind: 'leaseGrant', ttlMs: 1 })
   t.throws(() => checkPropose(grant(0)), { code: 'JGD_BAD_REQUEST' })
   t.end()
 })

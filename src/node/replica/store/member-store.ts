@@ -60,6 +60,12 @@ export interface LeaderLeases {
   timeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined>
 }
 
+/** The body of `store.propose`. */
+export const proposeBody = (command: Command, isContinuation: boolean): object => ({
+  command: encodeCommand(command),
+  ...(isContinuation && { isContinuation }),
+})
+
 /** Parses the response to `lease.timeToLive`. */
 export const parseTimeToLiveResponse = (response: unknown): LeaseTimeToLive | undefined =>
   (response as { lease?: LeaseTimeToLive | null }).lease ?? undefined
@@ -186,26 +192,27 @@ export class MemberStore extends StoreWrites {
    * Proposes a command to this member's own log, if this member leads and the store has room.
    * Rejects like `Member.propose`, or with JGD_STORE_FULL or JGD_FEATURE_LEVEL.
    */
-  async proposeHere(command: Command): Promise<Committed> {
+  async proposeHere(command: Command, isContinuation = false): Promise<Pick<Committed, 'result'>> {
     requireLevelOf(command, this.#member.store)
     // A member that does not lead refuses the command anyway, and its copy may be too old to check the quota.
     if (this.#member.leadership.role === 'leader') this.gate.check(command)
-    if (command.kind === 'leaseRevoke') return this.revocations.propose(command)
-    return this.#member.propose(command)
+    if (command.kind !== 'leaseRevoke') return this.#member.propose(command)
+    if (isContinuation) return { result: await this.revocations.continue(command.id) }
+    return this.revocations.propose(command)
   }
 
   /**
    * Waits for a leader. Only the leader's controllers send a command with a term guard (`term`), which is
    * valid in their leader term only. Such a command does not wait, and is proposed only to this member's log.
    */
-  protected override async propose(command: Command): Promise<ApplyResult> {
+  protected override async propose(command: Command, isContinuation = false): Promise<ApplyResult> {
     const hasTermGuard =
       (command.kind === 'transaction' && command.transaction.term !== undefined) ||
       (command.kind === 'leaseRevoke' && command.term !== undefined)
     const deadlineMs = this.#clock.monotonicMs() + leaderWaitMs
     for (;;) {
       try {
-        return await this.#proposeOnce(command, hasTermGuard)
+        return await this.#proposeOnce(command, hasTermGuard, isContinuation)
       } catch (error) {
         const canRetry = error instanceof JangadaError && retriableCodes.has(error.code)
         if (!canRetry || hasTermGuard) throw error
@@ -215,17 +222,21 @@ export class MemberStore extends StoreWrites {
     }
   }
 
-  async #proposeOnce(command: Command, hasTermGuard: boolean): Promise<ApplyResult> {
+  async #proposeOnce(
+    command: Command,
+    hasTermGuard: boolean,
+    isContinuation: boolean,
+  ): Promise<ApplyResult> {
     const { leader, role } = this.#member.leadership
     if (role === 'leader' || hasTermGuard) {
-      const { result } = await this.proposeHere(command)
+      const { result } = await this.proposeHere(command, isContinuation)
       if (result === undefined) throw new JangadaError('JGD_INTERNAL', 'the command has no result')
       return result
     }
     const machine = leader === noMember ? undefined : this.cachedMachineOfLeader(leader)
     if (machine === undefined) throw new JangadaError('JGD_NOT_LEADER', 'no leader is known')
     const calls = await this.#connections().callStreamTo(machine)
-    const body = { command: encodeCommand(command) }
+    const body = proposeBody(command, isContinuation)
     const response = await withOutcomeUnknown(calls.call('store.propose', body, forwardTimeoutMs))
     return response as ApplyResult
   }

@@ -1,14 +1,19 @@
-/** Tracks the revocations of leases that this member has proposed, until they are applied. */
+/**
+ * Tracks the revocations of leases that this member has proposed, until they are applied. A command names its lease
+ * only by the id, and a client may grant that id again as soon as the lease is gone. So the leader proposes an expiry, or
+ * the next part of a revocation, only while no other revocation of the id is pending.
+ */
 import { isJangadaError } from '../../../base/errors.ts'
 import type { Index, Term } from '../../../base/ids.ts'
-import type { LeaseId, LeaseRevokeCommand } from '../../../core/store/types.ts'
+import type { ApplyResult, LeaseId, LeaseRevokeCommand } from '../../../core/store/types.ts'
+import { droppedProposalError, unknownOutcomeError } from '../errors.ts'
 import type { Member } from '../member/member.ts'
 import type { Committed } from '../member/proposals.ts'
 
 export class PendingRevocations {
   readonly #member: Member
-  /** The number of unsettled proposals for each lease. Invariant: no count is 0. */
-  readonly #counts = new Map<LeaseId, number>()
+  /** The unsettled proposals for each lease, the oldest first. Invariant: no list is empty. */
+  readonly #proposals = new Map<LeaseId, readonly Promise<Committed>[]>()
   /** The end of the log when a revocation last timed out. Its entry may still be applied, up to this index. */
   #timedOut: { readonly term: Term; readonly lastIndex: Index } | undefined
 
@@ -18,7 +23,7 @@ export class PendingRevocations {
 
   /** After a timeout, this is true for all leases until the store has caught up with the log of that moment. */
   mayInclude(id: LeaseId): boolean {
-    if (this.#counts.has(id)) return true
+    if (this.#proposals.has(id)) return true
     const { leadership, store } = this.#member
     // A leader applies the entries of earlier terms before it starts its controllers.
     return this.#timedOut?.term === leadership.term && store.appliedIndex < this.#timedOut.lastIndex
@@ -26,9 +31,11 @@ export class PendingRevocations {
 
   /** Rejects like `Member.propose`. */
   async propose(command: LeaseRevokeCommand): Promise<Committed> {
-    this.#count(command.id, 1)
+    const { id } = command
+    const proposal = this.#member.propose(command)
+    this.#proposals.set(id, [...(this.#proposals.get(id) ?? []), proposal])
     try {
-      return await this.#member.propose(command)
+      return await proposal
     } catch (error) {
       if (isJangadaError(error, 'JGD_OUTCOME_UNKNOWN')) {
         const { term, lastIndex } = this.#member.status()
@@ -36,13 +43,34 @@ export class PendingRevocations {
       }
       throw error
     } finally {
-      this.#count(command.id, -1)
+      const others = this.#proposals.get(id)?.filter((each) => each !== proposal) ?? []
+      if (others.length === 0) this.#proposals.delete(id)
+      else this.#proposals.set(id, others)
     }
   }
 
-  #count(id: LeaseId, change: number): void {
-    const count = (this.#counts.get(id) ?? 0) + change
-    if (count === 0) this.#counts.delete(id)
-    else this.#counts.set(id, count)
+  /**
+   * Deletes the next keys of a lease whose revocation has begun, and never begins a revocation. The result is the refusal
+   * `leaseUnknown` if the revocation has ended. Rejects like `Member.propose` and `Member.barrier`.
+   */
+  async continue(id: LeaseId): Promise<ApplyResult | undefined> {
+    // A deposed leader might not have the command that began the revocation.
+    if (this.#member.leadership.role === 'leader') await this.#member.barrier()
+    const { leadership, store } = this.#member
+    const { role, term } = leadership
+    // The entries of earlier terms may contain revocations that this member has not proposed.
+    if (role !== 'leader' || store.appliedTerm !== term) throw droppedProposalError('notLeader')
+    if (!store.isRevoking(id)) {
+      return { kind: 'refused', reason: 'leaseUnknown', revision: store.revision }
+    }
+    const pending = this.#proposals.get(id)?.at(-1)
+    if (pending === undefined && this.mayInclude(id)) {
+      throw unknownOutcomeError('the revocation of a lease has timed out')
+    }
+    const { result } = await (pending ?? this.propose({ kind: 'leaseRevoke', id, term }))
+    if (result?.kind === 'refused' && result.reason === 'staleTerm') {
+      throw droppedProposalError('notLeader')
+    }
+    return result
   }
 }

@@ -5,7 +5,6 @@
  */
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type Revision, revision } from '../../../base/ids.ts'
-import { encodeCommand } from '../../../core/store/command-codec.ts'
 import type {
   ApplyResult,
   Command,
@@ -21,7 +20,7 @@ import type { CallStream } from '../../wire/calls.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
 import { StoreWrites } from './writes.ts'
 import { withOutcomeUnknown } from '../errors.ts'
-import { parseKeepAliveResponse, parseTimeToLiveResponse } from './member-store.ts'
+import { parseKeepAliveResponse, parseTimeToLiveResponse, proposeBody } from './member-store.ts'
 import type {
   Consistency,
   LeaseQuery,
@@ -131,8 +130,8 @@ export class RemoteStore extends StoreWrites {
     return { ...view, memberId: undefined, role: 'worker' }
   }
 
-  protected override async propose(command: Command): Promise<ApplyResult> {
-    const body = { command: encodeCommand(command) }
+  protected override async propose(command: Command, isContinuation = false): Promise<ApplyResult> {
+    const body = proposeBody(command, isContinuation)
     const result = (await withOutcomeUnknown(
       this.#callMembers('store.propose', body),
     )) as ApplyResult

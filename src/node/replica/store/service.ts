@@ -64,7 +64,7 @@ export function storeMethods({
       [
         'store.propose',
         async (body: unknown, { peer }: CallContext): Promise<unknown> => {
-          const command = checkPropose(body)
+          const { command, isContinuation } = checkPropose(body)
           const local = requireStore()
           if (isRestrictedWorker(peer)) {
             const conflict = workerWrites.check(local, peer.machineId, command)
@@ -72,7 +72,7 @@ export function storeMethods({
           }
           // Only the leader accepts the command. Another member refuses it and does not forward it: between
           // members that disagree about the leader, the command could go in a circle.
-          const { result } = await withOutcomeUnknown(local.proposeHere(command))
+          const { result } = await withOutcomeUnknown(local.proposeHere(command, isContinuation))
           return result
         },
       ],

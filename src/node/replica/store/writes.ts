@@ -34,8 +34,11 @@ export abstract class StoreWrites implements StoreAccess {
     this.#entropy = entropy
   }
 
-  /** Commits and applies one command through the leader. Rejects like `StoreAccess.transact`. */
-  protected abstract propose(command: Command): Promise<ApplyResult>
+  /**
+   * Commits and applies one command through the leader. Rejects like `StoreAccess.transact`. `isContinuation` marks the
+   * later commands of a revocation: see `PendingRevocations.continue`.
+   */
+  protected abstract propose(command: Command, isContinuation?: boolean): Promise<ApplyResult>
   abstract range(request: RangeRequest, consistency: Consistency): Promise<RangeResult>
   abstract watch(request: WatchRequest, signal: AbortSignal): AsyncIterable<EventBatch>
   abstract leaseKeepAlive(id: LeaseId): Promise<boolean>
@@ -59,7 +62,7 @@ export abstract class StoreWrites implements StoreAccess {
   async leaseRevoke(id: LeaseId): Promise<void> {
     // Each command deletes a limited number of keys.
     for (let hasBegun = false; ; hasBegun = true) {
-      const result = await this.propose({ kind: 'leaseRevoke', id, term: undefined })
+      const result = await this.propose({ kind: 'leaseRevoke', id, term: undefined }, hasBegun)
       // The leader also continues a revocation that has begun, and may finish it first.
       if (result.kind === 'refused' && result.reason === 'leaseUnknown' && hasBegun) return
       if (result.kind === 'refused') throw refusedCommandError(result.reason)
