@@ -50,7 +50,10 @@ export const jobBlocked: AlertRule = {
   },
 }
 
-/** Fires only if no row of the job runs. It is normal for some instances to wait while others run. */
+/**
+ * Fires only if no row of the job runs. It is normal for some instances to wait while others run. A blocked job has its
+ * own alert, and its ended instances may hold the capacity that the others wait for.
+ */
 export const jobNotPlaced: AlertRule = {
   name: 'JangadaJobNotPlaced',
   severity: 'warning',
@@ -58,7 +61,9 @@ export const jobNotPlaced: AlertRule = {
   plural: 'jobs find no machine',
   command: 'jangada job ls',
   *problems({ jobs, unplacedInstances }) {
-    const idle = new Set(jobs.flatMap(({ name, running }) => (running === 0 ? name : [])))
+    const idle = new Set(
+      jobs.flatMap(({ name, running, isBlocked }) => (running === 0 && !isBlocked ? name : [])),
+    )
     for (const { job, unit, reason } of unplacedInstances) {
       yield idle.delete(job)
         ? about(

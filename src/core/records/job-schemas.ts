@@ -116,7 +116,7 @@ export const jobStatusSchema = Type.Object({
   /** Includes the rows of earlier rounds. */
   done: count,
   failed: count,
-  /** The rows of the instances that are placed on a machine. */
+  /** The rows of the instances that are placed on a machine, and have not reported their end. */
   running: count,
   /** The rows of the instances that wait for a machine, or for their next attempt. */
   waiting: count,

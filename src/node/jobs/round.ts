@@ -719,9 +719,9 @@ export class JobRound {
   }
 
   #currentStatus(): JobStatusRecord {
-    const { paused, unplaced, placed, ended } = this.#instances.rows
+    const { paused, unplaced, placed } = this.#instances.rows
     const { isBlocked: _isBlocked, ...status } = this.#status
-    const counted = { ...status, running: placed + ended, waiting: paused + unplaced }
+    const counted = { ...status, running: placed, waiting: paused + unplaced }
     if (status.state !== 'running') return counted
     const { problem: storeProblem } = this.#writer
     const problem = storeProblem

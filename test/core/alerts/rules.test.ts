@@ -171,6 +171,12 @@ t.test('instances may wait for a machine while others of their job run', async (
   t.same(summaries, ['the job stuck finds no machine'])
 })
 
+t.test('a blocked job raises no second alert about its unplaced instances', async (t) => {
+  const jobs = [job('full', { isBlocked: true })]
+  const unplacedInstances = [{ job: 'full', unit: '', reason: '' }]
+  t.same(problemsOf(jobNotPlaced, { jobs, unplacedInstances }), [])
+})
+
 t.test('the documentation has each rule with its severity and its hold time', async (t) => {
   const page = readFileSync(new URL('../../../docs/alerts.md', import.meta.url), 'utf8')
   const documented = [...page.matchAll(/^\| `(Jangada\w+)` \| (\w+) \| (\d+) s \|/gm)]

@@ -81,7 +81,7 @@ export const jobSummarySchema = component('JobSummary', 'A job and its progress.
   total: integer('The number of rows.'),
   done: integer('The rows that have succeeded, and whose results are stored.'),
   failed: integer('The rows that have failed their last attempt in the current round.'),
-  running: integer('The rows whose instances are on a machine.'),
+  running: integer('The rows whose instances are on a machine, and have not ended.'),
   waiting: integer('The rows whose instances wait for a machine, or for their next attempt.'),
   retries: integer('The number of instances that got another attempt.'),
   interruptions: integer('The number of times that an instance lost its machine and ran again.'),

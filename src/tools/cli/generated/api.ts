@@ -1141,7 +1141,7 @@ export interface JobSummary {
   done: number
   /** The rows that have failed their last attempt in the current round. */
   failed: number
-  /** The rows whose instances are on a machine. */
+  /** The rows whose instances are on a machine, and have not ended. */
   running: number
   /** The rows whose instances wait for a machine, or for their next attempt. */
   waiting: number
