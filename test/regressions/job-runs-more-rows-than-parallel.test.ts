@@ -1,5 +1,6 @@
 /**
- * An instance that ends frees its slot at once. The status counted it as running until its result was stored.
+ * An instance that ends frees its slot at once. The status counted it as running until its result was stored. If it had
+ * failed, its next attempt started although another row had taken the slot.
  */
 import t from 'tap'
 import { Farm } from '../node/jobs/farm.ts'
@@ -23,4 +24,13 @@ t.test('rows that have ended do not count as running', async (t) => {
   t.has(farm.status, { state: 'succeeded', done: 100 })
   t.equal(peakOf(farm), parallel)
   t.equal(mostRunning, parallel)
+})
+
+t.test('another attempt waits for a free slot', async (t) => {
+  const farm = new Farm(3)
+  farm.runMs = () => runMs
+  farm.exitCodeOf = (row) => row % 2
+  await farm.start(100, { parallel, attempts: 2 })
+  t.has(await farm.finish(), { done: 50, failed: 50, retries: 50 })
+  t.equal(peakOf(farm), parallel)
 })

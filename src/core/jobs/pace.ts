@@ -30,6 +30,10 @@ export function newInstancesAllowed(parallel: number, counts: InstanceCounts): n
   return Math.max(0, Math.min(free, mayWait))
 }
 
+/** Whether a paused instance may start its next attempt. A new row may have taken its slot when its last attempt ended. */
+export const mayResume = (parallel: number, { placed, unplaced }: InstanceCounts): boolean =>
+  placed + unplaced < parallel
+
 /** A start that is late by up to this much does not delay the following ones. */
 const catchUpMs = 100
 

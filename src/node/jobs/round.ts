@@ -15,7 +15,7 @@ import {
 } from '../../base/units/jobs.ts'
 import { sumOf } from '../../base/collections/sum.ts'
 import { cutText } from '../../base/text/text.ts'
-import { newInstancesAllowed, hasRoomForUnit, StartRate } from '../../core/jobs/pace.ts'
+import { newInstancesAllowed, hasRoomForUnit, mayResume, StartRate } from '../../core/jobs/pace.ts'
 import { emptyHistory, type Ending, endingOf, withSample } from '../../core/jobs/progress.ts'
 import {
   type InstanceReport,
@@ -353,6 +353,10 @@ export class JobRound {
     return packDelayMs.usual
   }
 
+  get #parallel(): number {
+    return this.#job.spec.parallel ?? Math.max(1, this.#context.schedulableCpuCount())
+  }
+
   get #nextRow(): number | undefined {
     return this.#finished.nextUnfinished(this.#status.nextRow)
   }
@@ -547,6 +551,7 @@ export class JobRound {
     const nowMs = this.#context.clock.monotonicMs()
     if (this.#writer.problem !== undefined) return
     if (nowMs < this.#resumeAtMs) return this.#stepAt(this.#resumeAtMs)
+    const parallel = this.#parallel
     let nextMs = Infinity
     for (const instance of this.#instances.inPhase('paused')) {
       if (transaction.isFull) return
@@ -554,6 +559,8 @@ export class JobRound {
         nextMs = Math.min(nextMs, resumeMsOf(instance))
         continue
       }
+      // The end of an instance causes the next step.
+      if (!mayResume(parallel, this.#instances.counts)) return
       if (!this.#rate.take(nowMs)) return this.#stepAt(this.#rate.nextMs)
       transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
       this.#instances.setPhase(instance, 'unplaced', nowMs)
@@ -564,7 +571,7 @@ export class JobRound {
   }
 
   async #startRows(transaction: Transaction): Promise<void> {
-    const { clock, schedulableCpuCount } = this.#context
+    const { clock } = this.#context
     if (this.#nextRow === undefined && this.#instances.size + this.#writer.length === 0) {
       // No row is left to start, but some rows have no result. Their units were deleted, or they failed without a unit
       // just before the leader changed.
@@ -573,7 +580,7 @@ export class JobRound {
     }
     const retryAtMs = this.#tableProblem?.retryAtMs ?? 0
     if (clock.monotonicMs() < retryAtMs) return this.#stepAt(retryAtMs)
-    const parallel = this.#job.spec.parallel ?? Math.max(1, schedulableCpuCount())
+    const parallel = this.#parallel
     const slices = new TimeSlices(clock)
     const bytesOfOthers = this.#options.unitBytes() - this.unitBytes
     while (!transaction.isFull && this.#writer.problem === undefined && this.hasRoomForReports) {
