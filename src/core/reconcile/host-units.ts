@@ -395,12 +395,15 @@ const wasEndedByEngine = ({ rules, history, status }: View): boolean =>
 /**
  * systemd stops a unit together with a unit that it requires. The stop itself is too short to be seen reliably, but the
  * other unit is then down, or has started later than this one. A job with an exit code was not stopped.
+ *
+ * The agent stops a unit that has a `stopReason`, and may restart before it has recorded that stop.
  */
 function wasStoppedWithDependency(
-  { rules, status, systemdRequires }: View,
+  { desired, rules, status, systemdRequires }: View,
   input: HostFacts,
 ): boolean {
   if (rules.isJob && status.exitCode !== undefined) return false
+  if (!rules.isJob && desired.stopReason !== undefined) return true
   return systemdRequires.some((name) => {
     const other = input.desired.get(name)
     if (other === undefined || other.rules?.isJob === true) return false
