@@ -105,16 +105,21 @@ export async function registerApi(
         routes,
         (route) => route.bodyFormat ?? 'json',
       )) {
-        await scope.register(async (inner) => {
+        const addRoutes = async (inner: FastifyInstance): Promise<void> => {
           readBodies(inner, bodyFormat, bodyDeadlineMs)
           for (const route of sameFormat) addRoute(inner, api, group, route)
-        })
+        }
+        await scope.register(namePlugin(bodyFormat, addRoutes))
       }
     }
     if (group.prefix === '') await register(app)
-    else await app.register(register, { prefix: group.prefix })
+    else await app.register(namePlugin(group.prefix, register), { prefix: group.prefix })
   }
 }
+
+/** For a plugin without a name, fastify searches all loaded modules for the name of its file. */
+const namePlugin = <Plugin extends object>(name: string, plugin: Plugin): Plugin =>
+  Object.assign(plugin, { [Symbol.for('fastify.display-name')]: name })
 
 const isServedOn = (listener: ApiListener, { listeners }: Route): boolean =>
   listeners?.includes(listener) ?? listener !== 'plain'
