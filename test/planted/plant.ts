@@ -150,7 +150,8 @@ export class BugRunner {
 function startProcess(): ChildProcess {
   // tap's root test has no time limit here, and its filter does not count other tests as skipped.
   const env = { ...cleanEnvironment(), TAP_TIMEOUT: '0', TAP_FILTER_QUIETLY: '1' }
-  const execArgv = ['--disable-warning=ExperimentalWarning', '--max-semi-space-size=32']
+  // Processes share their cache of compiled modules only if they have the same V8 flags.
+  const execArgv = [...process.execArgv, '--disable-warning=ExperimentalWarning']
   return fork(path.join(import.meta.dirname, 'runner.ts'), { cwd: root, env, execArgv })
 }
 

@@ -2,10 +2,8 @@
  * Plants bugs known from other systems, and checks that a test catches each. To run only some:
  * `node test/planted/planted.test.ts 07`.
  */
-import { availableParallelism } from 'node:os'
 import t from 'tap'
 import { BugRunner, parsePlant, readPlants, runWithBug } from './plant.ts'
-import type { Plant, Verdict } from './plant.ts'
 
 const knownBugs = 21
 
@@ -34,30 +32,16 @@ t.test(
   },
 )
 
-const runners = Array.from({ length: Math.min(2, availableParallelism()) }, () => new BugRunner())
-t.teardown(() => runners.forEach((runner) => runner.stop()))
-const [runner] = runners as [BugRunner]
-
-/** Runs the tests of all bugs. Each runner gets the next bug when it is free. */
-async function runAll(): Promise<ReadonlyMap<Plant, Verdict>> {
-  const verdicts = new Map<Plant, Verdict>()
-  const queue = plants.values()
-  const runNext = async (free: BugRunner): Promise<void> => {
-    for (const plant of queue) verdicts.set(plant, await runWithBug(free, plant))
-  }
-  await Promise.all(runners.map(runNext))
-  return verdicts
-}
+const runner = new BugRunner()
+t.teardown(() => runner.stop())
 
 t.test('with each bug, its test fails with the expected symptom', async (t) => {
-  const verdicts = await runAll()
   for (const plant of plants) {
-    const verdict = verdicts.get(plant)
-    if (verdict?.kind === 'missed') t.comment(verdict.output)
-    const why = verdict?.kind === 'missed' ? verdict.why : undefined
+    const verdict = await runWithBug(runner, plant)
+    if (verdict.kind === 'missed') t.comment(verdict.output)
+    const why = verdict.kind === 'missed' ? verdict.why : undefined
     t.equal(why, undefined, `${plant.name}: ${plant.bug}`)
   }
-  t.equal(verdicts.size, plants.length)
 })
 
 /** A patch that only adds a line to a comment. */

@@ -1,13 +1,14 @@
 /**
- * The process of `BugRunner`: runs tests with planted bugs, one after another. Each bug gets fresh instances of all
- * modules in `src` and `test`, because their URLs end in `?bug=N`. Patched files are substituted at load time. One
- * process per bug would take several times as long, because it would have to load tap and all files again.
+ * The process of `BugRunner`: runs tests with planted bugs, one after another. Each bug gets fresh instances of the
+ * modules that it affects, because their URLs end in `?bug=N`. Patched files are substituted at load time. All bugs
+ * share the other modules, because loading takes longer than most of the tests.
  */
 import { readFileSync } from 'node:fs'
-import { registerHooks, stripTypeScriptTypes } from 'node:module'
+import { flushCompileCache, registerHooks, stripTypeScriptTypes } from 'node:module'
 import path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { Test } from 'tap'
+import { importsOf } from '../tidy/source.ts'
 
 export interface BugRun {
   /** The path of the test file, relative to the repository. */
@@ -23,11 +24,12 @@ export interface BugOutput {
 }
 
 const root = path.resolve(import.meta.dirname, '../..')
-const ownCode = [`${pathToFileURL(root).href}/src/`, `${pathToFileURL(root).href}/test/`]
 const tapUrl = 'bug:tap'
 
 let bugs = 0
 let changed: BugRun['changed'] = {}
+/** The files that get a fresh instance for the current bug. */
+let affected: ReadonlySet<string> = new Set()
 /** The files of `src` and `test` as JavaScript. */
 const unchanged = new Map<string, string>()
 
@@ -41,14 +43,42 @@ function javaScriptOf(file: string): string {
   return code
 }
 
+const importsByFile = new Map<string, readonly string[]>()
+
+/** What a file imports at run time: files of the repository, and packages by their names. */
+function importedBy(file: string): readonly string[] {
+  const imported =
+    importsByFile.get(file) ??
+    importsOf(file.endsWith('.ts') ? readFileSync(path.join(root, file), 'utf8') : '')
+      .filter(({ typeOnly }) => !typeOnly)
+      .map(({ from }) => (from.startsWith('.') ? path.join(path.dirname(file), from) : from))
+  importsByFile.set(file, imported)
+  return imported
+}
+
+/** The changed files, and the files of the test that import one of them or tap, directly or indirectly. */
+function findAffected(bugRun: BugRun): ReadonlySet<string> {
+  const importers = new Map<string, string[]>([[bugRun.file, []]])
+  // Both loops also visit the entries that they add.
+  for (const file of importers.keys()) {
+    for (const imported of importedBy(file)) {
+      importers.set(imported, [...(importers.get(imported) ?? []), file])
+    }
+  }
+  const found = new Set(['tap', ...Object.keys(bugRun.changed)])
+  for (const file of found) for (const importer of importers.get(file) ?? []) found.add(importer)
+  return found
+}
+
 registerHooks({
   resolve: (specifier, context, next) => {
     const [, bug] = (context.parentURL ?? '').split('?bug=')
     if (bug === undefined) return next(specifier, context)
     if (specifier === 'tap') return { url: `${tapUrl}?bug=${bug}`, shortCircuit: true }
     const found = next(specifier, context)
-    const isOwn = ownCode.some((directory) => found.url.startsWith(directory))
-    return isOwn ? { ...found, url: `${found.url}?bug=${bug}` } : found
+    const isAffected =
+      found.url.startsWith('file:') && affected.has(path.relative(root, fileURLToPath(found.url)))
+    return isAffected ? { ...found, url: `${found.url}?bug=${bug}` } : found
   },
   load: (url, context, next) => {
     const [file, bug] = url.split('?bug=')
@@ -65,6 +95,7 @@ async function run(bugRun: BugRun): Promise<string> {
   const { file, test: name } = bugRun
   bugs += 1
   changed = bugRun.changed
+  affected = findAffected(bugRun)
   let output = ''
   const test = new Test({
     name: file,
@@ -83,6 +114,8 @@ async function run(bugRun: BugRun): Promise<string> {
   process.on('uncaughtException', fail).on('unhandledRejection', fail)
   await new Promise<void>((resolve) => test.main(resolve))
   process.off('uncaughtException', fail).off('unhandledRejection', fail)
+  // This process gets killed, so it cannot write the cache when it exits.
+  flushCompileCache()
   return output
 }
 
