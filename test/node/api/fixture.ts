@@ -3,7 +3,6 @@
  * fastify without a socket.
  */
 import { Readable } from 'node:stream'
-import type { FastifyInstance } from 'fastify'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId, type MachineId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
@@ -16,7 +15,7 @@ import type {
 } from '../../../src/core/records/schemas.ts'
 import { type Api, createApi } from '../../../src/node/api/api.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
-import type { ApiClient, ApiListener } from '../../../src/node/api/route.ts'
+import type { ApiClient } from '../../../src/node/api/route.ts'
 import { AuditLog } from '../../../src/node/audit/audit-log.ts'
 import { createCluster, type InitOutcome } from '../../../src/node/enrol/init.ts'
 import { compareSecret } from '../../../src/node/secrets/secrets.ts'
@@ -24,12 +23,13 @@ import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
 import { issueUserCertificate, type UserCertificateRequest } from '../../../src/node/enrol/users.ts'
 import { nodeCrypto } from '../../../src/platform/crypto/crypto.ts'
 import { kernelEntropy } from '../../../src/platform/crypto/entropy.ts'
-import { createApp, registerApi } from '../../../src/platform/http/app.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import type { Log } from '../../../src/ports/log.ts'
 import { fixedLogs } from '../../support/fixed-logs.ts'
 import { LocalStore } from '../../support/local-store.ts'
+import { reusedIdentity } from '../../support/reused-identity.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
+import { inject } from './shared-app.ts'
 
 export const silentLog: Log = {
   debug: () => undefined,
@@ -92,9 +92,9 @@ const fixedMetrics: Pick<ApiContext, 'metricsText' | 'machineMetrics' | 'metrics
   },
 }
 
-const createTestCluster = (): Promise<InitOutcome> =>
+const createTestCluster = (name: string): Promise<InitOutcome> =>
   createCluster(
-    { crypto, clock, entropy },
+    { ...reusedIdentity(name), clock },
     {
       machineId: ids.n1,
       facts: { name: 'n1', uuid: '', macs: ['52:54:00:00:00:01'], address: '10.77.0.1' },
@@ -107,9 +107,13 @@ const createTestCluster = (): Promise<InitOutcome> =>
     },
   )
 
-export async function makeNode(changes: Partial<ApiContext> = {}): Promise<Node> {
+/** Nodes with the same `clusterName` have the same keys and admin token, but each has its own store. */
+export async function makeNode(
+  changes: Partial<ApiContext> = {},
+  clusterName = 'default',
+): Promise<Node> {
   const store = new LocalStore()
-  const init = await createTestCluster()
+  const init = await createTestCluster(clusterName)
   store.put(...init.operations)
   const disk = new SimulatedDisk(new SeededRandom(1)).mount()
   // Timers are disabled because they would keep the test process alive.
@@ -184,43 +188,14 @@ async function issueForUser(
   return response.certificatePem
 }
 
-/** Each listener has its own app, which is created when a test first uses it. */
 function requestFunction(api: Api): Node['ask'] {
-  const apps = new Map<ApiListener, Promise<FastifyInstance>>()
-  /**
-   * Facts about each client that `inject` cannot pass on, such as its address. The header `x-client` names
-   * the client.
-   */
-  const clients = new Map<string, AskOptions>()
-  const open = async (listener: ApiListener): Promise<FastifyInstance> => {
-    const app = await createApp(api, {})
-    const clientOf = ({ headers }: { headers: Record<string, unknown> }): ApiClient => ({
-      listener,
-      address: '127.0.0.1',
-      localAddress: '127.0.0.1',
-      disconnectSignal: new AbortController().signal,
-      ...clients.get(String(headers['x-client'])),
-    })
-    await registerApi(app, api, { listener, clientOf, bodyDeadlineMs: 10_000 })
-    return app
-  }
   return async (method, url, body, { headers, upload, ...client } = {}) => {
-    const { listener = 'socket' } = client
-    const app = apps.get(listener) ?? open(listener)
-    apps.set(listener, app)
-    const name = String(clients.size)
-    clients.set(name, client)
     const type = upload === undefined ? 'application/json' : 'application/octet-stream'
     const payload = upload === undefined ? JSON.stringify(body) : Readable.from(upload)
-    const response = await (
-      await app
-    ).inject({
+    const response = await inject(api, client, {
       method: method as 'GET',
       url,
-      headers: {
-        ...(headers ?? (payload === undefined ? {} : { 'content-type': type })),
-        'x-client': name,
-      },
+      headers: headers ?? (payload === undefined ? {} : { 'content-type': type }),
       ...(payload === undefined ? {} : { payload }),
     })
     const text = response.body

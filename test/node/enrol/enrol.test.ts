@@ -189,7 +189,7 @@ t.test('a wrong, an expired and a deleted token are refused', async (t) => {
 })
 
 t.test('the secret is not sent to a server that fails the pin', async (t) => {
-  const [cluster, impostor] = [await makeCluster(t), await makeCluster(t)]
+  const [cluster, impostor] = [await makeCluster(t), await makeCluster(t, 'sticky', 'impostor')]
   const token = await tokenFor(cluster)
   const addresses = [{ host: '127.0.0.1', port: impostor.port }]
   const input = { addresses, key: await crypto.generateKey(), facts: factsOf(1) }
@@ -200,7 +200,7 @@ t.test('the secret is not sent to a server that fails the pin', async (t) => {
 t.test(
   'a server fails the pin if it presents our CA with a leaf that the CA did not sign',
   async (t) => {
-    const [cluster, impostor] = [await makeCluster(t), await makeCluster(t)]
+    const [cluster, impostor] = [await makeCluster(t), await makeCluster(t, 'sticky', 'impostor')]
     const { createServer } = await import('node:tls')
     const { files } = impostor.init
     const server = createServer({

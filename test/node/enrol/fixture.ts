@@ -25,6 +25,7 @@ import { nodePinnedHttps } from '../../../src/platform/http/pinned-https.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import type { Log } from '../../../src/ports/log.ts'
+import { reusedIdentity } from '../../support/reused-identity.ts'
 import { localStore, type LocalAccess } from '../boot/local-store.ts'
 
 export const silent: Log = {
@@ -56,17 +57,21 @@ export interface Cluster {
   readonly port: number
 }
 
-/** `admission`: see docs/boot.md. With `sticky`, an operator admits each machine once. */
+/**
+ * `admission`: see docs/boot.md. With `sticky`, an operator admits each machine once. Clusters with the same `name`
+ * have the same keys.
+ */
 export async function makeCluster(
   t: Test,
   admission: 'sticky' | 'approve' | 'auto' = 'sticky',
+  name = 'enrolment',
 ): Promise<Cluster> {
   const { clock, shiftWall } = shiftingClock()
   const { access } = localStore()
   const founder = machineId('f'.repeat(32))
   const settings = { voters: 3, admission, status: 'full', featureLevel: 1 } as const
   const init = await createCluster(
-    { crypto, clock, entropy },
+    { ...reusedIdentity(name), clock },
     { machineId: founder, facts: founderFacts, settings },
   )
   await access.transact({ compare: [], then: init.operations, otherwise: [] })

@@ -200,7 +200,7 @@ t.test(
   'a machine renews its certificate by presenting it; a machine of another cluster is refused',
   async (t) => {
     const { node, listener } = await serve(t, onTls)
-    const otherNode = await makeNode()
+    const otherNode = await makeNode({}, 'other')
     const ask = ({ init }: Node): Promise<string> =>
       new Promise((resolve, reject) => {
         const { privateKeyPem: key, certificatePem: cert } = init.files

@@ -14,7 +14,7 @@ import { makeTestCluster, simulateAgents } from './fixture.ts'
 
 /** A cluster whose machine n2 has the cluster's name. */
 async function remoteCluster(t: Test, name: string) {
-  const cluster = await makeTestCluster(t)
+  const cluster = await makeTestCluster(t, {}, name)
   const { api, init, store } = cluster.node
   store.put(machine(ids.n2, name))
   const address = { kind: 'tls', host: '127.0.0.1', port: 0, identity: init.files } as const

@@ -53,8 +53,9 @@ export interface TestCluster {
 export async function makeTestCluster(
   t: Test,
   apiChanges: Partial<ApiContext> = {},
+  clusterName?: string,
 ): Promise<TestCluster> {
-  const node = await makeNode(apiChanges)
+  const node = await makeNode(apiChanges, clusterName)
   node.store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2', { metadata: { disk: 'ssd' } }))
   const directory = mkdtempSync(path.join(tmpdir(), 'jangada-cli-'))
   t.teardown(() => rmSync(directory, { recursive: true, force: true }))

@@ -1,9 +1,9 @@
 /** Unit names, ranges and patterns mean the same in every command that accepts units. */
-import t from 'tap'
+import t, { type Test } from 'tap'
 import { commands } from '../../../src/tools/cli/commands.ts'
 import { unitFile } from '../../node/api/fixture.ts'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
-import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
+import { makeTestCluster, pipedTerminal, simulateAgents, type TestCluster } from './fixture.ts'
 
 /** The names of all commands that accept units. */
 const namesOfCommands = commands.flatMap(({ command }) => {
@@ -26,19 +26,27 @@ t.test('the list has every command that takes unit names', async (t) => {
   t.same(namesOfCommands.toSorted(), [...expectedNames, 'stop', 'unload', 'why'])
 })
 
-/** Runs the command with `word` as its unit. Returns the result, and the units that its output names. */
-async function runCommandOn(t: Parameters<typeof makeTestCluster>[0], name: string, word: string) {
-  const { node, files, jangada } = await makeTestCluster(t, {
+const all = ['web-1.service', 'web-2.service', 'web-3.service', 'other.service']
+/** These commands leave the units as they are, so one cluster is enough for all their words. */
+const readOnlyCommands = new Set(['cat', 'exec', 'logs', 'plan', 'status', 'why'])
+
+async function clusterWithUnits(t: Test): Promise<TestCluster> {
+  const cluster = await makeTestCluster(t, {
     logs: fixedLogs({ past: (unit) => linesOf([`output of ${unit}`]) }),
     unitExec: async function* () {
       yield { kind: 'exit', code: 0 }
     },
   })
+  const { node, files, jangada } = cluster
   simulateAgents(t, node)
-  const all = ['web-1.service', 'web-2.service', 'web-3.service', 'other.service']
   for (const unit of all) files.set(unit, unitFile())
   await jangada(['start', ...all])
   files.clear()
+  return cluster
+}
+
+/** Runs the command with `word` as its unit. Returns the result, and the units that its output names. */
+async function runCommandOn({ jangada }: TestCluster, name: string, word: string) {
   const rest = name === 'exec' ? ['--', 'true'] : []
   const result = await jangada([name, word, ...rest], { terminal: pipedTerminal('') })
   const text = `${result.out}${result.err}`
@@ -48,9 +56,15 @@ async function runCommandOn(t: Parameters<typeof makeTestCluster>[0], name: stri
 
 for (const name of namesOfCommands) {
   t.test(name, async (t) => {
+    const first = await clusterWithUnits(t)
+    const none = await runCommandOn(first, name, 'nothing-*')
+    t.match(none, { code: 1, err: /no unit matches nothing-\*/ })
+    const invalidRange = await runCommandOn(first, name, 'web-{1..')
+    t.match(invalidRange, { code: 2, err: /expected one range of whole numbers/ })
     const several = ['web-1.service', 'web-2.service']
     for (const word of ['web-{1..2}', 'web-[12]', 'web-{1..2}.service', 'web-{1..1}*', 'web-1']) {
-      const { code, named, text } = await runCommandOn(t, name, word)
+      const cluster = readOnlyCommands.has(name) ? first : await clusterWithUnits(t)
+      const { code, named, text } = await runCommandOn(cluster, name, word)
       const isSingleUnit = word === 'web-1' || word === 'web-{1..1}*'
       if (name === 'exec') {
         t.equal(code, isSingleUnit ? 0 : 2, `${word}: ${text}`)
@@ -61,9 +75,5 @@ for (const name of namesOfCommands) {
         if (!isSingleUnit) t.same(named, several, `${word}: ${text}`)
       }
     }
-    const none = await runCommandOn(t, name, 'nothing-*')
-    t.match(none, { code: 1, err: /no unit matches nothing-\*/ })
-    const invalidRange = await runCommandOn(t, name, 'web-{1..')
-    t.match(invalidRange, { code: 2, err: /expected one range of whole numbers/ })
   })
 }

@@ -1,0 +1,82 @@
+/**
+ * Injects requests into fastify without a socket. Registering the routes takes longer than most tests, so all nodes
+ * with the same routes share an app. It passes each request to the API of the node that the request was sent to.
+ */
+import type { FastifyInstance, InjectOptions, LightMyRequestResponse } from 'fastify'
+import { assert } from '../../../src/base/assert.ts'
+import type { Api, RouteGroup } from '../../../src/node/api/api.ts'
+import type { ApiClient, ApiListener } from '../../../src/node/api/route.ts'
+import { createApp, registerApi } from '../../../src/platform/http/app.ts'
+
+/** A client, and the API that it talks to. */
+interface Sender extends ApiClient {
+  readonly api: Api
+}
+
+interface WithHeaders {
+  readonly headers: Readonly<Record<string, unknown>>
+}
+
+/** By the listener and the routes. */
+const apps = new Map<string, Promise<FastifyInstance>>()
+/** The senders of the open requests, by the header `x-client`. `app.inject` can pass on only text. */
+const senders = new Map<string, Sender>()
+let requestCount = 0
+
+export async function inject(
+  api: Api,
+  client: Partial<ApiClient>,
+  options: InjectOptions,
+): Promise<LightMyRequestResponse> {
+  const { listener = 'socket' } = client
+  const key = `${listener} ${routeListOf(api)}`
+  const app = apps.get(key) ?? openApp(api, listener)
+  apps.set(key, app)
+  const id = String((requestCount += 1))
+  senders.set(id, {
+    listener,
+    address: '127.0.0.1',
+    localAddress: '127.0.0.1',
+    disconnectSignal: new AbortController().signal,
+    ...client,
+    api,
+  })
+  try {
+    return await (await app).inject({ ...options, headers: { ...options.headers, 'x-client': id } })
+  } finally {
+    senders.delete(id)
+  }
+}
+
+const routeListOf = ({ groups }: Api): string =>
+  groups.flatMap(({ routes }) => routes.map(({ method, url }) => method + url)).join(' ')
+
+function senderOf({ headers }: WithHeaders): Sender {
+  const sender = senders.get(String(headers['x-client']))
+  assert(sender !== undefined, 'the request is open')
+  return sender
+}
+
+async function openApp(first: Api, listener: ApiListener): Promise<FastifyInstance> {
+  const shared: Api = {
+    groups: first.groups.map(forwardingGroup),
+    compileSchema: first.compileSchema,
+    authorize: (client, permissions) => (client as Sender).api.authorize(client, permissions),
+  }
+  const app = await createApp(shared, {})
+  await registerApi(app, shared, { listener, clientOf: senderOf, bodyDeadlineMs: 10_000 })
+  return app
+}
+
+function forwardingGroup(group: RouteGroup, groupIndex: number): RouteGroup {
+  const groupFor = (request: WithHeaders): RouteGroup => senderOf(request).api.groups[groupIndex]!
+  return {
+    ...group,
+    routes: group.routes.map((route, routeIndex) => ({
+      ...route,
+      handler: (request, reply) => groupFor(request).routes[routeIndex]!.handler(request, reply),
+    })),
+    notFound: (request, allowed) => groupFor(request).notFound(request, allowed),
+    toErrorBody: (error, request, reply) => groupFor(request).toErrorBody(error, request, reply),
+  }
+}

@@ -1,0 +1,35 @@
+/**
+ * Keys and certificates take most of the time that a test needs to create a cluster. So clusters with the same name
+ * share them within a process.
+ */
+import { crc32 } from 'node:zlib'
+import { SeededRandom } from '../../src/base/random.ts'
+import { nodeCrypto } from '../../src/platform/crypto/crypto.ts'
+import type { Crypto } from '../../src/ports/crypto.ts'
+import type { Entropy } from '../../src/ports/entropy.ts'
+
+const real = nodeCrypto()
+/** For each name, the results of the first cluster's calls, in the order of the calls. */
+const resultsByName = new Map<string, Promise<unknown>[]>()
+
+/**
+ * The ports for one call of `createCluster`. The cluster gets the id, the keys, the certificates and the admin token
+ * of the first cluster with this name. So it must have the same first machine.
+ */
+export function reusedIdentity(clusterName: string): { crypto: Crypto; entropy: Entropy } {
+  const results = resultsByName.get(clusterName) ?? []
+  resultsByName.set(clusterName, results)
+  let calls = 0
+  const reuse =
+    <Args extends unknown[], Result>(create: (...args: Args) => Promise<Result>) =>
+    (...args: Args) =>
+      (results[calls++] ??= create(...args)) as Promise<Result>
+  const crypto: Crypto = {
+    ...real,
+    generateKey: reuse(real.generateKey),
+    createCaCertificate: reuse(real.createCaCertificate),
+    issueCertificate: reuse(real.issueCertificate),
+    seal: reuse(real.seal),
+  }
+  return { crypto, entropy: new SeededRandom(crc32(clusterName)) }
+}
