@@ -70,8 +70,15 @@ const isName = (code: string, textBefore: string): boolean =>
   /^\S+$|…|^(docker|podman|kubectl) \S+( --[\w-]+)?$/.test(code) &&
   !/\b(run|use|check)\s$/i.test(textBefore)
 
-export const readPage = (name: string): Page =>
-  parsePage(name, readFileSync(path.join(repository, name), 'utf8'))
+const pagesByName = new Map<string, Page>()
+
+/** Parses each page once. Callers must not change the result. */
+export function readPage(name: string): Page {
+  const page =
+    pagesByName.get(name) ?? parsePage(name, readFileSync(path.join(repository, name), 'utf8'))
+  pagesByName.set(name, page)
+  return page
+}
 
 export function parsePage(name: string, source: string): Page {
   const page: Page = {

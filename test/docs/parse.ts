@@ -46,8 +46,17 @@ export interface Parsed {
   readonly isComplete: boolean
 }
 
-/** Adds what a name lacks, because the parser looks for unknown words only in a complete command. */
+const parsedByText = new Map<string, Parsed>()
+
+/** Parses each text once, because the pages repeat many commands. */
 export async function parseJangada(text: string): Promise<Parsed> {
+  const parsed = parsedByText.get(text) ?? (await completeAndParse(text))
+  parsedByText.set(text, parsed)
+  return parsed
+}
+
+/** Adds what a name lacks, because the parser looks for unknown words only in a complete command. */
+async function completeAndParse(text: string): Promise<Parsed> {
   const args = argumentsOf(text)
   for (let added = 0; ; added += 1) {
     const refusal = await refusalOf(args)

@@ -7,11 +7,10 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { parseArgs } from 'node:util'
 import { describeError, JangadaError } from '../../src/base/errors.ts'
-import { buildBinary, withRack } from '../bench/rack.ts'
 import { type FaultName, faultNames } from './faults.ts'
 import { checkHistory } from './linearizable.ts'
 import { lineOf, type Operation, parseHistory, textOf } from './operation.ts'
-import { hostCount, type Run, runHistory } from './run.ts'
+import type { Run } from './run.ts'
 
 const usage = `npm run history -- --seconds N --faults ${faultNames.join(',')} --out FILE [--clients N] [--seed N]
        npm run history -- --check FILE`
@@ -94,6 +93,9 @@ async function main(args: readonly string[]): Promise<boolean> {
     seed: count('seed', values.seed, 0),
     say,
   }
+  // These modules take longer to load than the check of a file takes.
+  const { buildBinary, withRack } = await import('../bench/rack.ts')
+  const { hostCount, runHistory } = await import('./run.ts')
   await buildBinary()
   const run = await withRack({ hosts: hostCount }, (rack) => runHistory(rack, runOptions))
   await writeFile(out, textOf(run.operations))

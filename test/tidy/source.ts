@@ -31,7 +31,16 @@ export function readSources(directory: string, extension: string): SourceFile[] 
 
 export function readSource(file: string): SourceFile {
   const text = readFileSync(path.join(root, file), 'utf8')
-  return { path: file, text, code: blankNonCode(text), imports: importsOf(text) }
+  let code: string | undefined
+  return {
+    path: file,
+    text,
+    // Many tests need only the text.
+    get code() {
+      return (code ??= blankNonCode(text))
+    },
+    imports: importsOf(text),
+  }
 }
 
 const importStatement = /^(?:import|export)\s+(type\s)?[^'"`]*?\bfrom\s+'([^']+)'/gm

@@ -47,14 +47,15 @@ const readFields = new Set(
 )
 
 /**
- * Whether placement, reconcile or node code refers to the field by name. Code that only passes on the whole object,
- * such as `spec.placement`, does not count.
+ * The words in placement, reconcile and node code. A field counts as read only if this code names it. Code that only
+ * passes on the whole object, such as `spec.placement`, does not count.
  */
-const isNamed = (field: string): boolean =>
-  otherSources.some(({ path, text: source }) => {
-    const decides = /^src\/(core\/(placement|reconcile)|node)\//.test(path)
-    return decides && new RegExp(`\\b${field}\\b`).test(source)
-  })
+const namedWords = new Set(
+  otherSources
+    .filter(({ path }) => /^src\/(core\/(placement|reconcile)|node)\//.test(path))
+    .flatMap(({ text: source }) => source.match(/\w+/g) ?? []),
+)
+const isNamed = (field: string): boolean => namedWords.has(field)
 
 /** Serializes all parts of a unit that other code reads. */
 function effectsOf(result: ContainerParseResult): string {

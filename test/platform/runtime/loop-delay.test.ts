@@ -12,8 +12,7 @@ const windowsMax = 8
 
 async function blockLoop(): Promise<void> {
   for (let count = 0; count < blocksInWindow; count += 1) {
-    const untilMs = performance.now() + blockMs
-    while (performance.now() < untilMs);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockMs)
     await pause(30)
   }
 }

@@ -8,6 +8,7 @@ import type { AdmissionRecord } from '../../../src/core/records/schemas.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import type { BootsOfNode } from '../../../src/node/boot/boots-call.ts'
 import type { WakeRequest } from '../../../src/node/boot/wake.ts'
+import { systemClock } from '../../../src/platform/clock.ts'
 import { ids, machine } from '../../node/api/fixture.ts'
 import { makeTestCluster, type TestCluster } from './fixture.ts'
 
@@ -202,12 +203,13 @@ t.test('--follow does not repeat the lines of two machines with one MAC address'
 t.test('--follow prints a line for each new stage', async (t) => {
   const interrupt = new AbortController()
   const steps: (readonly [number, BootStep])[] = [[Date.now(), { kind: 'discover', client: 'pxe' }]]
-  const { jangada } = await bootCluster(t, () => [bootOf(macs.n4, steps)])
   let polls = 0
+  // The node caches its response for one second, so every second poll gets a new one.
+  const clock = { ...systemClock(), monotonicMs: () => polls * 550 }
+  const { jangada } = await bootCluster(t, () => [bootOf(macs.n4, steps)], { clock })
   const { out } = await jangada('boots --follow --no-legend', {
     signal: interrupt.signal,
     sleep: async () => {
-      await pause(550)
       polls += 1
       if (polls === 1) steps.push([Date.now(), { kind: 'ack', client: 'pxe' }])
       if (polls === 5) interrupt.abort()

@@ -26,7 +26,7 @@ t.test('a worker never reads data older than its last write', async (t) => {
   } as unknown as PeerConnections
   const store = new RemoteStore({
     connections: () => connections,
-    clock: systemClock(),
+    clock: fastClock(),
     entropy: kernelEntropy(),
     peers: () => ['leader', 'follower'],
   })
