@@ -1,3 +1,4 @@
+import { deepStrictEqual } from 'node:assert'
 import t from 'tap'
 import { ByteReader, MalformedBytesError, readWhole } from '../../src/base/encoding/byte-reader.ts'
 import { ByteWriter } from '../../src/base/encoding/byte-writer.ts'
@@ -27,7 +28,7 @@ t.test('values are read back as they were written', async (t) => {
           bytes: reader.bytes(300).slice(),
         })),
       )
-      t.same(result, { kind: 'read', value: fields })
+      deepStrictEqual(result, { kind: 'read', value: fields.map((each) => ({ ...each })) })
     }),
   )
 })

@@ -2,6 +2,7 @@
  * A plan for a large cluster is made in parts, so that the leader can do other work between them. The work of
  * a part is measured by how often the scheduler reads the rules of units.
  */
+import { isDeepStrictEqual } from 'node:util'
 import t from 'tap'
 import type { PlacementRules } from '../../../src/base/units/placement-rules.ts'
 import { plan, planYielding } from '../../../src/core/placement/plan.ts'
@@ -80,7 +81,10 @@ for (const [what, snapshot] of Object.entries(cases)) {
     } while (part.done !== true)
     t.ok(totalReads > 5 * readsMax, `${totalReads} reads in all parts`)
     t.ok(readsOfLongestPart < readsMax, `${readsOfLongestPart} reads in the longest part`)
-    t.same(part.value.decisions, plan(snapshot).decisions)
+    t.ok(
+      isDeepStrictEqual(part.value.decisions, plan(snapshot).decisions),
+      'the plans are the same',
+    )
     t.end()
   })
 }

@@ -2,6 +2,7 @@
  * Compares the store with a naive store that keeps a full copy for each revision. Also checks that a snapshot
  * restores the same state, even if commands are applied while it is being read.
  */
+import { deepStrictEqual, strictEqual } from 'node:assert'
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
@@ -128,11 +129,11 @@ t.test('the store equals the plain model at every revision that can be read', as
         log.apply(command)
         model.apply(command)
       }
-      t.equal(log.store.revision, model.states.length - 1)
-      t.equal(log.store.compactRevision, model.compactRevision)
+      strictEqual(log.store.revision, model.states.length - 1)
+      strictEqual(log.store.compactRevision, model.compactRevision)
       for (let at = 1; at < model.states.length; at += 1) {
         const expected = at < model.compactRevision ? 'compacted' : show(model.states[at]!)
-        t.same(read(log.store, '\0', '\uffff', at), expected)
+        deepStrictEqual(read(log.store, '\0', '\uffff', at), expected)
       }
       // Replaying the retained events on the state just before the compact revision must produce the current state.
       const replayed = new Map(model.states[Math.max(0, model.compactRevision - 1)])
@@ -148,7 +149,7 @@ t.test('the store equals the plain model at every revision that can be read', as
           }
         }
       }
-      t.same(show(replayed), show(model.now))
+      deepStrictEqual(show(replayed), show(model.now))
     }),
     { numRuns: 150 },
   )
@@ -172,7 +173,7 @@ t.test('a snapshot is point-in-time, even if commands are applied while it is re
       const rest = during[Symbol.iterator]()
       for (const chunk of reader) {
         for (let at = 0; at < chunk.length; at += pieceBytes) {
-          t.equal(restore.push(chunk.subarray(at, at + pieceBytes)), undefined)
+          strictEqual(restore.push(chunk.subarray(at, at + pieceBytes)), undefined)
         }
         const next = rest.next()
         if (next.done !== true) log.apply(next.value)
@@ -180,7 +181,7 @@ t.test('a snapshot is point-in-time, even if commands are applied while it is re
       }
       const result = restore.finish()
       if (result.kind === 'fault') throw new Error(result.reason)
-      t.same(readableStateOf(result.store), stateAtStart)
+      deepStrictEqual(readableStateOf(result.store), stateAtStart)
     }),
     { numRuns: 150 },
   )
@@ -202,9 +203,12 @@ t.test('a restored store continues exactly like the store that it came from', as
         for (const command of after) {
           const applied = log.apply(command)
           const { appliedIndex, appliedTerm } = log.store
-          t.same(result.store.apply(command, { index: appliedIndex, term: appliedTerm }), applied)
+          deepStrictEqual(
+            result.store.apply(command, { index: appliedIndex, term: appliedTerm }),
+            applied,
+          )
         }
-        t.same(readableStateOf(result.store), readableStateOf(log.store))
+        deepStrictEqual(readableStateOf(result.store), readableStateOf(log.store))
       },
     ),
     { numRuns: 150 },

@@ -2,6 +2,7 @@
  * Checks every response of the store against the reference model: results of random commands,
  * random ranges at random revisions, and watches from any revision.
  */
+import { deepStrictEqual, ok } from 'node:assert'
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision, term } from '../../../src/base/ids.ts'
@@ -146,25 +147,25 @@ t.test('the store gives the same responses as the plain model', async (t) => {
           inTerm += step.termIncrease
           const expected = model.apply(step.command, inTerm)
           const { result, batch } = log.apply(encodeAndDecode(step.command), inTerm)
-          t.same(result, expected)
+          deepStrictEqual(result, expected)
           count(result.kind === 'refused' ? result.reason : result.kind)
           const everything = { key: '\0', rangeEnd: '\uffff\uffff' }
           const events = batch === undefined ? [] : model.events(model.revision, everything)
-          t.same(batch === undefined ? [] : [batch], events)
+          deepStrictEqual(batch === undefined ? [] : [batch], events)
         } else if (step.kind === 'range') {
-          t.same(log.store.range(step.range), model.range(step.range))
+          deepStrictEqual(log.store.range(step.range), model.range(step.range))
         } else {
           const events = readAll(log, step.from, step.range)
-          if (events === 'compacted') t.ok(step.from < model.compactRevision)
-          else t.same(events, model.events(step.from, step.range))
+          if (events === 'compacted') ok(step.from < model.compactRevision)
+          else deepStrictEqual(events, model.events(step.from, step.range))
           count(events === 'compacted' ? 'watch too late' : 'watch')
         }
-        t.same(
+        deepStrictEqual(
           [log.store.revision, log.store.compactRevision],
           [model.revision, model.compactRevision],
         )
       }
-      t.same(
+      deepStrictEqual(
         log.store.leaseRows('').leases,
         [...model.leases]
           .toSorted(([a], [b]) => (a < b ? -1 : 1))

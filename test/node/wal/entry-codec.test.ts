@@ -1,3 +1,4 @@
+import { strictEqual } from 'node:assert'
 import t from 'tap'
 import { index, memberId, term } from '../../../src/base/ids.ts'
 import type { Entry } from '../../../src/core/raft/types.ts'
@@ -40,7 +41,7 @@ t.test('malformed entries from a peer are refused without a crash', async (t) =>
   fc.assert(
     fc.property(fc.array(entry, { maxLength: 5 }), fc.nat(), fc.nat(255), (entries, at, byte) => {
       const bytes = encodeEntries(entries).slice()
-      t.equal(decodeEntries(bytes.subarray(0, -1)), undefined)
+      strictEqual(decodeEntries(bytes.subarray(0, -1)), undefined)
       bytes[at % bytes.length] = byte
       decodeEntries(bytes)
     }),
