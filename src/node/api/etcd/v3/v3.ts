@@ -1,5 +1,4 @@
 /** etcd's v3 API: over gRPC, and over the JSON gateway, which has the same methods and messages. */
-import { fromUtf8, utf8 } from '../../../../base/encoding/bytes.ts'
 import { grpcCodes, type GrpcError } from '../../../../base/protocols/grpc.ts'
 import { cutText } from '../../../../base/text/text.ts'
 import type { EtcdAccess } from '../access.ts'
@@ -70,15 +69,22 @@ async function answerGateway(node: V3Node, request: HttpRequest): Promise<HttpRe
   return { status: 200, headers: jsonHeaders, body: linesOf(node, first, results) }
 }
 
+const openingBrace = 0x7b
+const closingBrace = 0x7d
+/** All white space of JSON is at or below this byte. */
+const space = 0x20
+
 /** The body of a stream has its requests one after the other. Inside a request, no `{` follows a `}`. */
 function* splitObjects(body: Uint8Array): Generator<Uint8Array> {
-  const text = fromUtf8(body)
   let start = 0
-  for (const { index } of text.matchAll(/\}\s*\{/g)) {
-    yield utf8(text.slice(start, index + 1))
-    start = index + 1
+  for (let at = body.indexOf(closingBrace); at >= 0; at = body.indexOf(closingBrace, at + 1)) {
+    let next = at + 1
+    while (next < body.length && body[next]! <= space) next += 1
+    if (body[next] !== openingBrace) continue
+    yield body.subarray(start, at + 1)
+    start = at + 1
   }
-  yield utf8(text.slice(start))
+  yield body.subarray(start)
 }
 
 async function* linesOf(
