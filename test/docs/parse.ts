@@ -23,7 +23,7 @@ function argumentsOf(text: string): string[] {
 
 async function refusalOf(args: readonly string[]): Promise<string | undefined> {
   const accepted = new Error('the parser has accepted the command')
-  const parser = createParser({ version: '0.1.0' }).middleware(() => {
+  const parser = createParser({ version: '0.1.0' }, args[0]).middleware(() => {
     throw accepted
   })
   try {

@@ -1,5 +1,5 @@
 /** Runs a command line of `jangada`. */
-import yargs, { type Argv } from 'yargs'
+import yargs, { type Argv, type CommandModule } from 'yargs'
 import { errorCodes, isJangadaError, type JangadaError } from '../../base/errors.ts'
 import { type CommandContext, globalOptions, usageError } from './command.ts'
 import { commands } from './commands.ts'
@@ -36,7 +36,17 @@ const yargsTexts = {
 /** The first line of yargs's own help for the program, which `overview` replaces. */
 const programUsage = 'jangada COMMAND'
 
-export const createParser = ({ version }: Pick<CliEnvironment, 'version'>): Argv =>
+/** The command with this name, or else all commands. Registering all takes longer than parsing a line. */
+function commandsFor(firstWord: string | undefined): CommandModule[] {
+  const named = commands.filter(({ command }) => String(command).split(' ')[0] === firstWord)
+  return named.length > 0 ? named : [...commands]
+}
+
+/** Creates a parser for a command line that begins with `firstWord`. */
+export const createParser = (
+  { version }: Pick<CliEnvironment, 'version'>,
+  firstWord?: string,
+): Argv =>
   (yargs() as WithUsageConfiguration)
     .usageConfiguration({ 'hide-types': true })
     .scriptName('jangada')
@@ -55,7 +65,7 @@ export const createParser = ({ version }: Pick<CliEnvironment, 'version'>): Argv
     .hide('version')
     .group('help', 'Options:')
     .group(Object.keys(globalOptions), 'Global options:')
-    .command([...commands])
+    .command(commandsFor(firstWord))
     .demandCommand(1, 'the command is missing')
     .recommendCommands()
     .strict()
@@ -99,7 +109,7 @@ export async function runCli(
   }
   let output = ''
   let command = 'jangada'
-  const parser = createParser(environment).middleware(({ _: words }) => {
+  const parser = createParser(environment, isHelp ? rest[0] : first).middleware(({ _: words }) => {
     command = ['jangada', ...words].join(' ')
   })
   try {
