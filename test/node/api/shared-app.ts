@@ -48,7 +48,7 @@ export async function inject(
   }
 }
 
-const routeListOf = ({ groups }: Api): string =>
+export const routeListOf = ({ groups }: Api): string =>
   groups.flatMap(({ routes }) => routes.map(({ method, url }) => method + url)).join(' ')
 
 function senderOf({ headers }: WithHeaders): Sender {
@@ -58,25 +58,37 @@ function senderOf({ headers }: WithHeaders): Sender {
 }
 
 async function openApp(first: Api, listener: ApiListener): Promise<FastifyInstance> {
-  const shared: Api = {
-    groups: first.groups.map(forwardingGroup),
-    compileSchema: first.compileSchema,
-    authorize: (client, permissions) => (client as Sender).api.authorize(client, permissions),
-  }
+  const shared = forwardingApi(first, {
+    ofRequest: (request) => senderOf(request).api,
+    ofClient: (client) => (client as Sender).api,
+  })
   const app = await createApp(shared, {})
   await registerApi(app, shared, { listener, clientOf: senderOf, bodyDeadlineMs: 10_000 })
   return app
 }
 
-function forwardingGroup(group: RouteGroup, groupIndex: number): RouteGroup {
-  const groupFor = (request: WithHeaders): RouteGroup => senderOf(request).api.groups[groupIndex]!
+interface ApiFinder {
+  readonly ofRequest: (request: WithHeaders) => Api
+  readonly ofClient: (client: ApiClient) => Api
+}
+
+/** An API with the routes of `first`. It passes each call to an API that must have the same `routeListOf`. */
+export function forwardingApi(first: Api, { ofRequest, ofClient }: ApiFinder): Api {
+  const groups = first.groups.map((group, groupIndex): RouteGroup => {
+    const groupFor = (request: WithHeaders): RouteGroup => ofRequest(request).groups[groupIndex]!
+    return {
+      ...group,
+      routes: group.routes.map((route, routeIndex) => ({
+        ...route,
+        handler: (request, reply) => groupFor(request).routes[routeIndex]!.handler(request, reply),
+      })),
+      notFound: (request, allowed) => groupFor(request).notFound(request, allowed),
+      toErrorBody: (error, request, reply) => groupFor(request).toErrorBody(error, request, reply),
+    }
+  })
   return {
-    ...group,
-    routes: group.routes.map((route, routeIndex) => ({
-      ...route,
-      handler: (request, reply) => groupFor(request).routes[routeIndex]!.handler(request, reply),
-    })),
-    notFound: (request, allowed) => groupFor(request).notFound(request, allowed),
-    toErrorBody: (error, request, reply) => groupFor(request).toErrorBody(error, request, reply),
+    groups,
+    compileSchema: first.compileSchema,
+    authorize: (client, permissions) => ofClient(client).authorize(client, permissions),
   }
 }

@@ -14,7 +14,6 @@ import { embeddedAsset } from '../../../src/platform/assets.ts'
 import { userConfigFiles } from '../../../src/platform/files/config-files.ts'
 import { createPrivateFile } from '../../../src/platform/files/file-tree.ts'
 import { openHttpClient } from '../../../src/platform/http/client.ts'
-import { openListener } from '../../../src/platform/http/server.ts'
 import { saveFiles } from '../../../src/platform/files/save-files.ts'
 import type { Terminal } from '../../../src/ports/terminal.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
@@ -26,9 +25,9 @@ import {
   makeNode,
   type Node,
   placement,
-  silentLog,
   state,
 } from '../../node/api/fixture.ts'
+import { serveOnSocket } from './listeners.ts'
 
 export interface CommandResult {
   readonly code: number
@@ -60,8 +59,7 @@ export async function makeTestCluster(
   const directory = mkdtempSync(path.join(tmpdir(), 'jangada-cli-'))
   t.teardown(() => rmSync(directory, { recursive: true, force: true }))
   const socket = path.join(directory, 's.sock')
-  const server = await openListener(node.api, { kind: 'socket', path: socket }, silentLog)
-  t.teardown(() => server.close())
+  await serveOnSocket(t, node.api, socket)
   const files = new Map<string, string>()
   const jangada: TestCluster['jangada'] = async (line, changes = {}) => {
     let out = ''
