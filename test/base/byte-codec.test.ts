@@ -2,13 +2,13 @@ import { deepStrictEqual } from 'node:assert'
 import t from 'tap'
 import { ByteReader, MalformedBytesError, readWhole } from '../../src/base/encoding/byte-reader.ts'
 import { ByteWriter } from '../../src/base/encoding/byte-writer.ts'
-import fc from '../support/fast-check.ts'
+import fc, { anyCodePoint } from '../support/fast-check.ts'
 
 t.test('values are read back as they were written', async (t) => {
   const field = fc.record({
     number: fc.maxSafeNat(),
     word: fc.nat(0xffff_ffff),
-    text: fc.string({ unit: 'binary', maxLength: 200 }).filter((text) => text.isWellFormed()),
+    text: fc.string({ unit: anyCodePoint, maxLength: 200 }).filter((text) => text.isWellFormed()),
     bytes: fc.uint8Array({ maxLength: 300 }),
   })
   fc.assert(

@@ -7,3 +7,21 @@ if (!/^-?\d+$/.test(text)) throw new Error(`JANGADA_TEST_SEED must be an integer
 fc.configureGlobal({ seed: Number(text) })
 
 export default fc
+
+const firstSurrogate = 0xd800
+const surrogateCount = 0x800
+
+/**
+ * Any code point but a surrogate, for `fc.string({ unit: anyCodePoint })`. The unit `'binary'` has the same values, but
+ * fast-check takes a second to build a map of them, which then stays in memory.
+ */
+export const anyCodePoint = fc.nat(0x10ffff - surrogateCount).map(
+  (index) => String.fromCodePoint(index < firstSurrogate ? index : index + surrogateCount),
+  // With this inverse, fast-check also tries its dangerous strings, such as `__proto__`.
+  (text) => {
+    if (typeof text !== 'string' || !/^\P{Surrogate}$/u.test(text))
+      throw new Error('not a code point')
+    const codePoint = text.codePointAt(0)!
+    return codePoint < firstSurrogate ? codePoint : codePoint - surrogateCount
+  },
+)

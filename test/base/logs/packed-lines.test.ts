@@ -1,6 +1,6 @@
 import t from 'tap'
 import { packLines, unpackLines } from '../../../src/base/logs/packed-lines.ts'
-import fc from '../../support/fast-check.ts'
+import fc, { anyCodePoint } from '../../support/fast-check.ts'
 
 const line = fc
   .record({
@@ -8,7 +8,7 @@ const line = fc
     unit: fc.constantFrom('web.service', 'db.service'),
     machine: fc.constantFrom('a', 'b', 'c'),
     stream: fc.constantFrom('stdout' as const, 'stderr' as const),
-    text: fc.string({ unit: 'binary' }),
+    text: fc.string({ unit: anyCodePoint }),
   })
   .map(({ timeUs, unit, machine, stream, text }) => {
     const machineName = `name of ${machine}`

@@ -1,5 +1,5 @@
 import t from 'tap'
-import fc from '../../support/fast-check.ts'
+import fc, { anyCodePoint } from '../../support/fast-check.ts'
 import { compose, lines, web } from './helpers.ts'
 
 t.test('a service becomes a unit file that does not depend on the number of replicas', (t) => {
@@ -51,7 +51,7 @@ const anyText = fc
   .string({
     unit: fc.oneof(
       fc.constantFrom(...specialTexts),
-      fc.string({ unit: 'binary', maxLength: 1 }),
+      fc.string({ unit: anyCodePoint, maxLength: 1 }),
       fc.string({ maxLength: 2 }),
     ),
   })
