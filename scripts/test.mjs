@@ -22,8 +22,27 @@ const cores = 2
  * only the groups with `isUnit`. `runInWorkers` explains the other options.
  */
 const groups = [
-  // These wait for sockets and child processes a third of the time.
-  { name: 'parts', isUnit: true, processes: cores + 1, paths: ['test/'] },
+  // Each process has its own subjects, so that it loads and compiles only a part of the code. The third process
+  // mostly waits for sockets, timers and child processes. It starts them fastest while its heap is small.
+  {
+    name: 'parts',
+    isUnit: true,
+    processes: cores + 1,
+    paths: ['test/'],
+    shares: [
+      [
+        'test/node/api/',
+        'test/platform/http/',
+        'test/fuzz/kv-api',
+        'test/fuzz/etcd-api',
+        'test/openapi/',
+        'test/docs/',
+        'test/tools/cli/',
+      ],
+      ['test/node/', 'test/core/', 'test/fuzz/'],
+      ['test/history/', 'test/daemon/', 'test/platform/', 'test/'],
+    ],
+  },
   // V8 needs several seconds to compile the code of a simulated cluster, so these files run in the same
   // processes. The others do not run there, because the simulation checks every plan, which makes plans slow.
   {
@@ -147,7 +166,8 @@ await runMain(async () => {
       .sort((a, b) => positionIn(group, a) - positionIn(group, b))
     if (groupFiles.length === 0) continue
     report.beginGroup(group.name, groupFiles.length)
-    const codes = await runInWorkers(groupFiles, group, (file) => report.addFile(file))
+    const options = { ...group, isQuick: isUnitOnly }
+    const codes = await runInWorkers(groupFiles, options, (file) => report.addFile(file))
     report.endGroup(codes)
     if (codes.some(isInterrupted)) break
   }

@@ -2,7 +2,7 @@
  * Runs test files one after another in this process, on the pinned Node. It asks its parent (test-workers.mjs)
  * for each file. Standard output is TAP with one subtest for each file, the same as that of tap's own runner.
  */
-import { registerHooks } from 'node:module'
+import { flushCompileCache, registerHooks } from 'node:module'
 import { pathToFileURL } from 'node:url'
 import { inRoot } from './project.mjs'
 
@@ -26,6 +26,23 @@ const replacement = (file) => ({
   format: 'module',
   shortCircuit: true,
 })
+/**
+ * The results of `resolveOnce`. Node itself makes several system calls for each import, also for a module that it has
+ * loaded already.
+ */
+const resolved = new Map()
+function resolveOnce(specifier, context, next) {
+  const { conditions, parentURL = '' } = context
+  if (!parentURL.startsWith('file:')) return next(specifier, context)
+  // All relative paths of a file share one entry.
+  const target = specifier.startsWith('.')
+    ? new URL(specifier, parentURL).href
+    : `${parentURL.slice(0, parentURL.lastIndexOf('/'))} ${specifier}`
+  const key = `${conditions} ${target}`
+  if (!resolved.has(key)) resolved.set(key, { ...next(specifier, context), shortCircuit: true })
+  return resolved.get(key)
+}
+
 registerHooks({
   resolve: (specifier, context, next) => {
     if (specifier === 'tap' && context.parentURL?.startsWith(testDirectory)) {
@@ -36,7 +53,7 @@ registerHooks({
     }
     return specifier === 'async-hook-domain'
       ? replacement('test-domain.mjs')
-      : next(specifier, context)
+      : resolveOnce(specifier, context, next)
   },
 })
 // tap is imported here, because the hooks apply only to later imports.
@@ -66,6 +83,8 @@ async function runFile(file) {
     await import(pathToFileURL(inRoot(file)).href)
   })
   clearTimeout(stallTimer)
+  // The other processes need not compile what this one has compiled.
+  flushCompileCache()
   // tap lets the process end although the channel to the parent is open. So keep the process running.
   process.channel.ref()
   baseline ??= openResources()

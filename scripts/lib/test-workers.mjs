@@ -41,25 +41,40 @@ export const isInterrupted = (code) => [129, 130, 143].includes(code)
 /**
  * Calls `onFile` with the result of each file, and resolves to the exit codes of the processes. `processes` run at the
  * same time. With `isolate`, each file gets a new process. With `ownMounts`, each process has a private mount
- * namespace, which needs root.
+ * namespace, which needs root. `isQuick` shortens randomized tests (test/support/run-count.ts).
+ *
+ * `shares` has a list of parts of paths for each process. A file belongs to the first list that fits it. Without
+ * `shares`, all processes take their files from one queue.
  */
-export async function runInWorkers(files, { processes, isolate, ownMounts }, onFile) {
-  const remainingFiles = [...files]
+export async function runInWorkers(files, options, onFile) {
+  const { processes, isolate, shares = [['']] } = options
+  const queues = splitIntoQueues(files, shares)
   const codes = []
-  const work = async () => {
+  const work = async (_, index) => {
+    const takeFile = () => queues[index % queues.length].shift() ?? longestOf(queues).pop()
     // A test file that ends its process has failed. Another process runs the remaining files.
-    while (remainingFiles.length > 0) {
-      const queue = isolate ? remainingFiles.splice(0, 1) : remainingFiles
-      const code = await runWorker(() => queue.shift(), onFile, ownMounts)
+    while (longestOf(queues).length > 0) {
+      const onlyFile = isolate ? [takeFile()] : undefined
+      const code = await runWorker(isolate ? () => onlyFile.shift() : takeFile, onFile, options)
       codes.push(code)
-      if (isInterrupted(code)) remainingFiles.length = 0
+      if (isInterrupted(code)) for (const queue of queues) queue.length = 0
     }
   }
   await Promise.all(Array.from({ length: processes }, work))
   return codes
 }
 
-async function runWorker(next, onFile, ownMounts) {
+/** One queue for each share, in the order of its paths. */
+function splitIntoQueues(files, shares) {
+  const remaining = new Set(files)
+  const take = (part) => files.filter((file) => file.includes(part) && remaining.delete(file))
+  return shares.map((paths) => paths.flatMap(take))
+}
+
+/** A process that has finished its own share continues at the end of this queue. */
+const longestOf = (queues) => queues.reduce((a, b) => (b.length > a.length ? b : a))
+
+async function runWorker(next, onFile, { ownMounts, isQuick }) {
   const unreported = new Set()
   const reader = new TapReader((file) => {
     unreported.delete(file.name)
@@ -83,7 +98,7 @@ async function runWorker(next, onFile, ownMounts) {
     inheritStderr: true,
     onLine,
     onMessage,
-    env,
+    env: { ...env, JANGADA_TEST_QUICK: isQuick ? '1' : '0' },
   })
   clearTimeout(silenceTimer)
   reader.end()

@@ -12,6 +12,7 @@ import { methods } from '../../src/node/api/etcd/v3/methods.ts'
 import { localClient } from '../node/api/etcd/listening-node.ts'
 import { makeNode } from '../node/api/fixture.ts'
 import fc from '../support/fast-check.ts'
+import { scaled } from '../support/run-count.ts'
 
 const knownKeys = [
   '',
@@ -125,7 +126,7 @@ t.test('requests succeed or are refused, and leave the system alone', async (t) 
     const revealsSystem = /\/jangada\/adm|"L2phbmdhZGEvYWRt/.test(grpcResponse + gatewayResponse)
     return !revealsSystem && !gatewayResponse.includes('code":13')
   })
-  await fc.assert(property, { numRuns: 1000 })
+  await fc.assert(property, { numRuns: scaled(1000) })
   t.same(itemsOf(systemKeys()), before)
 })
 
@@ -150,7 +151,7 @@ t.test(
       fc.pre(!selection.rangeEnd?.includes('\ue000'))
       return covers(selection, candidate) === isBefore
     })
-    fc.assert(property, { numRuns: 5000 })
+    fc.assert(property, { numRuns: scaled(5000) })
     t.pass()
   },
 )

@@ -2,10 +2,12 @@
  * Sends random valid and invalid requests to `/v1/kv`. Each must succeed or be refused with an
  * error code other than JGD_INTERNAL, and none may change a system key.
  */
+import { ok } from 'node:assert'
 import t from 'tap'
 import { errorCodes } from '../../src/base/errors.ts'
 import { machine, ids, makeNode, type Node } from '../node/api/fixture.ts'
-import fc from '../support/fast-check.ts'
+import fc, { anyCodePoint } from '../support/fast-check.ts'
+import { scaled } from '../support/run-count.ts'
 
 const key = fc.oneof(
   fc.constantFrom(
@@ -21,9 +23,9 @@ const key = fc.oneof(
     '~',
   ),
   fc.constantFrom('\ud800', '\udfff', '\u{10ffff}', '\uffff', 'k'.repeat(1024), 'k'.repeat(1025)),
-  fc.string({ unit: 'binary', maxLength: 6 }),
+  fc.string({ unit: anyCodePoint, maxLength: 6 }),
 )
-const value = fc.oneof(fc.constantFrom('', 'x', '/wD+', '='), fc.string({ unit: 'binary' }))
+const value = fc.oneof(fc.constantFrom('', 'x', '/wD+', '='), fc.string({ unit: anyCodePoint }))
 const encoding = fc.constantFrom(undefined, 'utf8', 'base64', 'hex')
 const number = fc.constantFrom(undefined, 0, 1, 3, -1, 1.5, 1e15, Number.MAX_SAFE_INTEGER, 2 ** 60)
 const toText = (input: number | undefined): string | undefined => input?.toString()
@@ -131,13 +133,13 @@ t.test('every request succeeds or is refused with an error code', async (t) => {
       const code: string = response.value?.error?.code ?? 'done'
       codeCounts.set(code, (codeCounts.get(code) ?? 0) + 1)
       if (code !== 'done') {
-        t.ok(code in errorCodes && code !== 'JGD_INTERNAL', JSON.stringify(response.value))
+        ok(code in errorCodes && code !== 'JGD_INTERNAL', JSON.stringify(response.value))
       }
     }),
-    { numRuns: 3000 },
+    { numRuns: scaled(3000) },
   )
   t.same(await systemKeys(node), before, 'no system key has changed')
   for (const code of ['done', 'JGD_BAD_REQUEST', 'JGD_KEY_RESERVED', 'JGD_LEASE_UNKNOWN']) {
-    t.ok((codeCounts.get(code) ?? 0) > 10, `${code}: ${codeCounts.get(code)}`)
+    t.ok((codeCounts.get(code) ?? 0) > scaled(10), `${code}: ${codeCounts.get(code)}`)
   }
 })

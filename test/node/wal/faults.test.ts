@@ -26,6 +26,7 @@ import {
   snapshotAt,
   textOf,
 } from './fixture.ts'
+import { scaled } from '../../support/run-count.ts'
 
 const firstSegment = 'wal/segments/0000000000000001.log'
 
@@ -107,7 +108,7 @@ t.test('a flipped bit in acknowledged data is never ignored', async (t) => {
       try {
         const { wal: reopened, restored } = await open(mount, smallSegments())
         // Only padding, end marks and unused segments may differ without harm.
-        t.equal(restored.entries.length, 12, `${path} byte ${offset}`)
+        if (restored.entries.length !== 12) t.fail(`${path} byte ${offset}: entries are missing`)
         await reopened.close()
       } catch (error) {
         refused += 1
@@ -363,8 +364,8 @@ t.test('data that a killed process left in the page cache is synced before use',
 
 t.test('power cuts and killed processes at any moment lose no acknowledged data', async (t) => {
   let torn = 0
-  for (let seed = 1; seed <= 150; seed += 1) torn += await runSeed(t, seed)
-  t.ok(torn > 5, `torn writes occurred (${torn})`)
+  for (let seed = 1; seed <= scaled(150); seed += 1) torn += await runSeed(t, seed)
+  t.ok(torn > scaled(5), `torn writes occurred (${torn})`)
 })
 
 /** Runs one member six times. Returns how many torn writes it found. */

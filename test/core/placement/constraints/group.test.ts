@@ -22,6 +22,7 @@ import {
 } from '../fixture.ts'
 import { compareSchedulers, histories, machineArbitrary, unitArbitrary } from '../histories.ts'
 import fc from '../../../support/fast-check.ts'
+import { scaled } from '../../../support/run-count.ts'
 
 const member = (name: string, needs: Partial<Needs> = {}, rules: Partial<PlacementRules> = {}) =>
   unit(`${name}.service`, { group: 'shop', ...rules }, true, needs)
@@ -292,9 +293,9 @@ t.test('with groups, a long-running scheduler makes the same plans as a fresh on
     fc.property(histories(unitInGroups), (history) => {
       decisions += compareSchedulers(history).decisions
     }),
-    { numRuns: 400 },
+    { numRuns: scaled(400) },
   )
-  t.ok(decisions > 400, 'there were decisions to compare')
+  t.ok(decisions > scaled(400), 'there were decisions to compare')
 })
 
 t.test('after any change planning converges, with each group on at most one machine', async () => {
@@ -321,6 +322,6 @@ t.test('after any change planning converges, with each group on at most one mach
         ok(homes.length <= 1, `${group} is on ${homes.length} machines`)
       }
     }),
-    { numRuns: 400 },
+    { numRuns: scaled(400) },
   )
 })

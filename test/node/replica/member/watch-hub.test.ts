@@ -12,6 +12,7 @@ import type { Command, EventBatch } from '../../../../src/core/store/types.ts'
 import { maxBytesQueued, WatchHub } from '../../../../src/node/replica/member/watch-hub.ts'
 import { compact, deletion, put, transaction } from '../../../core/store/fixture.ts'
 import fc from '../../../support/fast-check.ts'
+import { scaled } from '../../../support/run-count.ts'
 
 const limits = { maxRevisions: 20, maxBytes: 4 * 1_048_576 }
 
@@ -210,9 +211,12 @@ t.test('each reader gets every change once and in order, or a compaction error',
         }
       }
     }),
-    { numRuns: 150 },
+    { numRuns: scaled(150) },
   )
-  t.ok(compactions > 20 && whole > 100, `${compactions} compacted, ${whole} complete`)
+  t.ok(
+    compactions > scaled(20) && whole > scaled(100),
+    `${compactions} compacted, ${whole} complete`,
+  )
 })
 
 t.test('a reader whose queue is full gets the remaining changes from the history', async (t) => {
