@@ -16,10 +16,22 @@ import { isInterrupted, runInWorkers } from './lib/test-workers.mjs'
  */
 const cores = 2
 
+/** These use a real API and no simulated cluster, so they run where fastify and the CLI are loaded already. */
+const regressionsOfTheApi = [
+  'test/regressions/boot/boot-node-does-not-recognise',
+  'test/regressions/security/a-forged-certificate',
+  'test/regressions/security/idle-connections',
+  'test/regressions/security/pending-machine',
+  'test/regressions/security/revoked-token',
+  'test/regressions/security/worker-suggests',
+  'test/regressions/start-replace-returns',
+]
+
 /**
  * The groups run one after another. A group's `paths` are parts of the paths of its files, and the
- * files start in this order. A file that fits several groups belongs to the last of them. `npm run test:unit` runs
- * only the groups with `isUnit`. `runInWorkers` explains the other options.
+ * files start in this order. A file that fits several groups belongs to the last of them, unless it fits that
+ * group's `except`. `npm run test:unit` runs only the groups with `isUnit`. `runInWorkers` explains the other
+ * options.
  */
 const groups = [
   // Each process has its own subjects, so that it loads and compiles only a part of the code. The third process
@@ -37,6 +49,7 @@ const groups = [
         'test/fuzz/etcd-api',
         'test/openapi/',
         'test/docs/',
+        ...regressionsOfTheApi,
         'test/tools/cli/',
       ],
       ['test/node/', 'test/core/', 'test/fuzz/'],
@@ -50,6 +63,7 @@ const groups = [
     isUnit: true,
     processes: cores,
     paths: ['test/sim/seeds', 'test/planted/', '.sim.test.ts', 'test/sim/', 'test/regressions/'],
+    except: regressionsOfTheApi,
   },
   // These mount loop devices. A mount namespace that another test creates meanwhile would get a copy of such a
   // mount, and keep the device in use. So the mounts are private.
@@ -141,7 +155,9 @@ const groups = [
 ]
 
 const positionIn = ({ paths }, file) => paths.findIndex((part) => file.includes(part))
-const groupOf = (file) => groups.findLast((group) => positionIn(group, file) >= 0)
+const isExcepted = ({ except = [] }, file) => except.some((part) => file.includes(part))
+const groupOf = (file) =>
+  groups.findLast((group) => positionIn(group, file) >= 0 && !isExcepted(group, file))
 
 function testFiles(filters) {
   return filesUnder(inRoot('test'))
