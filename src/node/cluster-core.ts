@@ -3,6 +3,7 @@
  * machine has one, access to the store, heartbeats and, while the machine leads, the leader's controllers.
  * The daemon and the simulation both use this class, so that the simulation runs the same code as production.
  */
+import { memoize } from '../base/collections/memoize.ts'
 import * as Type from 'typebox'
 import { describeError, JangadaError } from '../base/errors.ts'
 import {
@@ -17,7 +18,8 @@ import { CoalescedTask } from '../base/concurrency/coalesced-task.ts'
 import type { RoleCeiling } from '../base/machines/role-ceiling.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import { machines, members } from '../core/records/keyspace.ts'
-import type { MachineRecord, MemberRecord } from '../core/records/schemas.ts'
+import type { MemberRecord } from '../core/records/cluster-schemas.ts'
+import type { MachineRecord } from '../core/records/machine-schemas.ts'
 import type { MachineReport } from '../core/upgrade/image-turn.ts'
 import type { Broadcasts } from '../ports/network/broadcasts.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
@@ -560,7 +562,7 @@ export class ClusterCore {
   /** The transport for the heartbeats of this machine's agent. */
   heartbeatTransport(): HeartbeatTransport {
     return {
-      targets: () => this.#memberMachines().map((id) => ({ machine: machineId(id) })),
+      targets: () => toHeartbeatTargets(this.#memberMachines()),
       send: async ({ machine }, heartbeat) => {
         const response = await this.#sendHeartbeat(machine, heartbeat)
         this.#leaderAnsweredMs = this.#options.clock.monotonicMs()
@@ -721,7 +723,7 @@ export class ClusterCore {
       ...{ ...context, leaderTerm, blobs, crypto, machineId: ownMachineId },
       machine: (id) => this.machine(id),
       machines: () => this.machineRecords,
-      processors: () =>
+      schedulableCpuCount: () =>
         this.machineRecords
           .filter((machine) => isReady(machine) && machine.drain === undefined)
           .reduce((sum, { cpus }) => sum + cpus, 0),
@@ -795,7 +797,7 @@ export class ClusterCore {
 
   #knownMembers(): readonly KnownMember[] {
     const inLocalStore = this.#replica.store?.knownMembers() ?? []
-    return inLocalStore.length > 0 ? inLocalStore : this.#members.values.map(toKnownMember)
+    return inLocalStore.length > 0 ? inLocalStore : toKnownMembers(this.#members.values)
   }
 
   /**
@@ -804,11 +806,7 @@ export class ClusterCore {
    */
   #memberMachines(): readonly string[] {
     const knownMembers = this.#knownMembers()
-    return [
-      ...new Set(
-        (knownMembers.length > 0 ? knownMembers : this.#peers).map((each) => each.machineId),
-      ),
-    ]
+    return machinesOf(knownMembers.length > 0 ? knownMembers : this.#peers)
   }
 
   /**
@@ -831,6 +829,15 @@ export class ClusterCore {
     }
   }
 }
+
+// Every heartbeat and most calls need these lists, which rarely change.
+const toKnownMembers = memoize((records: readonly MemberRecord[]) => records.map(toKnownMember))
+const machinesOf = memoize((list: readonly (KnownMember | Peer)[]): readonly string[] => [
+  ...new Set(list.map((each) => each.machineId)),
+])
+const toHeartbeatTargets = memoize((ids: readonly string[]) =>
+  ids.map((id) => ({ machine: machineId(id) })),
+)
 
 function merge(all: readonly CallMethods[]): CallMethods {
   return {

@@ -17,7 +17,7 @@ import { hostDependencies } from '../../core/reconcile/host-units.ts'
 import { reconcile } from '../../core/reconcile/reconcile.ts'
 import { propagateStops } from '../../core/reconcile/stop-propagation.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../core/reconcile/types.ts'
-import type { UnitStateRecord } from '../../core/records/schemas.ts'
+import type { UnitStateRecord } from '../../core/records/unit-schemas.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { hostPortsOf } from '../../core/units/data-paths.ts'
 import { sleep, type Timer } from '../../ports/clock.ts'
@@ -376,7 +376,7 @@ export class Agent {
     return new ImageGc({
       ...this.#options,
       containers: withBlobImages(containers, blobs),
-      onDiskMeasured: (disk) => this.#machineConditions.updateDisk(disk),
+      onDiskMeasured: (disk) => this.#machineConditions.updateEngineDisk(disk),
       name: this.#options.facts.name,
       placedUnits: this.#placedUnits,
       signal: this.#stop.signal,
@@ -753,7 +753,8 @@ export class Agent {
   #recordStart(action: StartAction, outcome: StartOutcome): void {
     const { metrics, clock } = this.#options
     metrics.count('jangada_unit_starts_total', { outcome: outcome.kind })
-    if (outcome.kind === 'failed' && !outcome.isImageFailure) this.#machineConditions.startFailed()
+    if (outcome.kind === 'failed' && !outcome.isImageFailure)
+      this.#machineConditions.onContainerStartFailed()
     const desired = this.#placedUnits.desired?.find(({ name }) => name === action.unit)
     const details = { action, outcome, desired, nowMs: clock.monotonicMs() }
     this.#updateHistory(action.unit, (history) => historyAfterStart(history, details))

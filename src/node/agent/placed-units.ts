@@ -14,7 +14,7 @@ import {
 import type { DesiredUnit, UnitRules } from '../../core/reconcile/types.ts'
 import { generationOf, placements, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { PlacementRecord } from '../../core/records/schemas.ts'
+import type { PlacementRecord } from '../../core/records/unit-schemas.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { ContainerUnitSpec, HostUnitSpec, UnitSpec } from '../../core/units/types.ts'
 import { parseHostUnit, parseUnit } from '../../core/units/unit.ts'
@@ -249,7 +249,7 @@ export class PlacedUnits implements RangeCopy {
       const isFromOlderRelease = record.acceptedLevel === undefined
       const spec: ContainerUnitSpec = {
         ...parsed.spec,
-        ...(isFromOlderRelease && { mayUseEmptyVariables: true }),
+        ...(isFromOlderRelease && { allowsUnsafeEmptyVariables: true }),
         ...(record.mayRunOnHost && { mayRunOnHost: true }),
       }
       // Docker's own client does not know secrets and blobs.
@@ -286,7 +286,7 @@ const dependencyRules = ({ dependencies }: UnitSpec) => ({
   requires: dependencies.requires,
   bindsTo: dependencies.bindsTo,
   before: dependencies.before,
-  mayBeAbsent: dependencies.hostServices,
+  mayBeAbsent: dependencies.systemServices,
 })
 
 /** systemd restarts a host unit and counts its failures. When systemd gives up, the unit moves. */

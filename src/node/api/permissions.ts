@@ -6,7 +6,8 @@ import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { SenderPermissions } from '../../core/records/autoscale-schemas.ts'
 import type { JobRecord } from '../../core/records/job-schemas.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
-import type { MachineRecord, UnitRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { UnitRecord } from '../../core/records/unit-schemas.ts'
 import {
   coversMachine,
   coversName,
@@ -175,8 +176,10 @@ function requireMaySubmitHostUnit(
 }
 
 /** Says that the file is a host unit, and why. */
-export const describeHostUnit = ({ cause }: HostUnitSpec, fileName: string): string =>
-  `${fileName} is a host unit (${cause.line === 0 ? '' : `line ${cause.line}: `}${cause.reason})`
+export const describeHostUnit = (
+  { whyNotContainer: { line, reason } }: HostUnitSpec,
+  fileName: string,
+): string => `${fileName} is a host unit (${line === 0 ? '' : `line ${line}: `}${reason})`
 
 function requireMaySubmitContainer(
   permissions: Permissions,

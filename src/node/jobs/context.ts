@@ -1,6 +1,6 @@
 /** The dependencies of the leader's job controller. */
 import type { JobPermissions } from '../../core/records/job-schemas.ts'
-import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord } from '../../core/records/machine-schemas.ts'
 import type { ParsedFile } from '../../core/units/privileged-settings.ts'
 import type { Crypto } from '../../ports/crypto.ts'
 import type { Blobs } from '../blobs/blobs.ts'
@@ -18,8 +18,8 @@ export interface JobsContext extends Omit<ControllerContext, 'store'> {
   readonly machineId: string
   readonly machine: (id: string) => MachineRecord | undefined
   readonly machines: () => readonly MachineRecord[]
-  /** The processors of all machines that take new units. */
-  readonly processors: () => number
+  /** The total number of CPUs of the machines that are ready and not drained. */
+  readonly schedulableCpuCount: () => number
   /** The number of members whose machines are ready. */
   readonly readyMembers: () => number
   /** Throws JGD_FORBIDDEN if a user with these permissions may not submit the file. */

@@ -5,7 +5,7 @@ import { binaryFeatureLevel } from '../../core/records/features.ts'
 import type { JobRecord, JobSpec } from '../../core/records/job-schemas.ts'
 import { units } from '../../core/records/keyspace.ts'
 import { prefixEnd } from '../../core/records/record.ts'
-import type { UnitRecord } from '../../core/records/schemas.ts'
+import type { UnitRecord } from '../../core/records/unit-schemas.ts'
 import { instanceFile } from '../../core/units/sections/job-instance.ts'
 import { parseOptions, unitHash } from '../../core/units/syntax/options.ts'
 import { parseUnit } from '../../core/units/unit.ts'
@@ -54,7 +54,8 @@ export function findUnitProblem(
     return parsed.problems.map(({ line, reason }) => `line ${line}: ${reason}`).join('; ')
   }
   const { spec, options } = parsed
-  if (spec.runsAs === 'host') return `a job runs only containers, but ${spec.cause.reason}`
+  if (spec.runsAs === 'host')
+    return `a job runs only containers, but ${spec.whyNotContainer.reason}`
   try {
     authorizeSubmit(permissions, { spec, options })
     return undefined

@@ -2,10 +2,11 @@
  * Keeps the copies of lost machines in the state directory. A machine that is up sends its copies again when this member
  * has restarted, but a lost machine cannot. Each machine has one file, which is written once.
  */
-import { pack, unpack } from 'msgpackr'
+import { pack } from 'msgpackr/pack'
+import { unpack } from 'msgpackr/unpack'
 import * as Type from 'typebox'
 import { describeError } from '../../base/errors.ts'
-import type { MachineRecord } from '../../core/records/schemas.ts'
+import type { MachineRecord } from '../../core/records/machine-schemas.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { type Disk, makeDurableDirectory, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'

@@ -5,7 +5,8 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
-import type { EventRecord, UnitStateRecord } from '../../../src/core/records/schemas.ts'
+import type { EventRecord } from '../../../src/core/records/event-schemas.ts'
+import type { UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
 import { Agent } from '../../../src/node/agent/agent.ts'
 import type { AgentOptions } from '../../../src/node/agent/agent-options.ts'
 import { readEvents } from '../../../src/node/cluster-state/events.ts'
@@ -81,8 +82,8 @@ export class AgentFixture {
     Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no voter answers'))
   readonly heartbeats: SentHeartbeat[] = []
   voters: readonly MachineId[] = [ownId, machineId('2'.repeat(32)), machineId('3'.repeat(32))]
-  respond: (to: MachineId, heartbeat: Heartbeat) => Promise<AgentHeartbeatResponse> = () =>
-    Promise.resolve({ term: 1, verdict: 'ok' })
+  respondToHeartbeat: (to: MachineId, heartbeat: Heartbeat) => Promise<AgentHeartbeatResponse> =
+    () => Promise.resolve({ term: 1, verdict: 'ok' })
   bootId = 'boot-1'
   agent: Agent
   /** The engine as the agent sees it. A test may replace it to count calls. */
@@ -130,7 +131,7 @@ export class AgentFixture {
         targets: () => this.voters.map((machine): HeartbeatTarget => ({ machine })),
         send: ({ machine }, heartbeat) => {
           this.heartbeats.push({ to: machine, atMs: this.time.nowMs, heartbeat })
-          return this.respond(machine, heartbeat)
+          return this.respondToHeartbeat(machine, heartbeat)
         },
       },
       openSecret: (request) => this.openSecret(request),
@@ -248,4 +249,4 @@ export interface PlaceOptions {
   readonly acceptedLevel?: number
 }
 
-export const sleeping = ['ExecStart=/usr/bin/docker run busybox:jangada sleep 100000']
+export const sleepUnitLines = ['ExecStart=/usr/bin/docker run busybox:jangada sleep 100000']

@@ -8,11 +8,8 @@ import { machineId, type MachineId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
-import type {
-  MachineRecord,
-  PlacementRecord,
-  UnitStateRecord,
-} from '../../../src/core/records/schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { PlacementRecord, UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
 import { type Api, createApi } from '../../../src/node/api/api.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import type { ApiClient } from '../../../src/node/api/route.ts'
@@ -243,8 +240,8 @@ export const placement = (
     unit,
   )
 
-/** The unit state for the current placement. */
-export function state(
+/** The operation that writes a unit state for the current placement. */
+export function putUnitState(
   node: Pick<Node, 'store'>,
   unit: string,
   on: MachineId,

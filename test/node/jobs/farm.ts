@@ -8,7 +8,8 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import type { InstanceReport, RowResult } from '../../../src/core/jobs/results.ts'
 import type { JobSpec, JobStatusRecord } from '../../../src/core/records/job-schemas.ts'
 import { jobStatuses, placements, units } from '../../../src/core/records/keyspace.ts'
-import type { MachineRecord, UnitRecord } from '../../../src/core/records/schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { UnitRecord } from '../../../src/core/records/unit-schemas.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
 import { requireInstanceAllowed } from '../../../src/node/api/jobs/access.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
@@ -133,7 +134,7 @@ export class Farm {
         return { name: `m${Number(id)}`, status, conditions: this.conditions } as MachineRecord
       },
       machines: () => this.workers ?? [],
-      processors: () => 2 * this.machines.length,
+      schedulableCpuCount: () => 2 * this.machines.length,
       readyMembers: () => (this.workers === undefined ? 3 : 1),
       authorizeSubmit: requireInstanceAllowed,
     })

@@ -6,7 +6,7 @@ import type { Test } from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision } from '../../../src/base/ids.ts'
 import { placements, states, units } from '../../../src/core/records/keyspace.ts'
-import type { UnitRecord } from '../../../src/core/records/schemas.ts'
+import type { UnitRecord } from '../../../src/core/records/unit-schemas.ts'
 import { parseUnitName } from '../../../src/core/units/names.ts'
 import * as config from '../../../src/daemon/config.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
@@ -25,7 +25,7 @@ import {
   makeNode,
   type Node,
   placement,
-  state,
+  putUnitState,
 } from '../../node/api/fixture.ts'
 import { serveOnSocket } from './listeners.ts'
 
@@ -189,7 +189,10 @@ export function simulateAgents(
     // A loaded unit has no container. The container of an ended unit is kept.
     const stateWhenStopped = desired === 'loaded' ? { ...ended, containerId: '' } : ended
     node.store.put(
-      state(node, name, ids.n1, { ...(isStarted ? stateAfterStart : stateWhenStopped), hash }),
+      putUnitState(node, name, ids.n1, {
+        ...(isStarted ? stateAfterStart : stateWhenStopped),
+        hash,
+      }),
     )
   }
   const removePlacement = (name: string): void =>

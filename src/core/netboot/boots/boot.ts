@@ -7,7 +7,8 @@ import * as Type from 'typebox'
 import { assertNever, assertPresent } from '../../../base/assert.ts'
 import { macPattern } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
-import type { AdmissionRecord, MachineRecord } from '../../records/schemas.ts'
+import type { MachineRecord } from '../../records/machine-schemas.ts'
+import type { AdmissionRecord } from '../../records/trust-schemas.ts'
 import type { DhcpClient } from '../dhcp/client.ts'
 import type { BootStep } from './step.ts'
 
@@ -40,7 +41,7 @@ const stageSchema = Type.Object({
   beganMs: timeMs,
   /** When a step of this stage was last observed. */
   lastMs: timeMs,
-  /** How often the machine has begun this stage. */
+  /** How many times the machine has begun this stage. */
   tries: Type.Integer({ minimum: 1 }),
 })
 export type BootStage = Readonly<Type.Static<typeof stageSchema>>

@@ -11,7 +11,7 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { NameTable } from '../../../core/network/names.ts'
 import { findOverlaps, tablesFor } from '../../../core/network/tables.ts'
 import { endpoints, machines, overlaySubnets } from '../../../core/records/keyspace.ts'
-import type { EventRecord } from '../../../core/records/schemas.ts'
+import type { EventRecord } from '../../../core/records/event-schemas.ts'
 import type { EncryptionRecord, EndpointRecord } from '../../../core/records/service-schemas.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
@@ -166,7 +166,8 @@ export class MachineOverlay {
     const own = subnets.find(({ machine }) => machine === machineId)
     const publicKey = this.#encryption?.publicKey
     const tables =
-      own && tablesFor({ own, publicKey, subnets, addressOf, endpoints: all, listeningPorts })
+      own &&
+      tablesFor({ ownSubnet: own, publicKey, subnets, addressOf, endpoints: all, listeningPorts })
     if (tables !== undefined) {
       await overlay.apply(tables)
       await this.#serveNames(tables.own.overlayAddress)

@@ -8,7 +8,8 @@ import {
   units,
   volumes,
 } from '../../../core/records/keyspace.ts'
-import type { MachineRecord, MemberRecord } from '../../../core/records/schemas.ts'
+import type { MemberRecord } from '../../../core/records/cluster-schemas.ts'
+import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
 import type {
   Release,
   UpgradedRecord,
@@ -122,8 +123,8 @@ export async function findUnitVolume(
   for (const { value } of await listRecords(store, placements, 'local', { under: [machine] })) {
     const unit = await readLocalRecord(store, units, value.unit)
     if (unit === undefined) continue
-    const { needs, hasMachineVolume } = unitFileOf(unit.value)
-    const volume = hasMachineVolume ? `for ${value.unit}` : needs.volumes?.[0]
+    const { needs, hasPerMachineVolume } = unitFileOf(unit.value)
+    const volume = hasPerMachineVolume ? `for ${value.unit}` : needs.volumes?.[0]
     if (volume !== undefined) return volume
   }
   return undefined

@@ -10,14 +10,24 @@ import { withStep } from '../../../../src/core/netboot/boots/boot.ts'
 import { parseMac } from '../../../../src/core/netboot/hardware.ts'
 import type { JobRecord, JobStatusRecord } from '../../../../src/core/records/job-schemas.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
-import { eventRecord, type UnitStateRecord } from '../../../../src/core/records/schemas.ts'
+import { eventRecord } from '../../../../src/core/records/event-schemas.ts'
+import type { UnitStateRecord } from '../../../../src/core/records/unit-schemas.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import type { BootsOfNode } from '../../../../src/node/boot/boots-call.ts'
 import { encodeResults } from '../../../../src/node/jobs/packs.ts'
 import { loadRenderer } from '../../../../src/platform/dashboard.ts'
 import { fixedLogs, linesOf } from '../../../support/fixed-logs.ts'
 import { memoryBlobs } from '../../jobs/memory-blobs.ts'
-import { clock, ids, machine, makeNode, type Node, placement, state, unitFile } from '../fixture.ts'
+import {
+  clock,
+  ids,
+  machine,
+  makeNode,
+  type Node,
+  placement,
+  putUnitState,
+  unitFile,
+} from '../fixture.ts'
 import { putInstance, putJob } from '../sample-jobs.ts'
 
 const gibibyte = 2 ** 30
@@ -93,7 +103,7 @@ export function runOn(
 ): void {
   node.store.put(placement(unit, idOf(number)))
   const sinceMs = clock.wallMs() - (7 + 13 * number) * minuteMs
-  node.store.put(state(node, unit, idOf(number), { sinceMs, ...changes }))
+  node.store.put(putUnitState(node, unit, idOf(number), { sinceMs, ...changes }))
 }
 
 /** Twelve machines in three racks, with templates, a project, jobs, a failing unit, a volume, keys and a new machine. */

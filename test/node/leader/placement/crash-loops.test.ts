@@ -9,14 +9,12 @@ import {
   states,
 } from '../../../../src/core/records/keyspace.ts'
 import type { RecordKind } from '../../../../src/core/records/record.ts'
-import type {
-  ClusterSettingsRecord,
-  PlacementRecord,
-} from '../../../../src/core/records/schemas.ts'
+import type { ClusterSettingsRecord } from '../../../../src/core/records/cluster-schemas.ts'
+import type { PlacementRecord } from '../../../../src/core/records/unit-schemas.ts'
 import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import { CrashLoops } from '../../../../src/node/leader/placement/crash-loops.ts'
 import type { UnitReport } from '../../../../src/node/replica/heartbeat-messages.ts'
-import { ids, makeNode, placement, state } from '../../api/fixture.ts'
+import { ids, makeNode, placement, putUnitState } from '../../api/fixture.ts'
 
 const loop = { active: 'activating', sub: 'auto-restart', crashLoop: 'run' } as const
 
@@ -46,7 +44,7 @@ async function leaderOf(level: number = binaryFeatureLevel) {
     place('last.service')
     const reports: UnitReport[] = []
     for (const unit of [...units, 'last.service']) {
-      node.store.put(state(node, unit, ids.n1, loop))
+      node.store.put(putUnitState(node, unit, ids.n1, loop))
       const record = await read(states, ids.n1, unit)
       if (record !== undefined) reports.push({ kind: 'state', state: record })
     }

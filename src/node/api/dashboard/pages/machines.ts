@@ -1,27 +1,26 @@
 /** The pages about machines: the list, one machine, and the members. */
+import { memoize } from '../../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../../base/errors.ts'
-import type { MachineRecord } from '../../../../core/records/schemas.ts'
+import type { MachineRecord } from '../../../../core/records/machine-schemas.ts'
 import type { MachineLoads } from '../../../metrics/messages.ts'
 import type { QuorumResponse, QuorumRow } from '../../response-schemas.ts'
 import { memberRows } from '../../rows.ts'
 import { healthOf, machineHealthOf, problemsFirst } from '../health.ts'
 import { byName } from '../names.ts'
 import type { MachineItem, MachinePage, MachineSlot, MachinesPage, MembersPage } from '../views.ts'
-import { graphsOf, metricsFreshMs } from './graphs.ts'
+import { graphsOf, metricsMaxAgeMs } from './graphs.ts'
 import { jobsOnMachine } from './jobs.ts'
 import { instancesOf, latestEvents, matches, pageOf, type PageSource } from './source.ts'
 
 type Loads = ReadonlyMap<string, MachineLoads['machines'][number]>
-const loadsByResponse = new WeakMap<MachineLoads, Loads>()
+const byMachine = memoize(
+  ({ machines }: MachineLoads): Loads => new Map(machines.map((load) => [load.machine, load])),
+)
 
 function loadsOf(source: PageSource): Loads {
-  const question = { url: '/v1/metrics/loads', freshMs: metricsFreshMs }
-  const { value } = source.ask<MachineLoads>(question)
-  if (value === undefined) return new Map()
-  const loads =
-    loadsByResponse.get(value) ?? new Map(value.machines.map((load) => [load.machine, load]))
-  loadsByResponse.set(value, loads)
-  return loads
+  const request = { url: '/v1/metrics/loads', maxAgeMs: metricsMaxAgeMs }
+  const { value } = source.getCached<MachineLoads>(request)
+  return value === undefined ? new Map() : byMachine(value)
 }
 
 function stateOf({ status, drain, power, conditions = [] }: MachineRecord): string {
@@ -120,7 +119,9 @@ export function machinePage(source: PageSource): MachinePage {
 export function membersPage(source: PageSource): MembersPage {
   const { overview, member, scope } = source
   const { value: quorum } =
-    scope === 'public' ? {} : source.ask<QuorumResponse>({ url: '/v1/quorum', freshMs: 2000 })
+    scope === 'public'
+      ? {}
+      : source.getCached<QuorumResponse>({ url: '/v1/quorum', maxAgeMs: 2000 })
   const roles = rolesOf(source)
   return {
     kind: 'members',
