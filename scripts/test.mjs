@@ -16,14 +16,46 @@ import { isInterrupted, runInWorkers } from './lib/test-workers.mjs'
  */
 const cores = 2
 
+/** These use a real API and no simulated cluster, so they run where fastify and the CLI are loaded already. */
+const regressionsOfTheApi = [
+  'test/regressions/boot/boot-node-does-not-recognise',
+  'test/regressions/security/a-forged-certificate',
+  'test/regressions/security/idle-connections',
+  'test/regressions/security/pending-machine',
+  'test/regressions/security/revoked-token',
+  'test/regressions/security/worker-suggests',
+  'test/regressions/start-replace-returns',
+]
+
 /**
  * The groups run one after another. A group's `paths` are parts of the paths of its files, and the
- * files start in this order. A file that fits several groups belongs to the last of them. `npm run test:unit` runs
- * only the groups with `isUnit`. `runInWorkers` explains the other options.
+ * files start in this order. A file that fits several groups belongs to the last of them, unless it fits that
+ * group's `except`. `npm run test:unit` runs only the groups with `isUnit`. `runInWorkers` explains the other
+ * options.
  */
 const groups = [
-  // These wait for sockets and child processes a third of the time.
-  { name: 'parts', isUnit: true, processes: cores + 1, paths: ['test/'] },
+  // Each process has its own subjects, so that it loads and compiles only a part of the code. The third process
+  // mostly waits for sockets, timers and child processes. It starts them fastest while its heap is small.
+  {
+    name: 'parts',
+    isUnit: true,
+    processes: cores + 1,
+    paths: ['test/'],
+    shares: [
+      [
+        'test/node/api/',
+        'test/platform/http/',
+        'test/fuzz/kv-api',
+        'test/fuzz/etcd-api',
+        'test/openapi/',
+        'test/docs/',
+        ...regressionsOfTheApi,
+        'test/tools/cli/',
+      ],
+      ['test/node/', 'test/core/', 'test/fuzz/'],
+      ['test/history/', 'test/daemon/', 'test/platform/', 'test/'],
+    ],
+  },
   // V8 needs several seconds to compile the code of a simulated cluster, so these files run in the same
   // processes. The others do not run there, because the simulation checks every plan, which makes plans slow.
   {
@@ -31,6 +63,7 @@ const groups = [
     isUnit: true,
     processes: cores,
     paths: ['test/sim/seeds', 'test/planted/', '.sim.test.ts', 'test/sim/', 'test/regressions/'],
+    except: regressionsOfTheApi,
   },
   // These mount loop devices. A mount namespace that another test creates meanwhile would get a copy of such a
   // mount, and keep the device in use. So the mounts are private.
@@ -123,7 +156,9 @@ const groups = [
 ]
 
 const positionIn = ({ paths }, file) => paths.findIndex((part) => file.includes(part))
-const groupOf = (file) => groups.findLast((group) => positionIn(group, file) >= 0)
+const isExcepted = ({ except = [] }, file) => except.some((part) => file.includes(part))
+const groupOf = (file) =>
+  groups.findLast((group) => positionIn(group, file) >= 0 && !isExcepted(group, file))
 
 function testFiles(filters) {
   return filesUnder(inRoot('test'))
@@ -148,7 +183,8 @@ await runMain(async () => {
       .sort((a, b) => positionIn(group, a) - positionIn(group, b))
     if (groupFiles.length === 0) continue
     report.beginGroup(group.name, groupFiles.length)
-    const codes = await runInWorkers(groupFiles, group, (file) => report.addFile(file))
+    const options = { ...group, isQuick: isUnitOnly }
+    const codes = await runInWorkers(groupFiles, options, (file) => report.addFile(file))
     report.endGroup(codes)
     if (codes.some(isInterrupted)) break
   }
