@@ -1,8 +1,9 @@
 /**
- * Simulated clusters with faults. A normal run has at least 20 seeds, and ends when every kind of fault and
- * effect has happened. `npm run test:long -- seeds` runs all seeds.
+ * Simulated clusters with faults. `npm test` runs at least 20 seeds, and ends when every kind of fault and effect has
+ * happened. `npm run test:unit` runs the first five of them, and `npm run test:long -- seeds` runs all seeds.
  */
 import t from 'tap'
+import { isQuick, scaled } from '../support/run-count.ts'
 import { knownSeeds } from './known-seeds.ts'
 import { distributeSeeds, runnerInThisProcess, type SeedRunner, startRunner } from './run-seeds.ts'
 import type { SeedResult } from './simulation.ts'
@@ -11,12 +12,12 @@ import { printFailure, Totals } from './report.ts'
 const isLong = process.env['JANGADA_TEST_LONG'] === '1'
 /** To run more by hand: `npm run sim -- --seed 1000 --seeds 2000`. */
 const seedsMax = 120
-const seedsMin = isLong ? Infinity : 20
+const seedsMin = isLong ? Infinity : scaled(20)
 /** How many seeds of each process run again in the other process. */
 const repeatedSeeds = isLong ? 10 : 1
-/** Two runners, because this test should run well on a computer with only two cores. */
-const runners = [runnerInThisProcess(), startRunner()] as const
-t.teardown(() => runners[1].stop())
+/** A second process uses the second core of a small computer, but takes longer to warm up than a few seeds take. */
+const runners = isQuick ? [runnerInThisProcess()] : [runnerInThisProcess(), startRunner()]
+t.teardown(() => Promise.all(runners.map((runner) => runner.stop())))
 /** Allows for slow computers, on which a seed takes ten seconds. */
 t.setTimeout(1_800_000)
 
@@ -26,7 +27,7 @@ const results = new Map<SeedRunner, SeedResult[]>(runners.map((runner) => [runne
 function* seeds(): Iterable<number> {
   const newSeeds = Array.from({ length: seedsMax }, (_, at) => at + 1)
   for (const seed of new Set([...knownSeeds(), ...newSeeds])) {
-    if (totals.seeds >= seedsMin && totals.missing.length === 0) return
+    if (totals.seeds >= seedsMin && (isQuick || totals.missing.length === 0)) return
     yield seed
   }
 }
@@ -40,16 +41,17 @@ t.test('simulated clusters violate no invariant, and recover from all faults', a
   }
   await distributeSeeds(runners, seeds(), onResult)
   for (const line of totals.lines()) t.comment(line)
-  t.same(totals.missing, [], 'every kind of fault and effect happened')
+  if (!isQuick) t.same(totals.missing, [], 'every kind of fault and effect happened')
 })
 
-t.test('a seed has the same history in another process', async (t) => {
+// In a quick run, simulation.test.ts checks this for the first seconds of two seeds.
+t.test('a seed has the same history in another process', { skip: isQuick }, async (t) => {
   const repeat = async (first: SeedRunner, second: SeedRunner): Promise<void> => {
     for (const { seed, hash } of (results.get(first) ?? []).slice(-repeatedSeeds)) {
       t.equal((await second.run(seed)).hash, hash, `seed ${seed}`)
     }
   }
-  const [here, there] = runners
+  const [here, there] = runners as [SeedRunner, SeedRunner]
   await Promise.all([repeat(here, there), repeat(there, here)])
   const hashes = [...results.values()].flat().map(({ hash }) => hash)
   t.equal(new Set(hashes).size, hashes.length, 'different seeds have different histories')

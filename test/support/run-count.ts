@@ -1,7 +1,7 @@
 /** The number of runs of a randomized test that takes long. */
 
 /** `npm run test:unit` sets this variable. */
-const isQuick = process.env['JANGADA_TEST_QUICK'] === '1'
+export const isQuick = process.env['JANGADA_TEST_QUICK'] === '1'
 
 /**
  * Scales a number of runs, or a threshold that depends on it. `npm run test:unit` makes the first quarter of the runs.
