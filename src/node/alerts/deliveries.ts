@@ -20,7 +20,7 @@ import type { SendResult } from '../../ports/network/notifier.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readRecord, unchanged } from '../cluster-state/record-access.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../leader/context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../leader/context.ts'
 import type { Send } from './send.ts'
 
 /** The maximum number of notifications that wait. Beyond it, the oldest ones are dropped. */
@@ -63,8 +63,8 @@ export class Deliveries {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#send = send
-    this.#receivers = viewOf(context, receivers, leaderTerm, () => this.#onChange())
-    this.#notifications = viewOf(context, notifications, leaderTerm, () => this.#onChange())
+    this.#receivers = watchRecords(context, receivers, leaderTerm, () => this.#onChange())
+    this.#notifications = watchRecords(context, notifications, leaderTerm, () => this.#onChange())
   }
 
   #onChange(): void {

@@ -15,7 +15,7 @@ import {
   users,
 } from '../../core/records/keyspace.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../leader/context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../leader/context.ts'
 import type { AlertSources } from '../leader/leader-controllers.ts'
 
 /** Healthy states are not kept, because a cluster may have 50,000 of them. */
@@ -41,14 +41,14 @@ export class FactSource {
     this.#context = context
     this.#leader = leader
     this.#views = {
-      states: viewOf(context, suspectStates, leaderTerm, ignoreChange),
-      members: viewOf(context, members, leaderTerm, ignoreChange),
-      users: viewOf(context, users, leaderTerm, ignoreChange),
-      jobs: viewOf(context, jobs, leaderTerm, ignoreChange),
-      jobStatuses: viewOf(context, jobStatuses, leaderTerm, ignoreChange),
-      schedules: viewOf(context, schedules, leaderTerm, ignoreChange),
-      scheduleStatuses: viewOf(context, scheduleStatuses, leaderTerm, ignoreChange),
-      quota: viewOf(context, quotaAlarm, leaderTerm, ignoreChange),
+      states: watchRecords(context, suspectStates, leaderTerm, ignoreChange),
+      members: watchRecords(context, members, leaderTerm, ignoreChange),
+      users: watchRecords(context, users, leaderTerm, ignoreChange),
+      jobs: watchRecords(context, jobs, leaderTerm, ignoreChange),
+      jobStatuses: watchRecords(context, jobStatuses, leaderTerm, ignoreChange),
+      schedules: watchRecords(context, schedules, leaderTerm, ignoreChange),
+      scheduleStatuses: watchRecords(context, scheduleStatuses, leaderTerm, ignoreChange),
+      quota: watchRecords(context, quotaAlarm, leaderTerm, ignoreChange),
     }
   }
 

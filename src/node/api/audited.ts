@@ -87,7 +87,7 @@ function auditedRoute(context: AuditContext, route: Route, recordedErrors: WeakS
               context,
               { method, url, client, caller, body, unit },
               async () => route.handler(request, reply),
-              () => (route.recordsResult ? 'started' : 'ok'),
+              () => (route.auditsOutcomeLater ? 'started' : 'ok'),
             )
           } catch (error) {
             if (typeof error === 'object' && error !== null) recordedErrors.add(error)
@@ -126,8 +126,8 @@ export async function runAudited<T>(
   }
 }
 
-/** Records the result of a request to a route with `recordsResult`: `ok`, or the code of an error. Never rejects. */
-export const recordResult = (
+/** Records the result of a request to a route with `auditsOutcomeLater`: `ok`, or the code of an error. Never rejects. */
+export const auditOutcome = (
   context: AuditContext,
   request: ApiRequest,
   result: 'ok' | ErrorCode,

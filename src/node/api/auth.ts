@@ -67,13 +67,13 @@ const withRootHint = (error: unknown): unknown =>
 /** Reads this node's own copy of the records, so that a node without quorum still answers. */
 async function authorizeMachine(
   { store }: ApiContext,
-  { peer, peerRefusal }: ApiClient,
+  { machine, certificateError }: ApiClient,
 ): Promise<Caller> {
-  if (peerRefusal !== undefined) throw errorOf(peerRefusal)
-  if (peer === undefined) {
+  if (certificateError !== undefined) throw errorOf(certificateError)
+  if (machine === undefined) {
     throw new JangadaError('JGD_UNAUTHENTICATED', 'this request needs the certificate of a machine')
   }
-  const { machineId, keyHash } = peer
+  const { machineId, keyHash } = machine
   const admission = await readLocalRecord(store, admissions, machineId)
   if (admission !== undefined && isListedKey(admission.value, keyHash)) {
     return { kind: 'machine', machineId }
@@ -124,10 +124,13 @@ async function cannotCheckError({ store }: ApiContext): Promise<JangadaError> {
   })
 }
 
-function missingCredentialsError({ peer, peerRefusal }: ApiClient, access: ApiScope): JangadaError {
-  if (peerRefusal !== undefined) return errorOf(peerRefusal)
+function missingCredentialsError(
+  { machine, certificateError }: ApiClient,
+  access: ApiScope,
+): JangadaError {
+  if (certificateError !== undefined) return errorOf(certificateError)
   const hint = `create a certificate for yourself with "jangada user add NAME --scope ${access}", or a token with "jangada token create --scope ${access}"`
-  return peer === undefined
+  return machine === undefined
     ? new JangadaError('JGD_UNAUTHENTICATED', 'this request needs a token or a certificate', {
         hint,
       })

@@ -35,7 +35,7 @@ import type { StoreAccess } from '../replica/store-access.ts'
 import type { SecretComparison } from '../secrets/secrets.ts'
 import type { LeaderAutoscalers } from './autoscalers/leader-calls.ts'
 import type { Renderer } from './dashboard/views.ts'
-import type { Forwarding } from './route.ts'
+import type { Forwarder } from './route.ts'
 
 export interface ApiContext {
   readonly clusterId: ClusterId
@@ -64,7 +64,7 @@ export interface ApiContext {
    * On a machine that was admitted as a worker, returns the object that forwards API requests to a voter.
    * Undefined on all other machines, which answer the requests themselves.
    */
-  readonly apiForwarder?: () => Forwarding | undefined
+  readonly apiForwarder?: () => Forwarder | undefined
   /** The public metrics of this node in Prometheus' text format. */
   readonly metricsText: () => Promise<string>
   /** All metrics of any machine in the same format. Rejects with JGD_MACHINE_UNREACHABLE. */

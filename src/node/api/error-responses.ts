@@ -1,9 +1,9 @@
 /** The form of the API's errors. `base/errors.ts` has the codes, and the status of each. */
 import * as Type from 'typebox'
 import type { ErrorCode } from '../../base/errors.ts'
-import { component, string } from './fields.ts'
+import { namedSchema, string } from './fields.ts'
 
-export const errorBodySchema = component('ErrorBody', 'An error, with the next step.', {
+export const errorBodySchema = namedSchema('ErrorBody', 'An error, with the next step.', {
   // The schema does not list the codes, because a client must accept the codes of later releases.
   code: Type.Unsafe<ErrorCode>(
     Type.String({
@@ -16,6 +16,6 @@ export const errorBodySchema = component('ErrorBody', 'An error, with the next s
   details: Type.Optional(Type.Unknown({ description: 'More facts, depending on the code.' })),
 })
 
-export const errorResponseSchema = component('ErrorResponse', 'The request has failed.', {
+export const errorResponseSchema = namedSchema('ErrorResponse', 'The request has failed.', {
   error: errorBodySchema,
 })

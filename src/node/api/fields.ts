@@ -33,8 +33,8 @@ export const strings = (description: string): Type.TArray<Type.TString> =>
 export const map = <Value extends Type.TSchema>(value: Value, description: string) =>
   Type.Record(Type.String(), value, { description })
 
-/** An object that has a name in the document and in generated clients. */
-export const component = <Properties extends Type.TProperties>(
+/** An object schema that becomes a named component of the OpenAPI document, and a type in generated clients. */
+export const namedSchema = <Properties extends Type.TProperties>(
   title: string,
   description: string,
   properties: Properties,

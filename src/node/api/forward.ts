@@ -16,10 +16,10 @@ import { callRoute, type RouteResponse } from './call-route.ts'
 import {
   type ApiReply,
   type ApiRequest,
-  type Forwarding,
+  type Forwarder,
   type Route,
   type RouteGroup,
-  uploadOf,
+  asByteStream,
 } from './route.ts'
 
 /** The streaming call that carries a forwarded request and its response. */
@@ -84,7 +84,7 @@ export interface ApiForwarderOptions {
   readonly connectToMember: () => Promise<Pick<CallStream, 'streamingCall'>>
 }
 
-export class ApiForwarder implements Forwarding {
+export class ApiForwarder implements Forwarder {
   readonly #options: ApiForwarderOptions
   /** For each worker, the number of its forwarded requests that this node is answering. */
   readonly #answering = new Map<string, number>()
@@ -124,7 +124,7 @@ export class ApiForwarder implements Forwarding {
       if (route.isEndless !== true) return this.#forwardAnonymous(prefix, route, request, reply)
       this.#admitAnonymousStream(client.disconnectSignal)
     }
-    const stream = uploadOf(request.body)
+    const stream = asByteStream(request.body)
     const upload = stream === undefined ? undefined : toHex(this.#options.entropy().bytes(16))
     if (upload !== undefined && stream !== undefined) {
       if (this.#uploads.size >= uploadsMax) {
@@ -151,7 +151,7 @@ export class ApiForwarder implements Forwarding {
       throw new JangadaError('JGD_UNREACHABLE', 'the voter ended the request without a response')
     }
     const { status, type, headers } = checkResponse(first.value)
-    if (route.access !== 'open' && status !== 401) client.onVerified?.()
+    if (route.access !== 'open' && status !== 401) client.markAuthenticated?.()
     reply.code(status).headers(headers).type(type)
     return reply.stream(chunks as AsyncIterable<Uint8Array | string>)
   }

@@ -15,7 +15,7 @@ import {
   type ClientPermissions,
   type Route,
   type RoutePermissions,
-  uploadOf,
+  asByteStream,
 } from './route.ts'
 
 /** A revocation must take effect within a second, which includes the time to read the records. */
@@ -68,7 +68,7 @@ export class OpenRequests {
   ): unknown {
     const open = { client: request.client, permissions, route, revoked: new AbortController() }
     const { signal } = open.revoked
-    const upload = uploadOf(request.body)
+    const upload = asByteStream(request.body)
     // `...request` would miss these fields, because fastify defines them in the prototype.
     const { method, url, params, query, headers, caller } = request
     const guarded: ApiRequest = {
@@ -101,9 +101,9 @@ export class OpenRequests {
         reply.type(contentType)
         return guarded
       },
-      stream: (chunks, heldBytes) => {
+      stream: (chunks, bufferedBytes) => {
         const begin = (): (() => void) => this.begin(open)
-        return reply.stream(untilAborted(chunks, open.revoked.signal, begin), heldBytes)
+        return reply.stream(untilAborted(chunks, open.revoked.signal, begin), bufferedBytes)
       },
     }
     return guarded

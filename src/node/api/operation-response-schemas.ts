@@ -22,16 +22,16 @@ import {
   unitNameField,
   volumeRowSchema,
 } from './response-schemas.ts'
-import { boolean, component, fieldsOf, integer, list } from './fields.ts'
+import { boolean, namedSchema, fieldsOf, integer, list } from './fields.ts'
 import { number, oneOf, string, strings, time } from './fields.ts'
-import { described, nullable, type Shape } from './responses.ts'
+import { withDescription, nullable, type Shape } from './responses.ts'
 
 const machine = { id: machineIdField, name: machineNameField }
-const machineSchema = component('MachineReference', 'The id and the name of a machine.', machine)
+const machineSchema = namedSchema('MachineReference', 'The id and the name of a machine.', machine)
 const setting = { name: string('The name of the setting.'), value: string('Its value, as text.') }
 const isDefaultField = boolean('The setting has its default value.')
 
-export const rebalanceResponseSchema = component(
+export const rebalanceResponseSchema = namedSchema(
   'RebalanceResponse',
   'The units that would be placed better elsewhere.',
   {
@@ -48,7 +48,7 @@ export const rebalanceResponseSchema = component(
 )
 export type RebalanceResponse = Shape<typeof rebalanceResponseSchema>
 
-export const moveResponseSchema = component('MoveResponse', 'A move that has begun.', {
+export const moveResponseSchema = namedSchema('MoveResponse', 'A move that has begun.', {
   unit: unitNameField,
   from: machineSchema,
   untilMs: time('If no other machine is found by this time, the unit stays.'),
@@ -56,7 +56,7 @@ export const moveResponseSchema = component('MoveResponse', 'A move that has beg
 })
 export type MoveResponse = Shape<typeof moveResponseSchema>
 
-const auditRowSchema = component('AuditRow', 'An entry of the audit log.', {
+const auditRowSchema = namedSchema('AuditRow', 'An entry of the audit log.', {
   ...fieldsOf(auditEntrySchema, {
     atMs: 'When the request ended. In Unix milliseconds.',
     caller: '`root`: over the socket of the machine. `anonymous`: the request proved no identity.',
@@ -73,46 +73,50 @@ const auditRowSchema = component('AuditRow', 'An entry of the audit log.', {
 })
 export type AuditRow = Shape<typeof auditRowSchema>
 
-export const auditResponseSchema = component('AuditResponse', 'The audit logs of all machines.', {
+export const auditResponseSchema = namedSchema('AuditResponse', 'The audit logs of all machines.', {
   entries: list(auditRowSchema, 'The newest comes last.'),
   silentMachines: silentMachinesField,
 })
 export type AuditResponse = Shape<typeof auditResponseSchema>
 
-const usageRowSchema = component('UsageRow', 'The resources of a unit on one machine.', {
+const usageRowSchema = namedSchema('UsageRow', 'The resources of a unit on one machine.', {
   unit: unitNameField,
   machine: machineIdField,
   machineName: machineNameField,
-  used: described(amountsSchema, 'The unit uses this much now.'),
-  reserved: described(amountsSchema, 'Its file reserves this much.'),
+  used: withDescription(amountsSchema, 'The unit uses this much now.'),
+  reserved: withDescription(amountsSchema, 'Its file reserves this much.'),
 })
 export type UsageRow = Shape<typeof usageRowSchema>
 
-export const usageResponseSchema = component('UsageResponse', 'The resources that units use.', {
+export const usageResponseSchema = namedSchema('UsageResponse', 'The resources that units use.', {
   ...listingSchema.properties,
   units: list(usageRowSchema),
   silentMachines: silentMachinesField,
 })
 export type UsageResponse = Shape<typeof usageResponseSchema>
 
-export const admissionResponseSchema = component('AdmissionResponse', 'An admitted machine.', {
+export const admissionResponseSchema = namedSchema('AdmissionResponse', 'An admitted machine.', {
   ...machine,
   state: oneOf(['pending', 'approved', 'joined', 'refused'], '`joined`: it has its certificate.'),
   sticky: boolean('The approval stays valid when the machine reboots.'),
   mayVote: boolean('The machine may become a voter.'),
 })
 
-export const labelsResponseSchema = component('LabelsResponse', 'A machine with its new labels.', {
-  ...machine,
-  metadata: labelsField,
-})
+export const labelsResponseSchema = namedSchema(
+  'LabelsResponse',
+  'A machine with its new labels.',
+  {
+    ...machine,
+    metadata: labelsField,
+  },
+)
 
-export const drainResponseSchema = component('DrainResponse', 'A machine, and its drain.', {
+export const drainResponseSchema = namedSchema('DrainResponse', 'A machine, and its drain.', {
   ...machine,
   drain: drainSchema,
 })
 
-export const leaveResponseSchema = component(
+export const leaveResponseSchema = namedSchema(
   'LeaveResponse',
   'The progress of a leaving machine.',
   {
@@ -127,13 +131,13 @@ export const leaveResponseSchema = component(
 )
 export type LeaveResponse = Shape<typeof leaveResponseSchema>
 
-export const leaderResponseSchema = component('LeaderResponse', 'The new leader.', {
+export const leaderResponseSchema = namedSchema('LeaderResponse', 'The new leader.', {
   machine: machineIdField,
   name: machineNameField,
   memberId: integer('The member id.'),
 })
 
-export const settingsResponseSchema = component(
+export const settingsResponseSchema = namedSchema(
   'SettingsResponse',
   'The settings of the cluster.',
   {
@@ -151,7 +155,7 @@ export type SettingsResponse = Shape<typeof settingsResponseSchema>
 
 const subnetField = string('For example `10.77.0.0/24`.')
 
-const subnetRowSchema = component('SubnetRow', 'A subnet with its DHCP settings.', {
+const subnetRowSchema = namedSchema('SubnetRow', 'A subnet with its DHCP settings.', {
   subnet: subnetField,
   nodes: strings('The names of the ready machines that serve DHCP on it.'),
   relayTargets: strings('The addresses to which its relays can forward; empty without relays.'),
@@ -162,23 +166,31 @@ const subnetRowSchema = component('SubnetRow', 'A subnet with its DHCP settings.
 })
 export type SubnetRow = Shape<typeof subnetRowSchema>
 
-export const subnetsResponseSchema = component('SubnetsResponse', 'Subnets, ordered by address.', {
-  subnets: list(subnetRowSchema),
-})
+export const subnetsResponseSchema = namedSchema(
+  'SubnetsResponse',
+  'Subnets, ordered by address.',
+  {
+    subnets: list(subnetRowSchema),
+  },
+)
 export type SubnetsResponse = Shape<typeof subnetsResponseSchema>
 
-const profileRowSchema = component('ProfileRow', 'A boot profile with the settings that it has.', {
-  name: string('The name of the profile.'),
-  settings: list(Type.Object({ ...setting, isMatch: boolean('The setting selects machines.') })),
-})
+const profileRowSchema = namedSchema(
+  'ProfileRow',
+  'A boot profile with the settings that it has.',
+  {
+    name: string('The name of the profile.'),
+    settings: list(Type.Object({ ...setting, isMatch: boolean('The setting selects machines.') })),
+  },
+)
 export type ProfileRow = Shape<typeof profileRowSchema>
 
-export const profilesResponseSchema = component('ProfilesResponse', 'Boot profiles.', {
+export const profilesResponseSchema = namedSchema('ProfilesResponse', 'Boot profiles.', {
   profiles: list(profileRowSchema),
 })
 export type ProfilesResponse = Shape<typeof profilesResponseSchema>
 
-export const machineProfileResponseSchema = component(
+export const machineProfileResponseSchema = namedSchema(
   'MachineProfileResponse',
   'The boot profile of a machine.',
   {
@@ -198,7 +210,7 @@ export const machineProfileResponseSchema = component(
 )
 export type MachineProfileResponse = Shape<typeof machineProfileResponseSchema>
 
-const leaseRowSchema = component('LeaseRow', 'An address that DHCP has given out or reserved.', {
+const leaseRowSchema = namedSchema('LeaseRow', 'An address that DHCP has given out or reserved.', {
   address: string('The IPv4 address.'),
   mac: string('The MAC address of the network card.'),
   subnet: subnetField,
@@ -215,7 +227,7 @@ const leaseRowSchema = component('LeaseRow', 'An address that DHCP has given out
 })
 export type LeaseRow = Shape<typeof leaseRowSchema>
 
-export const leasesResponseSchema = component(
+export const leasesResponseSchema = namedSchema(
   'LeasesResponse',
   'DHCP leases, ordered by address.',
   {
@@ -224,7 +236,7 @@ export const leasesResponseSchema = component(
 )
 export type LeasesResponse = Shape<typeof leasesResponseSchema>
 
-const releaseSchema = component(
+const releaseSchema = namedSchema(
   'Release',
   'A `jangada` binary, or a system image.',
   fieldsOf(upgradeSchema.properties.to, {
@@ -235,7 +247,7 @@ const releaseSchema = component(
   }),
 )
 
-const upgradeMachineSchema = component('UpgradeMachine', 'A machine in an upgrade.', {
+const upgradeMachineSchema = namedSchema('UpgradeMachine', 'A machine in an upgrade.', {
   ...machine,
   role: oneOf(['leader', 'voter', 'standby', 'worker']),
   status: oneOf(['ready', 'off', 'lost']),
@@ -245,11 +257,11 @@ const upgradeMachineSchema = component('UpgradeMachine', 'A machine in an upgrad
   skipReason: Type.Optional(string('Why the reboot of this machine is left to an operator.')),
 })
 
-export const upgradeResponseSchema = component('UpgradeResponse', 'The progress of an upgrade.', {
+export const upgradeResponseSchema = namedSchema('UpgradeResponse', 'The progress of an upgrade.', {
   upgrade: nullable(
     Type.Object({
-      to: described(releaseSchema, 'The release that all machines get.'),
-      from: described(releaseSchema, 'The previous release.'),
+      to: withDescription(releaseSchema, 'The release that all machines get.'),
+      from: withDescription(releaseSchema, 'The previous release.'),
       ...fieldsOf(upgradeSchema, {
         image: 'The name of the system image. Absent when the upgrade replaces the binary.',
         state: '`failed`: no other machine is touched until an operator continues.',
@@ -264,7 +276,7 @@ export const upgradeResponseSchema = component('UpgradeResponse', 'The progress 
 })
 export type UpgradeResponse = Shape<typeof upgradeResponseSchema>
 
-export const imagePlanResponseSchema = component(
+export const imagePlanResponseSchema = namedSchema(
   'ImagePlanResponse',
   'The plan of an image upgrade.',
   {
@@ -279,17 +291,17 @@ export const imagePlanResponseSchema = component(
 )
 export type ImagePlanResponse = Shape<typeof imagePlanResponseSchema>
 
-export const leasesFreedSchema = component('LeasesFreed', 'The leases have ended.', {
+export const leasesFreedSchema = namedSchema('LeasesFreed', 'The leases have ended.', {
   freed: strings('Their addresses.'),
 })
 
-export const pendingMachinesResponseSchema = component(
+export const pendingMachinesResponseSchema = namedSchema(
   'PendingMachinesResponse',
   'The machines that wait for admission.',
   { machines: list(pendingMachineSchema) },
 )
 
-export const admittedResponseSchema = component(
+export const admittedResponseSchema = namedSchema(
   'MachineAdmitted',
   'The machine has joined.',
   fieldsOf(enrolResponseSchema.anyOf[0], {
@@ -306,7 +318,7 @@ export const admittedResponseSchema = component(
   }),
 )
 
-export const pendingResponseSchema = component(
+export const pendingResponseSchema = namedSchema(
   'MachinePending',
   'An operator must admit the machine. Repeat the request.',
   fieldsOf(enrolResponseSchema.anyOf[1], {
@@ -317,38 +329,42 @@ export const pendingResponseSchema = component(
   }),
 )
 
-export const renewalResponseSchema = component('RenewalResponse', 'A renewed certificate.', {
+export const renewalResponseSchema = namedSchema('RenewalResponse', 'A renewed certificate.', {
   certificatePem: string('The new certificate of the machine.'),
 })
 
-export const imagesResponseSchema = component('ImagesResponse', 'All system images.', {
+export const imagesResponseSchema = namedSchema('ImagesResponse', 'All system images.', {
   images: list(imageRowSchema),
 })
 
-export const registriesResponseSchema = component(
+export const registriesResponseSchema = namedSchema(
   'RegistriesResponse',
   'The registries with credentials.',
   { registries: list(registryRowSchema) },
 )
 
-export const secretsResponseSchema = component('SecretsResponse', 'All secrets.', {
+export const secretsResponseSchema = namedSchema('SecretsResponse', 'All secrets.', {
   secrets: list(secretRowSchema),
 })
 
-export const volumesForgottenSchema = component(
+export const volumesForgottenSchema = namedSchema(
   'VolumesForgotten',
   'The records were removed. The data stays on its machine.',
   { volumes: list(volumeRowSchema) },
 )
 
-export const removedSchema = component('Removed', 'The resource was removed.', {
+export const removedSchema = namedSchema('Removed', 'The resource was removed.', {
   name: string('Its name.'),
 })
 
-export const registryRemovedSchema = component('RegistryRemoved', 'The credentials were removed.', {
-  registry: registryRowSchema.properties.registry,
-})
+export const registryRemovedSchema = namedSchema(
+  'RegistryRemoved',
+  'The credentials were removed.',
+  {
+    registry: registryRowSchema.properties.registry,
+  },
+)
 
-export const tokenRevokedSchema = component('TokenRevoked', 'The token was revoked.', {
+export const tokenRevokedSchema = namedSchema('TokenRevoked', 'The token was revoked.', {
   id: string('The id of the token.'),
 })

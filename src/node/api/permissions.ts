@@ -47,13 +47,18 @@ export interface Permissions {
    * The client is a dashboard. Responses to it omit any text that may quote a unit file or the output of a
    * container.
    */
-  readonly isMonitor: boolean
+  readonly hasMonitorScope: boolean
 }
 
 export function permissionsOf(caller: Caller): Permissions {
   if (caller.kind !== 'token' && caller.kind !== 'user') {
     const isRoot = caller.kind === 'root'
-    return { isPrivileged: isRoot, mayUseHostUnits: isRoot, limits: undefined, isMonitor: false }
+    return {
+      isPrivileged: isRoot,
+      mayUseHostUnits: isRoot,
+      limits: undefined,
+      hasMonitorScope: false,
+    }
   }
   const { scope, privileged, hostUnits } = caller.permissions
   const mayUseHostUnits = scope === 'admin' || (scope === 'deploy' && hostUnits === true)
@@ -61,7 +66,7 @@ export function permissionsOf(caller: Caller): Permissions {
     isPrivileged: mayUseHostUnits || (scope === 'deploy' && privileged === true),
     mayUseHostUnits,
     limits: limitsOf(caller.permissions),
-    isMonitor: scope === 'monitor',
+    hasMonitorScope: scope === 'monitor',
   }
 }
 
@@ -79,7 +84,7 @@ export function storablePermissions({
 export const restorePermissions = (stored: SenderPermissions): Permissions => ({
   ...stored,
   limits: stored.limits,
-  isMonitor: false,
+  hasMonitorScope: false,
 })
 
 const forbiddenError = ({ message, hint }: LimitProblem, details?: unknown): JangadaError =>

@@ -10,9 +10,9 @@ import { eventSchema } from '../../core/records/event-schemas.ts'
 import { diskSchema as diskRecordSchema } from '../../core/records/machine-schemas.ts'
 import { tokenSchema, userSchema } from '../../core/records/trust-schemas.ts'
 import { unitStateSchema } from '../../core/records/unit-schemas.ts'
-import { boolean, component, fieldsOf, flag, integer, list, map } from './fields.ts'
+import { boolean, namedSchema, fieldsOf, flag, integer, list, map } from './fields.ts'
 import { number, oneOf, string, strings, time } from './fields.ts'
-import { described, nullable, type Shape } from './responses.ts'
+import { withDescription, nullable, type Shape } from './responses.ts'
 
 export const machineIdField = string('The id of the machine: 32 hex digits.')
 export const machineNameField = string('The name of the machine.')
@@ -38,12 +38,16 @@ export const desiredStateSchema = Type.Enum(['inactive', 'loaded', 'launched'], 
 const memberRoleField = oneOf(['voter', 'learner'], 'A learner has the log, but does not vote.')
 const machineRoleField = oneOf(['voter', 'learner', 'worker'], 'The current role of the machine.')
 
-export const healthResponseSchema = component('HealthResponse', 'Whether this node has a quorum.', {
-  ok: boolean('The same as `hasQuorum`.'),
-  role: string('The role of this node in the Raft group, or `worker`.'),
-  leader: nullable(integer('The member id of the leader; null when no leader is known.')),
-  hasQuorum: boolean('This node is in contact with a majority of the voters.'),
-})
+export const healthResponseSchema = namedSchema(
+  'HealthResponse',
+  'Whether this node has a quorum.',
+  {
+    ok: boolean('The same as `hasQuorum`.'),
+    role: string('The role of this node in the Raft group, or `worker`.'),
+    leader: nullable(integer('The member id of the leader; null when no leader is known.')),
+    hasQuorum: boolean('This node is in contact with a majority of the voters.'),
+  },
+)
 export type HealthResponse = Shape<typeof healthResponseSchema>
 
 export const stalenessSchema = Type.Union(
@@ -60,7 +64,7 @@ export const listingSchema = Type.Object({
 export type Listing = Shape<typeof listingSchema>
 const listing = listingSchema.properties
 
-export const memberRowSchema = component('MemberRow', 'A member of the Raft group.', {
+export const memberRowSchema = namedSchema('MemberRow', 'A member of the Raft group.', {
   id: integer('The member id.'),
   machineId: machineIdField,
   name: machineNameField,
@@ -70,7 +74,7 @@ export const memberRowSchema = component('MemberRow', 'A member of the Raft grou
 })
 export type MemberRow = Shape<typeof memberRowSchema>
 
-const conditionRowSchema = component('MachineConditionRow', 'A problem of a machine.', {
+const conditionRowSchema = namedSchema('MachineConditionRow', 'A problem of a machine.', {
   type: string('For example `EngineReady` or `DiskPressure`.'),
   status: boolean('False for `EngineReady` and `ClockInSync`, true for all other types.'),
   reason: string('A machine-readable reason, such as `EngineUnresponsive`.'),
@@ -90,7 +94,7 @@ const overlayRowSchema = Type.Union(
 )
 export type OverlayRow = Shape<typeof overlayRowSchema>
 
-export const machineRowSchema = component('MachineRow', 'A machine, as the status shows it.', {
+export const machineRowSchema = namedSchema('MachineRow', 'A machine, as the status shows it.', {
   id: machineIdField,
   name: machineNameField,
   address: addressField,
@@ -98,13 +102,13 @@ export const machineRowSchema = component('MachineRow', 'A machine, as the statu
   metadata: labelsField,
   units: unitCountField,
   conditions: list(conditionRowSchema, 'Empty when nothing is wrong.'),
-  overlay: Type.Optional(described(overlayRowSchema, 'Absent outside of the overlay.')),
+  overlay: Type.Optional(withDescription(overlayRowSchema, 'Absent outside of the overlay.')),
 })
 export type MachineRow = Shape<typeof machineRowSchema>
 
 const jobField = Type.Optional(string('The name of the job, if the unit is a job instance.'))
 
-export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields of a UnitRow.', {
+export const publicUnitRowSchema = namedSchema('PublicUnitRow', 'The public fields of a UnitRow.', {
   name: unitNameField,
   desired: desiredStateSchema,
   machine: nullable(string('The id of the machine; null while the unit is not placed.')),
@@ -126,7 +130,7 @@ export const publicUnitRowSchema = component('PublicUnitRow', 'The public fields
 })
 export type PublicUnitRow = Shape<typeof publicUnitRowSchema>
 
-export const unitRowSchema = component(
+export const unitRowSchema = namedSchema(
   'UnitRow',
   'The state of a unit on one machine. A unit without a machine has one row with `machine: null`. ' +
     'The state that a machine last reported counts only while the machine is alive, and only for ' +
@@ -148,7 +152,7 @@ export const unitRowSchema = component(
 )
 export type UnitRow = Shape<typeof unitRowSchema>
 
-export const publicEventSchema = component('PublicEvent', 'An event of the cluster.', {
+export const publicEventSchema = namedSchema('PublicEvent', 'An event of the cluster.', {
   atMs: time('When it happened.'),
   kind: string('For example `machine.lost`.'),
   ...fieldsOf(eventSchema, { severity: 'An alarm needs an operator.' }),
@@ -168,13 +172,13 @@ export const publicEventSchema = component('PublicEvent', 'An event of the clust
 })
 export type PublicEvent = Shape<typeof publicEventSchema>
 
-export const eventsResponseSchema = component('EventsResponse', 'The latest events.', {
+export const eventsResponseSchema = namedSchema('EventsResponse', 'The latest events.', {
   ...listing,
   events: list(publicEventSchema, 'The oldest comes first.'),
 })
 export type EventsResponse = Shape<typeof eventsResponseSchema>
 
-export const bootRowSchema = component('BootRow', 'The latest network boot of one machine.', {
+export const bootRowSchema = namedSchema('BootRow', 'The latest network boot of one machine.', {
   mac: string('The MAC address of the network card that boots.'),
   machine: nullable(string('The id of the machine; null until the machine has asked to join.')),
   name: nullable(machineNameField),
@@ -198,13 +202,13 @@ export const bootRowSchema = component('BootRow', 'The latest network boot of on
 })
 export type BootRow = Shape<typeof bootRowSchema>
 
-export const bootsResponseSchema = component('BootsResponse', 'The network boots of machines.', {
+export const bootsResponseSchema = namedSchema('BootsResponse', 'The network boots of machines.', {
   boots: list(bootRowSchema, 'The newest boot comes last.'),
   silentNodes: strings('The names of the boot nodes that did not answer.'),
 })
 export type BootsResponse = Shape<typeof bootsResponseSchema>
 
-export const powerOnResponseSchema = component('PowerOnResponse', 'The result of Wake-on-LAN.', {
+export const powerOnResponseSchema = namedSchema('PowerOnResponse', 'The result of Wake-on-LAN.', {
   machine: nullable(string('The id of the machine; null if it has never asked to join.')),
   name: machineNameField,
   isReady: boolean('The machine is on already, so nothing was sent.'),
@@ -214,7 +218,7 @@ export const powerOnResponseSchema = component('PowerOnResponse', 'The result of
 })
 export type PowerOnResponse = Shape<typeof powerOnResponseSchema>
 
-export const nodeResponseSchema = component(
+export const nodeResponseSchema = namedSchema(
   'NodeResponse',
   'The node that received the request, even if it forwards other requests.',
   { machineId: machineIdField, name: machineNameField, version: string('The release of Jangada.') },
@@ -237,14 +241,14 @@ const statusHeadSchema = Type.Object({
 })
 export type StatusHead = Shape<typeof statusHeadSchema>
 
-const storeStatusSchema = component('StoreStatus', 'How full the store is.', {
+const storeStatusSchema = namedSchema('StoreStatus', 'How full the store is.', {
   usedBytes: nullable(integer('Null when no member answers.')),
   userQuotaBytes: nullable(integer('The quota without the part that is reserved for the system.')),
   fullSinceMs: nullable(time('When the store began to refuse writes; null while it accepts them.')),
 })
 export type StoreStatus = Shape<typeof storeStatusSchema>
 
-export const statusReportSchema = component('StatusReport', 'The status of the cluster.', {
+export const statusReportSchema = namedSchema('StatusReport', 'The status of the cluster.', {
   ...statusHeadSchema.properties,
   store: storeStatusSchema,
   members: list(memberRowSchema),
@@ -257,13 +261,13 @@ export type StatusReport<Unit = UnitRow> = Omit<Shape<typeof statusReportSchema>
   readonly units: readonly Unit[]
 }
 
-export const publicStatusSchema = component(
+export const publicStatusSchema = namedSchema(
   'PublicStatusReport',
   'The status for the public and for the scope `monitor`. It has no messages of units.',
   { ...statusReportSchema.properties, units: list(publicUnitRowSchema) },
 )
 
-export const statusCountsSchema = component(
+export const statusCountsSchema = namedSchema(
   'StatusCounts',
   'The public status of a cluster with the setting `status=counts`.',
   {
@@ -277,13 +281,13 @@ export const statusCountsSchema = component(
 )
 export type StatusCounts = Shape<typeof statusCountsSchema>
 
-export const amountsSchema = component('Amounts', 'Memory and processors.', {
+export const amountsSchema = namedSchema('Amounts', 'Memory and processors.', {
   memoryBytes: number(),
   cpus: number('In processors; may be a fraction.'),
 })
 export type Amounts = Shape<typeof amountsSchema>
 
-const diskSchema = component(
+const diskSchema = namedSchema(
   'Disk',
   'A disk of a machine that booted over the network.',
   fieldsOf(diskRecordSchema, {
@@ -297,7 +301,7 @@ const diskSchema = component(
 )
 
 export const drainSchema = nullable(
-  component('Drain', 'The units of a draining machine move to other machines.', {
+  namedSchema('Drain', 'The units of a draining machine move to other machines.', {
     sinceMs: time('When the drain began.'),
     deadlineMs: Type.Optional(time('Until then, units wait for their replacements.')),
     jobsDeadlineMs: Type.Optional(time('After this time, unfinished job instances move too.')),
@@ -306,7 +310,7 @@ export const drainSchema = nullable(
   { description: 'Null if the machine is not draining.' },
 )
 
-const powerSchema = component(
+const powerSchema = namedSchema(
   'Power',
   'The machine is being switched off, is off, or is being woken.',
   {
@@ -319,7 +323,7 @@ const powerSchema = component(
   },
 )
 
-export const powerOffResponseSchema = component(
+export const powerOffResponseSchema = namedSchema(
   'PowerOffResponse',
   'A machine that is switched off.',
   {
@@ -330,7 +334,7 @@ export const powerOffResponseSchema = component(
 )
 export type PowerOffResponse = Shape<typeof powerOffResponseSchema>
 
-export const machineDetailsSchema = component('MachineDetails', 'A machine of the cluster.', {
+export const machineDetailsSchema = namedSchema('MachineDetails', 'A machine of the cluster.', {
   ...machineRowSchema.properties,
   conditions: list(
     Type.Object({
@@ -348,8 +352,11 @@ export const machineDetailsSchema = component('MachineDetails', 'A machine of th
   liveRestore: boolean('Containers keep running while the engine restarts.'),
   roleCeiling: oneOf(['worker', 'voter'], 'The highest role that the machine may have.'),
   role: machineRoleField,
-  capacity: described(amountsSchema, 'Units may reserve this much. `capacity.…` labels change it.'),
-  reserved: described(amountsSchema, 'The units on the machine reserve this much.'),
+  capacity: withDescription(
+    amountsSchema,
+    'Units may reserve this much. `capacity.…` labels change it.',
+  ),
+  reserved: withDescription(amountsSchema, 'The units on the machine reserve this much.'),
   drain: drainSchema,
   power: Type.Optional(powerSchema),
   unitsToMove: integer('The number of its units that may run elsewhere: all but global units.'),
@@ -357,7 +364,7 @@ export const machineDetailsSchema = component('MachineDetails', 'A machine of th
 })
 export type MachineDetails = Shape<typeof machineDetailsSchema>
 
-export const machinesResponseSchema = component(
+export const machinesResponseSchema = namedSchema(
   'MachinesResponse',
   'The machines of the cluster.',
   {
@@ -367,7 +374,7 @@ export const machinesResponseSchema = component(
 )
 export type MachinesResponse = Shape<typeof machinesResponseSchema>
 
-export const pendingMachineSchema = component('PendingMachine', 'A machine that asks to join.', {
+export const pendingMachineSchema = namedSchema('PendingMachine', 'A machine that asks to join.', {
   id: machineIdField,
   name: machineNameField,
   address: addressField,
@@ -382,17 +389,17 @@ export const pendingMachineSchema = component('PendingMachine', 'A machine that 
 })
 export type PendingMachine = Shape<typeof pendingMachineSchema>
 
-export const unitsResponseSchema = component('UnitsResponse', 'The states of all units.', {
+export const unitsResponseSchema = namedSchema('UnitsResponse', 'The states of all units.', {
   ...listing,
   units: list(unitRowSchema),
 })
 export type UnitsResponse = Shape<typeof unitsResponseSchema>
 
-const unitFileRowSchema = component('UnitFileRow', 'A unit file, without its text.', {
+const unitFileRowSchema = namedSchema('UnitFileRow', 'A unit file, without its text.', {
   name: unitNameField,
   hash: hashField,
   desired: desiredStateSchema,
-  state: described(desiredStateSchema, 'The state that the unit has reached.'),
+  state: withDescription(desiredStateSchema, 'The state that the unit has reached.'),
   isTemplate: isTemplateField,
   isGlobal: isGlobalField,
   job: jobField,
@@ -408,13 +415,13 @@ const unitFileRowSchema = component('UnitFileRow', 'A unit file, without its tex
 })
 export type UnitFileRow = Shape<typeof unitFileRowSchema>
 
-export const unitFilesResponseSchema = component('UnitFilesResponse', 'All unit files.', {
+export const unitFilesResponseSchema = namedSchema('UnitFilesResponse', 'All unit files.', {
   ...listing,
   unitFiles: list(unitFileRowSchema),
 })
 export type UnitFilesResponse = Shape<typeof unitFilesResponseSchema>
 
-const needsSchema = component('Needs', 'The resources that a unit reserves on its machine.', {
+const needsSchema = namedSchema('Needs', 'The resources that a unit reserves on its machine.', {
   memoryBytes: number(),
   nanoCpus: number('Billionths of a processor.'),
   ports: list(
@@ -429,7 +436,7 @@ const omissible = <Schema extends Type.TSchema>(schema: Schema) =>
   Type.Optional(Type.Unsafe<Type.Static<Schema> | undefined>(schema))
 const label = { key: string(), value: string() }
 
-const placementRulesSchema = component('PlacementRules', 'The `[X-Fleet]` section of a unit.', {
+const placementRulesSchema = namedSchema('PlacementRules', 'The `[X-Fleet]` section of a unit.', {
   machineId: omissible(string('The id of the only machine that may run the unit, or 8 digits.')),
   global: isGlobalField,
   machineOf: strings('The unit runs only on a machine where all of these units are placed.'),
@@ -453,7 +460,7 @@ const placementRulesSchema = component('PlacementRules', 'The `[X-Fleet]` sectio
   needsSystemd: flag('The unit is a host unit.'),
 })
 
-const unitSummarySchema = component('UnitSummary', 'The main facts of a unit file.', {
+const unitSummarySchema = namedSchema('UnitSummary', 'The main facts of a unit file.', {
   description: unitFileRowSchema.properties.description,
   runsAs: Type.Optional(oneOf(['container', 'host'], 'Older nodes know only containers.')),
   image: string('Empty for a host unit.'),
@@ -464,7 +471,7 @@ const unitSummarySchema = component('UnitSummary', 'The main facts of a unit fil
   rules: placementRulesSchema,
 })
 
-export const unitResponseSchema = component(
+export const unitResponseSchema = namedSchema(
   'UnitResponse',
   'A unit with its file and its states.',
   {
@@ -491,18 +498,22 @@ export const unitResponseSchema = component(
 )
 export type UnitResponse = Shape<typeof unitResponseSchema>
 
-export const unitChangeResponseSchema = component('UnitChangeResponse', 'A unit after a change.', {
-  name: unitNameField,
-  desired: desiredStateSchema,
-  hash: hashField,
-  created: boolean('The unit did not exist before.'),
-  replaced: boolean('The unit existed, and its content has changed.'),
-  isTemplate: isTemplateField,
-  isGlobal: isGlobalField,
-})
+export const unitChangeResponseSchema = namedSchema(
+  'UnitChangeResponse',
+  'A unit after a change.',
+  {
+    name: unitNameField,
+    desired: desiredStateSchema,
+    hash: hashField,
+    created: boolean('The unit did not exist before.'),
+    replaced: boolean('The unit existed, and its content has changed.'),
+    isTemplate: isTemplateField,
+    isGlobal: isGlobalField,
+  },
+)
 export type UnitChangeResponse = Shape<typeof unitChangeResponseSchema>
 
-export const whyResponseSchema = component(
+export const whyResponseSchema = namedSchema(
   'WhyResponse',
   'Which machines may run a unit, and why.',
   {
@@ -526,7 +537,7 @@ export const whyResponseSchema = component(
 )
 export type WhyResponse = Shape<typeof whyResponseSchema>
 
-const planRowSchema = component('PlanRow', 'The planned change of one unit on one machine.', {
+const planRowSchema = namedSchema('PlanRow', 'The planned change of one unit on one machine.', {
   unit: unitNameField,
   change: oneOf(
     ['start', 'move', 'replace', 'stop', 'stay', 'wait', 'refused'],
@@ -541,7 +552,7 @@ const planRowSchema = component('PlanRow', 'The planned change of one unit on on
 })
 export type PlanRow = Shape<typeof planRowSchema>
 
-export const planResponseSchema = component(
+export const planResponseSchema = namedSchema(
   'PlanResponse',
   'The changes that the files would cause. Nothing has changed yet.',
   { ...listing, rows: list(planRowSchema) },
@@ -554,14 +565,14 @@ const rolePreferenceSchema = Type.Enum(['auto', 'voter', 'worker'], {
 })
 export type RolePreference = Shape<typeof rolePreferenceSchema>
 
-const memberDetailsSchema = component('MemberDetails', "A member, and its machine's status.", {
+const memberDetailsSchema = namedSchema('MemberDetails', "A member, and its machine's status.", {
   ...memberRowSchema.properties,
   status: machineStatusSchema,
   preference: rolePreferenceSchema,
 })
 export type MemberDetails = Shape<typeof memberDetailsSchema>
 
-export const membersResponseSchema = component(
+export const membersResponseSchema = namedSchema(
   'MembersResponse',
   'The members of the Raft group.',
   {
@@ -571,7 +582,7 @@ export const membersResponseSchema = component(
 )
 export type MembersResponse = Shape<typeof membersResponseSchema>
 
-export const preferenceResponseSchema = component(
+export const preferenceResponseSchema = namedSchema(
   'PreferenceResponse',
   'The preferred role of a machine. The leader changes the current role later.',
   {
@@ -583,7 +594,7 @@ export const preferenceResponseSchema = component(
 )
 export type PreferenceResponse = Shape<typeof preferenceResponseSchema>
 
-const quorumRowSchema = component(
+const quorumRowSchema = namedSchema(
   'QuorumRow',
   'A member as the leader sees it. The last four fields are null while no leader answers.',
   {
@@ -599,7 +610,7 @@ const quorumRowSchema = component(
 )
 export type QuorumRow = Shape<typeof quorumRowSchema>
 
-export const quorumResponseSchema = component('QuorumResponse', 'The state of the quorum.', {
+export const quorumResponseSchema = namedSchema('QuorumResponse', 'The state of the quorum.', {
   ...listing,
   summary: string('The state as one line of text.'),
   voters: integer('The number of voters.'),
@@ -614,7 +625,7 @@ export const quorumResponseSchema = component('QuorumResponse', 'The state of th
 })
 export type QuorumResponse = Shape<typeof quorumResponseSchema>
 
-export const registryRowSchema = component(
+export const registryRowSchema = namedSchema(
   'RegistryRow',
   'The credentials of a registry. Only the machines that pull images receive the password.',
   {
@@ -625,7 +636,7 @@ export const registryRowSchema = component(
 )
 export type RegistryRow = Shape<typeof registryRowSchema>
 
-export const secretRowSchema = component(
+export const secretRowSchema = namedSchema(
   'SecretRow',
   'A secret. The API never returns its value: only the machines that run its units receive it.',
   {
@@ -637,7 +648,7 @@ export const secretRowSchema = component(
 )
 export type SecretRow = Shape<typeof secretRowSchema>
 
-export const caResponseSchema = component('CaResponse', 'The CA of the cluster.', {
+export const caResponseSchema = namedSchema('CaResponse', 'The CA of the cluster.', {
   certificatePem: string('The certificate of the CA.'),
   keyHash: string("The hash of the CA's key. New tokens contain it as their pin."),
   createdMs: time('When the CA was created.'),
@@ -656,7 +667,7 @@ export const caResponseSchema = component('CaResponse', 'The CA of the cluster.'
 })
 export type CaResponse = Shape<typeof caResponseSchema>
 
-export const caRotatedSchema = component('CaRotated', 'The CA after a request to rotate it.', {
+export const caRotatedSchema = namedSchema('CaRotated', 'The CA after a request to rotate it.', {
   ...caResponseSchema.properties,
   isNewRotation: boolean('False when a previous rotation is still in progress.'),
 })
@@ -675,7 +686,7 @@ const lifetimeFields = {
   lastUsedMs: nullable(time('Accurate to the minute; null if no answering machine saw a use.')),
 }
 
-const tokenRowSchema = component('TokenRow', 'A token, without its secret.', {
+const tokenRowSchema = namedSchema('TokenRow', 'A token, without its secret.', {
   ...fieldsOf(tokenSchema, {
     id: 'The id of the token: 16 hex digits.',
     scope: '`machine`: a join token.',
@@ -688,33 +699,33 @@ const tokenRowSchema = component('TokenRow', 'A token, without its secret.', {
 })
 export type TokenRow = Shape<typeof tokenRowSchema>
 
-export const tokensResponseSchema = component('TokensResponse', 'All tokens.', {
+export const tokensResponseSchema = namedSchema('TokensResponse', 'All tokens.', {
   tokens: list(tokenRowSchema),
   silentMachines: silentMachinesField,
 })
 export type TokensResponse = Shape<typeof tokensResponseSchema>
 
-export const tokenCreatedSchema = component('TokenCreated', 'A new token.', {
+export const tokenCreatedSchema = namedSchema('TokenCreated', 'A new token.', {
   token: string('The secret token. It is shown only once.'),
   id: tokenRowSchema.properties.id,
   expiresMs: lifetimeFields.expiresMs,
 })
 export type TokenCreated = Shape<typeof tokenCreatedSchema>
 
-const userRowSchema = component('UserRow', 'A person or program with a certificate.', {
+const userRowSchema = namedSchema('UserRow', 'A person or program with a certificate.', {
   ...fieldsOf(userSchema, { name: 'The name of the user.', scope: 'The scope.' }),
   ...permissionsFields,
   ...lifetimeFields,
 })
 export type UserRow = Shape<typeof userRowSchema>
 
-export const usersResponseSchema = component('UsersResponse', 'All users.', {
+export const usersResponseSchema = namedSchema('UsersResponse', 'All users.', {
   users: list(userRowSchema),
   silentMachines: silentMachinesField,
 })
 export type UsersResponse = Shape<typeof usersResponseSchema>
 
-export const userCreatedSchema = component('UserCreated', 'A new user.', {
+export const userCreatedSchema = namedSchema('UserCreated', 'A new user.', {
   name: userRowSchema.properties.name,
   expiresMs: lifetimeFields.expiresMs,
   certificatePem: string('The certificate of the user.'),
@@ -722,7 +733,7 @@ export const userCreatedSchema = component('UserCreated', 'A new user.', {
 })
 export type UserCreated = Shape<typeof userCreatedSchema>
 
-const imageNodeRowSchema = component('ImageNodeRow', 'A machine that stores a system image.', {
+const imageNodeRowSchema = namedSchema('ImageNodeRow', 'A machine that stores a system image.', {
   id: machineIdField,
   name: machineNameField,
   status: machineStatusSchema,
@@ -730,7 +741,7 @@ const imageNodeRowSchema = component('ImageNodeRow', 'A machine that stores a sy
 })
 export type ImageNodeRow = Shape<typeof imageNodeRowSchema>
 
-export const imageRowSchema = component('ImageRow', 'A system image that machines can boot.', {
+export const imageRowSchema = namedSchema('ImageRow', 'A system image that machines can boot.', {
   name: string('The name by which profiles refer to the image.'),
   version: string('The version of the image.'),
   kernel: string('The version of its kernel.'),
@@ -740,7 +751,7 @@ export const imageRowSchema = component('ImageRow', 'A system image that machine
 })
 export type ImageRow = Shape<typeof imageRowSchema>
 
-export const versionResponseSchema = component('VersionResponse', 'The release of this node.', {
+export const versionResponseSchema = namedSchema('VersionResponse', 'The release of this node.', {
   version: nodeResponseSchema.properties.version,
   cluster: statusHeadSchema.properties.cluster,
   settings: nullable(
@@ -755,7 +766,7 @@ export const versionResponseSchema = component('VersionResponse', 'The release o
 })
 export type VersionResponse = Shape<typeof versionResponseSchema>
 
-export const volumeRowSchema = component('VolumeRow', 'A named volume on one machine.', {
+export const volumeRowSchema = namedSchema('VolumeRow', 'A named volume on one machine.', {
   name: string('The name of the volume.'),
   machine: machineIdField,
   machineName: nullable(machineNameField),
@@ -766,13 +777,13 @@ export const volumeRowSchema = component('VolumeRow', 'A named volume on one mac
 })
 export type VolumeRow = Shape<typeof volumeRowSchema>
 
-export const volumesResponseSchema = component('VolumesResponse', 'All named volumes.', {
+export const volumesResponseSchema = namedSchema('VolumesResponse', 'All named volumes.', {
   ...listing,
   volumes: list(volumeRowSchema),
 })
 export type VolumesResponse = Shape<typeof volumesResponseSchema>
 
-export const connectResponseSchema = component('ConnectResponse', 'The machine that answered.', {
+export const connectResponseSchema = namedSchema('ConnectResponse', 'The machine that answered.', {
   machine: machineIdField,
 })
 export type ConnectResponse = Shape<typeof connectResponseSchema>

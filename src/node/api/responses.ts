@@ -32,7 +32,7 @@ export const nullable = <Schema extends Type.TSchema>(
 ): Type.TUnion<[Schema, Type.TNull]> => Type.Union([schema, Type.Null()], options)
 
 /** Describes a field whose schema is shared. The shared schema keeps its own description. */
-export const described = <Schema extends Type.TSchema>(
+export const withDescription = <Schema extends Type.TSchema>(
   schema: Schema,
   description: string,
 ): Type.TUnsafe<Type.Static<Schema>> => Type.Unsafe({ allOf: [schema], description })

@@ -27,23 +27,26 @@ export interface ApiClient {
   /** The token: the text after `Bearer` in the Authorization header, or a browser's password. */
   readonly bearer?: string
   /**
-   * The user that the client certificate names. The client has proven to hold the key. The API checks that
-   * the user's record lists the key.
+   * The user that the client certificate names. The client has proved that it holds the certificate's
+   * private key. The API checks that the user's record lists the key.
    */
   readonly user?: { readonly name: string; readonly keyHash: string }
   /**
    * The machine that the client certificate names. The API still checks that the machine's admission record
    * lists the key.
    */
-  readonly peer?: PeerIdentity
+  readonly machine?: PeerIdentity
   /** Set when the client certificate does not belong to this cluster. */
-  readonly peerRefusal?: { readonly code: ErrorCode; readonly message: string }
+  readonly certificateError?: { readonly code: ErrorCode; readonly message: string }
   /** Aborts when the client disconnects, and when this node stops. */
   readonly disconnectSignal: AbortSignal
   /** Resets the connection, which closes it at both ends immediately. Data that the client has not received is lost. */
   readonly resetConnection?: () => void
-  /** Call this when another machine has verified the client. Stricter limits apply to unverified clients. */
-  readonly onVerified?: () => void
+  /**
+   * Call this once the client is authenticated, for example by the voter to which its request was forwarded.
+   * Stricter limits apply until then.
+   */
+  readonly markAuthenticated?: () => void
 }
 
 /** The permissions of a token or a user: see `core/records/trust-schemas.ts`. */
@@ -52,7 +55,7 @@ export type ClientPermissions = Pick<
   'scope' | 'privileged' | 'hostUnits' | 'units' | 'machines'
 >
 
-/** The sender of a request, as `auth.ts` has verified it. */
+/** The identity behind a request, as `auth.ts` has authenticated it. */
 export type Caller =
   /** Root on this machine, over the socket. */
   | { readonly kind: 'root' }
@@ -67,18 +70,20 @@ export type Caller =
     }
   | { readonly kind: 'machine'; readonly machineId: string }
   /**
-   * The sender of a request to an `open` route. On a restricted worker, also the sender of a request that a
-   * voter will check.
+   * The caller of an `open` route. A restricted worker also uses this kind for a request that it forwards to a
+   * voter, which then authenticates the request.
    */
   | { readonly kind: 'anonymous' }
 
 /**
- * The permission that a route requires. `open`: none, or the request brings its own proof. `machine`: the
- * certificate of a machine that is admitted. The others: a token or a user with at least that scope.
+ * The permission that a route requires.
+ * - `open`: no authentication, or the handler checks a credential in the request itself.
+ * - `machine`: the certificate of an admitted machine.
+ * - The others: a token or a user with at least that scope.
  */
 export type Access = 'open' | 'machine' | ApiScope
 
-export type LimitedTokens = 'refused' | 'filtered'
+export type LimitedTokenPolicy = 'refused' | 'filtered'
 
 /** The parameters of a URL: `/v1/units/:name` has `name`. */
 type Params<Url extends string> = Url extends `${string}:${infer Name}/${infer Rest}`
@@ -104,7 +109,7 @@ export interface ApiRequest<
   readonly caller: Caller
 }
 
-/** A request that failed, perhaps before its sender or its route was known. */
+/** A request that failed, perhaps before its caller or its route was known. */
 export type FailedRequest = Pick<ApiRequest, 'method' | 'url' | 'client'>
 
 export interface ApiReply {
@@ -115,15 +120,15 @@ export interface ApiReply {
   type(contentType: string): this
   /**
    * Responds with a stream. The handler must return the result of this call. The chunks are read no faster
-   * than the client reads them, and end when the client disconnects. `heldBytes` applies only to a finite response:
-   * it is the number of bytes held in memory until the client has read them.
+   * than the client reads them, and end when the client disconnects. Pass `bufferedBytes` for a finite
+   * response: it is the memory that the response occupies until the client has read it.
    */
-  stream(chunks: AsyncIterable<Uint8Array | string>, heldBytes?: number): unknown
+  stream(chunks: AsyncIterable<Uint8Array | string>, bufferedBytes?: number): unknown
 }
 
 /**
  * The schemas of a route. `querystring` and `body` have the form that fastify expects (`schema` of its route options).
- * The API document is generated from all fields.
+ * All fields go into the generated OpenAPI document.
  */
 export interface RouteSchema<
   Query extends TSchema = TSchema,
@@ -132,26 +137,26 @@ export interface RouteSchema<
 > {
   /** The name of the operation in the API document and in generated clients, such as `listUnits`. It never changes. */
   readonly operationId: string
-  /** One line for the API's reference. */
+  /** One line for the OpenAPI document. */
   readonly summary: string
   /** More about the operation, in Markdown. */
   readonly description?: string
   readonly querystring?: Query
-  /** With `content`, a body of another type is not checked. */
+  /** With the `{ content }` form, only `application/json` bodies are validated. */
   readonly body?:
     Body | { readonly content: { readonly 'application/json': { readonly schema: Body } } }
-  /** Describes a JSON body that the handler checks itself, because its errors have texts of their own. */
+  /** Describes a JSON body that the handler validates itself, to return custom error messages. */
   readonly bodyCheckedByHandler?: TSchema
   /** Describes the headers that the handler reads and checks. */
   readonly headerParameters?: TSchema
   /**
-   * See `responses.ts`. The field is not fastify's `response`, for which fastify would compile serializers at the
-   * start, and silently drop the fields that a schema lacks.
+   * See `responses.ts`. This field is deliberately not called `response`: fastify would then compile serializers at
+   * startup, and silently drop the fields that are missing from a schema.
    */
   readonly responses: RouteResponses
 }
 
-/** A route for pages or files. They are no API, so the API document leaves the route out. */
+/** A route for pages or files. These are not part of the API, so the OpenAPI document omits the route. */
 export interface HiddenSchema<Query extends TSchema, Body extends TSchema> extends Pick<
   RouteSchema<Query, Body>,
   'summary' | 'description' | 'querystring' | 'body'
@@ -167,7 +172,7 @@ export interface Route<
   Body extends TSchema = TSchema,
   RouteResponses extends Responses = Responses,
 > {
-  /** GET also answers HEAD, unless an earlier route does. */
+  /** A GET route also handles HEAD, unless a HEAD route for its URL was registered first. */
   readonly method: 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
   /** For example `/v1/units/:name/why`. */
   readonly url: Url
@@ -176,23 +181,26 @@ export interface Route<
    * How the route treats a token that is limited to some units or machines. By default it is refused.
    * `filtered`: the handler uses `permissions.ts` to leave out or refuse everything that the token does not cover.
    */
-  readonly limitedTokens?: LimitedTokens
+  readonly limitedTokens?: LimitedTokenPolicy
   /**
    * The node that receives the request handles it itself. Without this, a restricted worker forwards the
    * request to a voter.
    */
   readonly isNeverForwarded?: true
-  /** The response of this `open` route never ends, so a restricted worker cannot share it among its clients. */
+  /**
+   * The response of this `open` route is an endless stream. A restricted worker normally shares one forwarded
+   * response among anonymous clients. For this route it forwards each request separately.
+   */
   readonly isEndless?: true
-  /** The route streams large files without TLS, so the server passes larger slices to the socket. */
+  /** The route streams large files without TLS, so the server writes larger chunks than usual to the socket. */
   readonly sendsFiles?: true
   /** Whether the audit log records the requests. By default it records all except GET and HEAD. */
   readonly isAudited?: boolean
   /**
    * The work continues in the stream that the handler returns. The audit log records the request as `started`, and
-   * the stream calls `recordResult` of `audited.ts`.
+   * the stream calls `auditOutcome` of `audited.ts`.
    */
-  readonly recordsResult?: true
+  readonly auditsOutcomeLater?: true
   /** Default: `tls` and `socket`, which identify the client. */
   readonly listeners?: readonly ApiListener[]
   /**
@@ -224,8 +232,8 @@ export interface RouteGroup {
   toErrorBody(error: unknown, request: FailedRequest, reply: ApiReply): unknown
 }
 
-/** Lets a voter answer a request; see `forward.ts`. */
-export interface Forwarding {
+/** Forwards a request to a voter; see `forward.ts`. */
+export interface Forwarder {
   /** Resolves with a value for the route's handler to return. */
   forward(
     group: Pick<RouteGroup, 'prefix'>,
@@ -246,7 +254,7 @@ export const route = <
 ): Route => definition
 
 /** The body of a route that reads `bytes`; undefined when the client sent JSON, or nothing. */
-export const uploadOf = (body: unknown): AsyncIterable<Uint8Array> | undefined =>
+export const asByteStream = (body: unknown): AsyncIterable<Uint8Array> | undefined =>
   typeof body === 'object' && body !== null && Symbol.asyncIterator in body
     ? (body as AsyncIterable<Uint8Array>)
     : undefined

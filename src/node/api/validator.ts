@@ -82,7 +82,7 @@ const messageOf = (
     ? 'must not contain control characters or line breaks'
     : error?.message
 
-/** A property that `described` has wrapped has its type in `allOf`. */
+/** A property that `withDescription` has wrapped has its type in `allOf`. */
 const propertiesOf = (schema: TSchema): readonly (readonly [string, Property])[] =>
   Object.entries(
     (schema as { readonly properties?: Record<string, Property> }).properties ?? {},

@@ -39,7 +39,7 @@ export function assertStillLeading({ signal, term }: LeaderTerm): void {
 }
 
 /** A view of `kind` that follows the store until the term ends. */
-export function viewOf<T, Parts extends readonly string[]>(
+export function watchRecords<T, Parts extends readonly string[]>(
   context: ControllerContext,
   kind: RecordKind<T, Parts>,
   leaderTerm: LeaderTerm,
@@ -48,8 +48,8 @@ export function viewOf<T, Parts extends readonly string[]>(
   return followView(context, new RecordView(kind, onChange), leaderTerm)
 }
 
-/** Like `viewOf`, with a view that records which keys have changed. */
-export function changeTrackingViewOf<T, Parts extends readonly string[]>(
+/** Like `watchRecords`, with a view that records which keys have changed. */
+export function watchRecordChanges<T, Parts extends readonly string[]>(
   context: ControllerContext,
   kind: RecordKind<T, Parts>,
   leaderTerm: LeaderTerm,

@@ -14,7 +14,7 @@ import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { ChangeTrackingView } from '../cluster-state/record-view.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
-import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from '../leader/context.ts'
+import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../leader/context.ts'
 import { deletePlacement } from '../leader/placement/fence.ts'
 import { findUnitOn, PowerFactsReader } from './facts.ts'
 import type { MachinePower } from './machine-power.ts'
@@ -49,7 +49,7 @@ export class Shutdowns {
   idleCandidates(all: readonly MachineRecord[], idleMs: number): string[] {
     const { context, leaderTerm } = this.#options
     const keysOnly = { ...placements, read: () => undefined }
-    this.#placementChanges ??= changeTrackingViewOf(context, keysOnly, leaderTerm, () => {
+    this.#placementChanges ??= watchRecordChanges(context, keysOnly, leaderTerm, () => {
       for (const key of this.#placementChanges?.takeChangedKeys() ?? [])
         this.#idleTimes.markUsed(placements.partsOf(key)[0], context.clock.monotonicMs())
     })

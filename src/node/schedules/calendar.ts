@@ -6,7 +6,7 @@ import type { Calendar } from '../../core/schedules/due.ts'
 let library: Promise<typeof import('croner')> | undefined
 
 /** Rejects with JGD_BAD_REQUEST if the expression or the time zone is not valid. */
-export async function calendarOf({
+export async function parseCalendar({
   cron: expression,
   timeZone,
 }: Pick<ScheduleSettings, 'cron' | 'timeZone'>): Promise<Calendar> {

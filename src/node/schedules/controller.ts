@@ -12,9 +12,9 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import { type Decision, readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { RecordView } from '../cluster-state/record-view.ts'
 import { decideRemove, decideStop, type FoundJob } from '../jobs/decisions.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../leader/context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../leader/context.ts'
 import type { MemberClocks } from '../leader/member-clocks.ts'
-import { calendarOf } from './calendar.ts'
+import { parseCalendar } from './calendar.ts'
 import { readSchedule } from './decisions.ts'
 import { decideDue } from './runs.ts'
 
@@ -50,7 +50,7 @@ export class ScheduleController {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#clocks = clocks
-    this.#schedules = viewOf(context, schedules, leaderTerm, () => this.#task.request())
+    this.#schedules = watchRecords(context, schedules, leaderTerm, () => this.#task.request())
     leaderTerm.signal.addEventListener('abort', () => this.#timer?.cancel())
   }
 
@@ -101,7 +101,7 @@ export class ScheduleController {
     const found = await readSchedule(this.#context.store, name)
     if (found === undefined || found.schedule.value.isPaused) return Infinity
     const { settings, activeSinceMs } = found.schedule.value
-    const calendar = await calendarOf(settings)
+    const calendar = await parseCalendar(settings)
     let status = found.status?.value
     const due = findDue(
       { ...settings, activeSinceMs },

@@ -155,7 +155,7 @@ export class EtcdListener {
       openRequest: (close) => this.#heldBytes.open(client.address, close),
     }
     // A local client needs no credentials, so a full port does not interrupt its requests either.
-    if (client.mode === 'local') client.onVerified?.()
+    if (client.mode === 'local') client.markAuthenticated?.()
     if (isHttp2) acceptGrpc(this.#options.api, socket, connection)
     else this.#http.accept(socket, connection)
   }
@@ -172,7 +172,7 @@ export class EtcdListener {
       address: plainAddress(socket.remoteAddress),
       url: `${scheme}://${plainAddress(socket.localAddress)}:${socket.localPort}`,
       ...(certificate && name !== undefined && { user: { name, keyHash: keyHashOf(certificate) } }),
-      onVerified: () => {
+      markAuthenticated: () => {
         if (!isVerified) this.#limitedServer.setAuthenticated(socket)
         isVerified = true
       },

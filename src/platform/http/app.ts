@@ -24,7 +24,7 @@ declare module 'fastify' {
     /** True once the handler has begun to stream its response. */
     isStreaming: boolean
     /** The bytes of a streamed response that stay in memory until the client has read them. */
-    heldBytes: number | undefined
+    bufferedBytes: number | undefined
   }
   interface FastifyContextConfig {
     sendsFiles?: boolean
@@ -90,7 +90,7 @@ export async function registerApi(
   app.decorateRequest('client')
   app.decorateRequest('caller')
   app.decorateRequest('isStreaming', false)
-  app.decorateRequest('heldBytes')
+  app.decorateRequest('bufferedBytes')
   app.decorateReply('stream', streamOf)
   app.addHook('onRequest', (request, reply, done) => {
     request.client = clientOf(request, reply)
@@ -286,11 +286,11 @@ function dropUnreadBody(
 function streamOf(
   this: FastifyReply,
   chunks: AsyncIterable<Uint8Array | string>,
-  heldBytes?: number,
+  bufferedBytes?: number,
 ): Readable | undefined {
   if (this.request.method !== 'HEAD') {
     this.request.isStreaming = true
-    this.request.heldBytes = heldBytes
+    this.request.bufferedBytes = bufferedBytes
     return Readable.from(toSlices(chunks, this.request), { objectMode: true, highWaterMark: 1 })
   }
   // A response to HEAD has no body, so no client would read the stream or end it.

@@ -20,18 +20,18 @@ export class HttpClients {
   readonly #identity: () => TlsIdentity | undefined
   /** For the requests whose handlers want to know when the client is gone. */
   readonly #disconnectControllers = new Map<ServerResponse, AbortController>()
-  readonly #onVerified: (socket: Socket) => void
+  readonly #markAuthenticated: (socket: Socket) => void
   #closing = false
 
-  /** `onVerified`: see `ApiClient`. */
+  /** `markAuthenticated`: see `ApiClient`. */
   constructor(
     listener: ApiListener,
     identity: () => TlsIdentity | undefined,
-    onVerified: (socket: Socket) => void,
+    markAuthenticated: (socket: Socket) => void,
   ) {
     this.#listener = listener
     this.#identity = identity
-    this.#onVerified = onVerified
+    this.#markAuthenticated = markAuthenticated
   }
 
   /** Adds the hook that ends all streams when the app closes. */
@@ -58,7 +58,7 @@ export class HttpClients {
         return signalOf()
       },
       resetConnection: () => socket.resetAndDestroy(),
-      onVerified: () => this.#onVerified(socket),
+      markAuthenticated: () => this.#markAuthenticated(socket),
     }
   }
 
@@ -96,7 +96,7 @@ function tokenOf(authorization: string): string | undefined {
 function peerOf(
   socket: unknown,
   identity: TlsIdentity | undefined,
-): Pick<ApiClient, 'user' | 'peer' | 'peerRefusal'> {
+): Pick<ApiClient, 'user' | 'machine' | 'certificateError'> {
   if (identity === undefined || !(socket instanceof TLSSocket)) return {}
   const certificate = socket.getPeerX509Certificate()
   if (certificate === undefined) return {}
@@ -105,6 +105,6 @@ function peerOf(
   // The API checks whether the records list the key (`node/api/auth.ts`). If they do not, the machine has no
   // permissions.
   const check = checkPeer(socket, identity, () => 'listed')
-  if (check.kind === 'accepted') return { peer: check.peer }
-  return { peerRefusal: { code: check.code, message: check.message } }
+  if (check.kind === 'accepted') return { machine: check.peer }
+  return { certificateError: { code: check.code, message: check.message } }
 }

@@ -50,13 +50,13 @@ interface PendingResponse {
    */
   progressMs: number
   /** The part of the response that is in memory for this client alone, and not in its socket yet. */
-  heldBytes: number
+  bufferedBytes: number
   readonly isFile: boolean
 }
 
 interface TrackOptions {
   readonly stream?: Readable
-  readonly heldBytes?: number
+  readonly bufferedBytes?: number
   readonly stalledMs?: number
   readonly isFile?: boolean
 }
@@ -91,19 +91,19 @@ export class HttpResponses {
       this.#track(raw, address)
       return done(null, payload)
     }
-    const heldBytes = heldBytesOf(request, payload)
+    const bufferedBytes = bufferedBytesOf(request, payload)
     // A response to a write is sent in any case, because the write has happened.
-    if (heldBytes > 0 && request.method === 'GET' && !this.#hasRoom(address, heldBytes)) {
+    if (bufferedBytes > 0 && request.method === 'GET' && !this.#hasRoom(address, bufferedBytes)) {
       this.#onLimit('unread-bytes', address)
       if (payload instanceof Readable) payload.destroy()
       return done(overloadedError(address))
     }
     if (payload instanceof Readable) {
-      // Routes declare `heldBytes` only for a stream that has an end (`ApiReply.stream`).
-      const hasEnd = request.heldBytes !== undefined
+      // Routes declare `bufferedBytes` only for a stream that has an end (`ApiReply.stream`).
+      const hasEnd = request.bufferedBytes !== undefined
       const options = {
         stream: payload,
-        heldBytes,
+        bufferedBytes,
         stalledMs: hasEnd ? stalledMs : stalledStreamMs,
         isFile: isFileRequest(request),
       }
@@ -116,7 +116,7 @@ export class HttpResponses {
     const isAnonymous = caller?.kind === 'anonymous'
     const paced = isAnonymous ? sendInTurns(slices, this.#anonymousBandwidth, raw) : slices
     const stream = Readable.from(paced, { objectMode: true, highWaterMark: 1 })
-    this.#track(raw, address, { stream, heldBytes })
+    this.#track(raw, address, { stream, bufferedBytes })
     return done(null, stream)
   }
 
@@ -125,16 +125,16 @@ export class HttpResponses {
     address: string,
     {
       stream,
-      heldBytes = 0,
+      bufferedBytes = 0,
       stalledMs = this.#limits.stalledMs,
       isFile = false,
     }: TrackOptions = {},
   ): void {
     const progressMs = performance.now()
-    const response: PendingResponse = { raw, address, stalledMs, progressMs, heldBytes, isFile }
+    const response: PendingResponse = { raw, address, stalledMs, progressMs, bufferedBytes, isFile }
     stream?.on('data', ({ length }: { readonly length: number }) => {
       response.progressMs = performance.now()
-      response.heldBytes = Math.max(0, response.heldBytes - length)
+      response.bufferedBytes = Math.max(0, response.bufferedBytes - length)
     })
     this.#responses.add(response)
     raw.once('close', () => {
@@ -198,17 +198,19 @@ const isFileRequest = ({ routeOptions }: FastifyRequest): boolean =>
  * A download counts as one small slice, because otherwise 64 booting machines would leave no room for other responses.
  * So downloads can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
  */
-function unreadBytes({ raw, heldBytes, isFile }: PendingResponse): number {
+function unreadBytes({ raw, bufferedBytes, isFile }: PendingResponse): number {
   const queuedBytes = raw.socket?.writableLength ?? 0
-  return heldBytes + (isFile ? Math.min(queuedBytes, sliceBytes) : queuedBytes)
+  return bufferedBytes + (isFile ? Math.min(queuedBytes, sliceBytes) : queuedBytes)
 }
 
 /**
  * The bytes in memory for this response alone: its text, or what the handler declared for a stream. A
  * `Uint8Array` may be shared by many responses.
  */
-const heldBytesOf = (request: FastifyRequest, payload: Readable | string | Uint8Array): number =>
-  typeof payload === 'string' ? payload.length : (request.heldBytes ?? 0)
+const bufferedBytesOf = (
+  request: FastifyRequest,
+  payload: Readable | string | Uint8Array,
+): number => (typeof payload === 'string' ? payload.length : (request.bufferedBytes ?? 0))
 
 const isLong = (payload: unknown): payload is string | Uint8Array =>
   (typeof payload === 'string' || payload instanceof Uint8Array) && payload.length > sliceBytes

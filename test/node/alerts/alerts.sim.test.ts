@@ -9,7 +9,7 @@ import type {
   ReceiversResponse,
 } from '../../../src/node/api/alerts/response-schemas.ts'
 import { decideRemove } from '../../../src/node/jobs/decisions.ts'
-import { calendarOf } from '../../../src/node/schedules/calendar.ts'
+import { parseCalendar } from '../../../src/node/schedules/calendar.ts'
 import { eventMessages, putKey, startCluster, write } from '../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { changeJob, jobFile, range, startJob } from '../../sim/helpers/job-helpers.ts'
@@ -27,7 +27,7 @@ import {
 t.setTimeout(240_000)
 
 // The import of the library takes real time, for which the simulation does not wait.
-await calendarOf({ cron: '@daily', timeZone: 'UTC' })
+await parseCalendar({ cron: '@daily', timeZone: 'UTC' })
 
 type Payload = ReturnType<typeof alertmanagerPayload>
 

@@ -89,7 +89,7 @@ t.test('a machine may renew its certificate, but gets no other access with it', 
     clusterId: node.init.clusterId,
     remoteAddress: '10.77.0.1',
   }
-  const as = { ...tls, peer }
+  const as = { ...tls, machine: peer }
   for (const path of ['/v1/units', '/v1/tokens', '/fleet/v1/units']) {
     t.equal((await node.ask('GET', path, undefined, as)).status, 403, path)
   }
@@ -99,12 +99,15 @@ t.test('a machine may renew its certificate, but gets no other access with it', 
     node.ask('POST', '/v1/renew', { csrPem: 'PEM', addresses: [] }, client)
   t.match((await renew(as)).value, { certificatePem: `for ${ids.n1}` })
   t.equal(
-    codeOf(await renew({ ...tls, peer: { ...peer, keyHash: 'f'.repeat(64) } })),
+    codeOf(await renew({ ...tls, machine: { ...peer, keyHash: 'f'.repeat(64) } })),
     'JGD_KEY_UNKNOWN',
   )
   const user = { name: 'alice', keyHash }
   t.equal(codeOf(await renew({ ...tls, user })), 'JGD_UNAUTHENTICATED', 'a user is not a machine')
-  const foreign = { ...tls, peerRefusal: { code: 'JGD_WRONG_CLUSTER', message: 'no' } as const }
+  const foreign = {
+    ...tls,
+    certificateError: { code: 'JGD_WRONG_CLUSTER', message: 'no' } as const,
+  }
   t.equal(codeOf(await node.ask('GET', '/v1/units', undefined, foreign)), 'JGD_WRONG_CLUSTER')
   node.store.put({ kind: 'delete', key: admissions.key(ids.n1) })
   t.equal(codeOf(await renew(as)), 'JGD_KEY_UNKNOWN', 'the machine was removed')

@@ -1,7 +1,7 @@
 /** Jangada relies on these answers of croner. Lisbon's clocks change on 28 March and 31 October 2027, at 01:00 UTC. */
 import t from 'tap'
 import { utcText } from '../../../src/base/units/schedules.ts'
-import { calendarOf } from '../../../src/node/schedules/calendar.ts'
+import { parseCalendar } from '../../../src/node/schedules/calendar.ts'
 
 const lisbon = 'Europe/Lisbon'
 
@@ -72,7 +72,7 @@ const cases = [
 
 for (const [title, cron, timeZone, times] of cases) {
   t.test(title, async (t) => {
-    const calendar = await calendarOf({ cron, timeZone })
+    const calendar = await parseCalendar({ cron, timeZone })
     const timesMs = times.map((time) => Date.parse(`${time}Z`))
     for (const [at, endMs] of timesMs.slice(1).entries()) {
       const startMs = timesMs[at]!
@@ -87,7 +87,7 @@ for (const [title, cron, timeZone, times] of cases) {
 }
 
 t.test('an impossible date never comes, and mistakes are refused', async (t) => {
-  const never = await calendarOf({ cron: '0 0 30 2 *', timeZone: 'UTC' })
+  const never = await parseCalendar({ cron: '0 0 30 2 *', timeZone: 'UTC' })
   t.same([never.next(1.8e12), never.latest(1.8e12)], [undefined, undefined])
   for (const cron of [
     '',
@@ -97,10 +97,13 @@ t.test('an impossible date never comes, and mistakes are refused', async (t) => 
     '2027-01-01T00:00:00',
     '0 0 0 1 1 * 2030',
   ]) {
-    await t.rejects(calendarOf({ cron, timeZone: 'UTC' }), { code: 'JGD_BAD_REQUEST' }, cron)
+    await t.rejects(parseCalendar({ cron, timeZone: 'UTC' }), { code: 'JGD_BAD_REQUEST' }, cron)
   }
-  await t.rejects(calendarOf({ cron: '* * *', timeZone: 'UTC' }), /five or six fields, and has 3/)
+  await t.rejects(
+    parseCalendar({ cron: '* * *', timeZone: 'UTC' }),
+    /five or six fields, and has 3/,
+  )
   for (const timeZone of ['', 'Europe/Lisboa']) {
-    await t.rejects(calendarOf({ cron: '@daily', timeZone }), /is not a time zone/)
+    await t.rejects(parseCalendar({ cron: '@daily', timeZone }), /is not a time zone/)
   }
 })

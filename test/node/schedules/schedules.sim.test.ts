@@ -6,7 +6,7 @@ import type {
   NewSchedule,
   ScheduleRow,
 } from '../../../src/node/api/jobs/schedule-response-schemas.ts'
-import { calendarOf } from '../../../src/node/schedules/calendar.ts'
+import { parseCalendar } from '../../../src/node/schedules/calendar.ts'
 import { eventMessages, startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { jobFile, statusOf } from '../../sim/helpers/job-helpers.ts'
@@ -15,7 +15,7 @@ import { nonLeaders, request } from '../../sim/helpers/unit-helpers.ts'
 t.setTimeout(300_000)
 
 // The import of the library takes real time, for which the simulation does not wait.
-await calendarOf({ cron: '@daily', timeZone: 'UTC' })
+await parseCalendar({ cron: '@daily', timeZone: 'UTC' })
 
 const yearMs = 365 * 86_400_000
 

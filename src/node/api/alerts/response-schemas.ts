@@ -1,10 +1,10 @@
 /** The responses about alerts and their receivers. */
 import { receiverKinds } from '../../../core/records/alert-schemas.ts'
 import { listingSchema } from '../response-schemas.ts'
-import { component, integer, list, oneOf, string, strings, time } from '../fields.ts'
+import { namedSchema, integer, list, oneOf, string, strings, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
 
-export const alertRowSchema = component('AlertRow', 'An alert that fires.', {
+export const alertRowSchema = namedSchema('AlertRow', 'An alert that fires.', {
   rule: string('The name of the rule, such as `JangadaMachineLost`.'),
   severity: oneOf(['warning', 'critical']),
   summary: string('The problem in a few words.'),
@@ -15,7 +15,7 @@ export const alertRowSchema = component('AlertRow', 'An alert that fires.', {
 })
 export type AlertRow = Shape<typeof alertRowSchema>
 
-export const alertsResponseSchema = component('AlertsResponse', 'The alerts that fire.', {
+export const alertsResponseSchema = namedSchema('AlertsResponse', 'The alerts that fire.', {
   ...listingSchema.properties,
   alerts: list(alertRowSchema, 'The critical alerts come first, then the newest.'),
 })
@@ -23,7 +23,7 @@ export type AlertsResponse = Shape<typeof alertsResponseSchema>
 
 const name = string('The name of the receiver.')
 
-export const receiverRowSchema = component('ReceiverRow', 'A receiver of alerts.', {
+export const receiverRowSchema = namedSchema('ReceiverRow', 'A receiver of alerts.', {
   name,
   kind: oneOf([...receiverKinds]),
   recipients: strings('The addresses to which e-mail is sent.'),
@@ -36,19 +36,27 @@ export const receiverRowSchema = component('ReceiverRow', 'A receiver of alerts.
 })
 export type ReceiverRow = Shape<typeof receiverRowSchema>
 
-export const receiversResponseSchema = component('ReceiversResponse', 'The receivers of alerts.', {
-  receivers: list(receiverRowSchema),
-})
+export const receiversResponseSchema = namedSchema(
+  'ReceiversResponse',
+  'The receivers of alerts.',
+  {
+    receivers: list(receiverRowSchema),
+  },
+)
 export type ReceiversResponse = Shape<typeof receiversResponseSchema>
 
-export const receiverNameSchema = component('ReceiverName', 'The receiver that was changed.', {
+export const receiverNameSchema = namedSchema('ReceiverName', 'The receiver that was changed.', {
   name,
 })
 
-export const receiverTestSchema = component('ReceiverTest', 'The result of a test of a receiver.', {
-  name,
-  failure: nullable(
-    string('Why the receiver did not get the test, such as `HTTP 404`. Null if it has got it.'),
-  ),
-})
+export const receiverTestSchema = namedSchema(
+  'ReceiverTest',
+  'The result of a test of a receiver.',
+  {
+    name,
+    failure: nullable(
+      string('Why the receiver did not get the test, such as `HTTP 404`. Null if it has got it.'),
+    ),
+  },
+)
 export type ReceiverTest = Shape<typeof receiverTestSchema>

@@ -6,7 +6,7 @@ import type { AutoscalerRecord } from '../../../core/records/autoscale-schemas.t
 import { autoscalers } from '../../../core/records/keyspace.ts'
 import { readTimeoutMs, type UrlReader } from '../../../ports/network/url-reader.ts'
 import type { ClusterKeys } from '../../enrol/secrets.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../../leader/context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../../leader/context.ts'
 import type { CallMethods } from '../../wire/calls.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
 import { RunningStates } from './instances.ts'
@@ -62,7 +62,7 @@ export class Autoscaling implements LeaderAutoscalers {
       history: this.#options.metricsHistory,
       readUrl: (autoscaler, signal) => this.#reads.run(() => this.#readSealed(autoscaler, signal)),
     }
-    const view = viewOf(context, autoscalers, leaderTerm, () => {
+    const view = watchRecords(context, autoscalers, leaderTerm, () => {
       for (const [name, { modRevision, stop }] of loops) {
         if (view.get(name)?.modRevision === modRevision) continue
         stop.abort()

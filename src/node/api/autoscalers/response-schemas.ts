@@ -1,12 +1,12 @@
 /** The requests and responses about autoscalers. Responses contain only the origin of a URL. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/autoscale-schemas.ts'
-import { component, fieldsOf, integer, list, number, oneOf, string, time } from '../fields.ts'
+import { namedSchema, fieldsOf, integer, list, number, oneOf, string, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
 
 const name = string('The template of the instances, such as `web@.service`.')
 
-const usageTargetSchema = component(
+const usageTargetSchema = namedSchema(
   'UsageTarget',
   'The mean usage that each instance should have.',
   fieldsOf(records.usageTargetSchema, {
@@ -29,25 +29,29 @@ const { origin, ...urlFields } = fieldsOf(records.urlMetricSchema, {
   perInstance: 'The share of the value that one instance handles.',
 })
 
-export const settingsSchema = component('AutoscalerSettings', 'At least one metric is required.', {
-  ...counts,
-  downWindowMs: Type.Optional(
-    Type.With(downWindowMs, { description: 'The wait before scaling down; 300,000 by default.' }),
-  ),
-  ...usageTargets,
-  url: Type.Optional(
-    Type.Object({
-      address: Type.String({
-        maxLength: 4096,
-        description: 'An http or https URL. It may contain a user and a password.',
+export const settingsSchema = namedSchema(
+  'AutoscalerSettings',
+  'At least one metric is required.',
+  {
+    ...counts,
+    downWindowMs: Type.Optional(
+      Type.With(downWindowMs, { description: 'The wait before scaling down; 300,000 by default.' }),
+    ),
+    ...usageTargets,
+    url: Type.Optional(
+      Type.Object({
+        address: Type.String({
+          maxLength: 4096,
+          description: 'An http or https URL. It may contain a user and a password.',
+        }),
+        ...urlFields,
       }),
-      ...urlFields,
-    }),
-  ),
-})
+    ),
+  },
+)
 export type AutoscalerSettings = Shape<typeof settingsSchema>
 
-const readingSchema = component('MetricReading', 'The result of one metric.', {
+const readingSchema = namedSchema('MetricReading', 'The result of one metric.', {
   metric: oneOf(['cpu', 'memory', 'url']),
   target: number(
     'For each instance: processors, bytes, or a share of the value read from the URL.',
@@ -71,7 +75,7 @@ const scalingFields = {
   reason: string('The cause of the decision.'),
 }
 
-export const roundSchema = component('AutoscalerRound', 'The last round of an autoscaler.', {
+export const roundSchema = namedSchema('AutoscalerRound', 'The last round of an autoscaler.', {
   ageMs: number('The time since the round.'),
   state: oneOf(
     ['active', 'no-data', 'paused', 'blocked'],
@@ -82,7 +86,7 @@ export const roundSchema = component('AutoscalerRound', 'The last round of an au
 })
 export type AutoscalerRound = Shape<typeof roundSchema>
 
-export const autoscalerRowSchema = component('AutoscalerRow', 'An autoscaler.', {
+export const autoscalerRowSchema = namedSchema('AutoscalerRow', 'An autoscaler.', {
   name,
   ...counts,
   downWindowMs,
@@ -93,7 +97,7 @@ export const autoscalerRowSchema = component('AutoscalerRow', 'An autoscaler.', 
 })
 export type AutoscalerRow = Shape<typeof autoscalerRowSchema>
 
-export const autoscalersResponseSchema = component('AutoscalersResponse', 'The autoscalers.', {
+export const autoscalersResponseSchema = namedSchema('AutoscalersResponse', 'The autoscalers.', {
   autoscalers: list(
     autoscalerRowSchema,
     '`lastRound` is null before the first round of a leader, and while no leader answers.',
@@ -101,9 +105,11 @@ export const autoscalersResponseSchema = component('AutoscalersResponse', 'The a
 })
 export type AutoscalersResponse = Shape<typeof autoscalersResponseSchema>
 
-export const autoscalerNameSchema = component('AutoscalerName', 'The changed autoscaler.', { name })
+export const autoscalerNameSchema = namedSchema('AutoscalerName', 'The changed autoscaler.', {
+  name,
+})
 
-export const dryRunSchema = component('AutoscalerDryRun', 'A preview of an autoscaler.', {
+export const dryRunSchema = namedSchema('AutoscalerDryRun', 'A preview of an autoscaler.', {
   instances: integer('The number of instances that exist now.'),
   replay: nullable(
     Type.Object(

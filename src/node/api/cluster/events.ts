@@ -16,7 +16,7 @@ import {
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { component, integer, list } from '../fields.ts'
+import { namedSchema, integer, list } from '../fields.ts'
 import { eventText } from '../kv/watch-output.ts'
 import { nextOrKeepAlive } from '../kv/watch.ts'
 import { findByIdOrName, namesOf } from '../machines/find-machine.ts'
@@ -74,7 +74,7 @@ const watchQuery = Type.Object({
   ),
 })
 
-const eventBatchSchema = component('EventBatch', 'New events.', {
+const eventBatchSchema = namedSchema('EventBatch', 'New events.', {
   revision: integer('The client has now got all events up to this revision.'),
   events: list(publicEventSchema, 'The oldest comes first. May be empty.'),
 })
@@ -188,7 +188,7 @@ function rowsOf(
   return readVisibleEvents(
     timeSlicedReader(context),
     permissions,
-    permissions.isMonitor ? rows.map(publicEventRow) : rows,
+    permissions.hasMonitorScope ? rows.map(publicEventRow) : rows,
   )
 }
 

@@ -17,7 +17,7 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { HistoryScope } from '../../metrics/messages.ts'
 import type { ApiContext } from '../context.ts'
-import { component, list, map, number, string, time } from '../fields.ts'
+import { namedSchema, list, map, number, string, time } from '../fields.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { nullable, plainText } from '../responses.ts'
 import { requireAccess, type Permissions, permissionsOf } from '../permissions.ts'
@@ -32,7 +32,7 @@ const historyQuery = Type.Object({
   }),
 })
 
-const historyResponseSchema = component('MetricsHistoryResponse', 'Series of the same length.', {
+const historyResponseSchema = namedSchema('MetricsHistoryResponse', 'Series of the same length.', {
   startMs: time('The time of the first point. A young history starts later than the range.'),
   stepMs: number('The time between two points. A point is the mean of its step.'),
   series: map(
@@ -42,17 +42,21 @@ const historyResponseSchema = component('MetricsHistoryResponse', 'Series of the
   ),
 })
 
-const loadsResponseSchema = component('MachineLoadsResponse', 'The latest usage of the machines.', {
-  atMs: nullable(time('When the values were recorded; null without recent values.')),
-  machines: list(
-    component('MachineLoad', 'The usage of one machine.', {
-      machine: string('The id of the machine.'),
-      cpuCores: number('The number of processors in use.'),
-      memoryBytes: number('The memory in use, without caches.'),
-    }),
-    'The ready machines that have reported.',
-  ),
-})
+const loadsResponseSchema = namedSchema(
+  'MachineLoadsResponse',
+  'The latest usage of the machines.',
+  {
+    atMs: nullable(time('When the values were recorded; null without recent values.')),
+    machines: list(
+      namedSchema('MachineLoad', 'The usage of one machine.', {
+        machine: string('The id of the machine.'),
+        cpuCores: number('The number of processors in use.'),
+        memoryBytes: number('The memory in use, without caches.'),
+      }),
+      'The ready machines that have reported.',
+    ),
+  },
+)
 
 export const metricsRoutes = (context: ApiContext): Route[] => [
   ...historyRoutes(context),

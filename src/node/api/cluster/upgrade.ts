@@ -61,7 +61,7 @@ import {
 } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Route, route, uploadOf } from '../route.ts'
+import { type Route, route, asByteStream } from '../route.ts'
 import { readMemberView } from '../status/status.ts'
 import { readAndRequireFeature } from './feature-level.ts'
 
@@ -216,12 +216,12 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
 
 function requireUpload(
   sha256: string,
-  body: Parameters<typeof uploadOf>[0],
+  body: Parameters<typeof asByteStream>[0],
 ): AsyncIterable<Uint8Array> {
   if (!isSha256(sha256)) {
     throw badRequest('sha256= must have 64 lower-case hex digits', 'sha256sum FILE prints them')
   }
-  const chunks = uploadOf(body)
+  const chunks = asByteStream(body)
   if (chunks === undefined)
     throw badRequest('the body must be the file, as application/octet-stream')
   return chunks

@@ -13,9 +13,9 @@ import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { View } from './views.ts'
 import type { WorkQueue } from './work-queue.ts'
 
-/** The number of different pages that may be open. Each is built again after every change. */
+/** The maximum number of open feeds. The view of each feed is built again after every change. */
 const feedsMax = 128
-/** The part of these that one address or one token may open. */
+/** The maximum number of feeds that one address or one token may open. */
 const feedsPerClientMax = 32
 /**
  * The pause after a refresh: `sent` if a change caused it and it sent an event, otherwise `quiet`. Changes that arrive

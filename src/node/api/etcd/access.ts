@@ -36,7 +36,7 @@ export class EtcdAccess {
     try {
       const caller = await this.#access.authorize(apiClientOf(client), { access: scope })
       if ('id' in caller) this.#context.audit.noteUse(caller.id)
-      client.onVerified?.()
+      client.markAuthenticated?.()
       return caller
     } catch (error) {
       if (isRefusal(error)) recordRefusal(this.#context, requestOf(action), error)

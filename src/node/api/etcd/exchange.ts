@@ -15,7 +15,10 @@ export type EtcdContext = Pick<
 >
 
 /** The client that sent a request. Its credentials are not verified yet. */
-export interface EtcdClient extends Pick<ApiClient, 'address' | 'bearer' | 'user' | 'onVerified'> {
+export interface EtcdClient extends Pick<
+  ApiClient,
+  'address' | 'bearer' | 'user' | 'markAuthenticated'
+> {
   /** The mode of the listener that accepted the connection. */
   readonly mode: EtcdMode
   /** The machine that the client has connected to. It is a worker if the request was forwarded. */

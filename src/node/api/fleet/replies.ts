@@ -13,15 +13,15 @@ export class FleetError extends Error {
 }
 
 /**
- * fleet's media type has no parameters, and fleet's clients compare the whole text. fastify would add a
- * parameter to it, unless the response body is bytes.
+ * fleet's clients require the Content-Type to be exactly `application/json`. fastify appends `; charset=utf-8`
+ * unless the response body is bytes.
  */
 export function fleetJson(reply: ApiReply, value: unknown): Uint8Array {
   reply.type('application/json')
   return utf8(JSON.stringify(value))
 }
 
-/** fleet matches the decoded path, in which a name with a slash is two segments. */
+/** Throws 404 for an empty name or a name with a slash, as fleet does: it decodes `%2F` before routing. */
 export function readUnitName({ name }: { readonly name: string }): string {
   if (name === '' || name.includes('/')) throw new FleetError(404)
   return name

@@ -6,25 +6,29 @@ import {
   machineIdField,
   unitNameField,
 } from '../response-schemas.ts'
-import { component, integer, list, string } from '../fields.ts'
-import { described, type Shape } from '../responses.ts'
+import { namedSchema, integer, list, string } from '../fields.ts'
+import { withDescription, type Shape } from '../responses.ts'
 
-const nextPageToken = Type.Optional(string('Send it to get the next page, which may be empty.'))
+const nextPageToken = Type.Optional(
+  string('Pass this token as `nextPageToken` to get the next page. That page may be empty.'),
+)
 
-const machineSchema = component('FleetMachine', 'A machine that is ready.', {
+const machineSchema = namedSchema('FleetMachine', 'A machine that is ready.', {
   id: machineIdField,
   metadata: Type.Optional(labelsField),
   primaryIP: Type.Optional(string('The IPv4 address of the machine.')),
 })
 export type FleetMachine = Shape<typeof machineSchema>
 
-export const machinePageSchema = component('FleetMachinePage', 'A page of the machines.', {
+export const machinePageSchema = namedSchema('FleetMachinePage', 'A page of the machines.', {
   nextPageToken,
   machines: Type.Optional(list(machineSchema)),
 })
 
-export const unitSchema = component('FleetUnit', 'A unit with the options of its file.', {
-  currentState: Type.Optional(described(desiredStateSchema, 'The state that it has reached.')),
+export const unitSchema = namedSchema('FleetUnit', 'A unit with the options of its file.', {
+  currentState: Type.Optional(
+    withDescription(desiredStateSchema, 'The current state of the unit.'),
+  ),
   desiredState: desiredStateSchema,
   machineID: Type.Optional(machineIdField),
   name: unitNameField,
@@ -32,12 +36,12 @@ export const unitSchema = component('FleetUnit', 'A unit with the options of its
 })
 export type FleetUnit = Shape<typeof unitSchema>
 
-export const unitPageSchema = component('FleetUnitPage', 'A page of the units.', {
+export const unitPageSchema = namedSchema('FleetUnitPage', 'A page of the units.', {
   nextPageToken,
   units: Type.Optional(list(unitSchema)),
 })
 
-export const unitStateSchema = component('FleetUnitState', 'The state of a unit on a machine.', {
+export const unitStateSchema = namedSchema('FleetUnitState', 'The state of a unit on a machine.', {
   hash: string('The SHA-1 of the options of the unit file.'),
   machineID: machineIdField,
   name: unitNameField,
@@ -47,11 +51,11 @@ export const unitStateSchema = component('FleetUnitState', 'The state of a unit 
 })
 export type FleetUnitState = Shape<typeof unitStateSchema>
 
-export const unitStatePageSchema = component('FleetUnitStatePage', 'A page of the states.', {
+export const unitStatePageSchema = namedSchema('FleetUnitStatePage', 'A page of the states.', {
   nextPageToken,
   states: Type.Optional(list(unitStateSchema)),
 })
 
-export const errorResponseSchema = component('FleetErrorResponse', 'The request has failed.', {
+export const errorResponseSchema = namedSchema('FleetErrorResponse', 'The request has failed.', {
   error: Type.Object({ code: integer('The HTTP status.'), message: string('May be empty.') }),
 })

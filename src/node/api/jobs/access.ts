@@ -45,7 +45,11 @@ export function requireMayRerun(
 export function requireInstanceAllowed(owner: JobPermissions, parsed: ParsedFile): void {
   const { isPrivileged, limits, submitterLimits, secrets } = owner
   const { name, secrets: used } = parsed.spec
-  authorizeSubmit({ isPrivileged, limits, mayUseHostUnits: false, isMonitor: false }, parsed, name)
+  authorizeSubmit(
+    { isPrivileged, limits, mayUseHostUnits: false, hasMonitorScope: false },
+    parsed,
+    name,
+  )
   const submitter = submitterLimits && {
     isPrivileged,
     mayUseHostUnits: false,

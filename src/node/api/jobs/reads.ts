@@ -38,8 +38,11 @@ export function jobSummary(
 export const messageWithoutDetails = ({ isBlocked, message }: JobStatusRecord): string =>
   isBlocked ? message.replace(/:.*/s, '') : message
 
-const visibleStatus = ({ isMonitor }: Permissions, status: JobStatusRecord): JobStatusRecord =>
-  isMonitor ? { ...status, message: messageWithoutDetails(status) } : status
+const visibleStatus = (
+  { hasMonitorScope }: Permissions,
+  status: JobStatusRecord,
+): JobStatusRecord =>
+  hasMonitorScope ? { ...status, message: messageWithoutDetails(status) } : status
 
 /** Reads linearizably. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN or JGD_NOT_FOUND. */
 export async function findAccessibleJob(
@@ -94,8 +97,8 @@ export async function readJob(
     ...listing,
     job: jobSummary({ job, status }, history, clock.wallMs()),
     settings: settingsOf(job.spec),
-    file: permissions.isMonitor ? '' : job.spec.file,
-    columns: permissions.isMonitor ? [] : columnsOf(job.spec),
+    file: permissions.hasMonitorScope ? '' : job.spec.file,
+    columns: permissions.hasMonitorScope ? [] : columnsOf(job.spec),
     history: history?.round === status.round ? history.samples : [],
   }
 }

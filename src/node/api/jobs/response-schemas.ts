@@ -11,7 +11,7 @@ import { listingSchema } from '../response-schemas.ts'
 import { errorBodySchema } from '../error-responses.ts'
 import {
   boolean,
-  component,
+  namedSchema,
   fieldsOf,
   integer,
   list,
@@ -29,7 +29,7 @@ export const jobTableSchema = Type.With(storedTableSchema, {
   description: 'A table that the cluster has stored. Pass it on as `table` of a new job.',
 })
 
-export const jobSettingsSchema = component(
+export const jobSettingsSchema = namedSchema(
   'JobSettings',
   'How a job runs its rows.',
   fieldsOf(jobSpecSchema, {
@@ -48,26 +48,30 @@ export const jobSettingsSchema = component(
 )
 export type JobSettings = Shape<typeof jobSettingsSchema>
 
-export const newJobSchema = component('NewJob', 'The file, the table and the settings of a job.', {
-  ...fieldsOf(jobSpecSchema, {
-    file: 'The unit file of a container.',
-    table: 'The response of `uploadJobTable`, or a range. If absent, the job has one row.',
-  }),
-  fileName: Type.Optional(
-    Type.String({ maxLength: 256, description: 'The name of the file in errors and warnings.' }),
-  ),
-  fromUnit: Type.Optional(
-    Type.String({
-      maxLength: 256,
-      description:
-        "The unit or template of the cluster that has this file. The job then stays within the permissions of the unit's submitter.",
+export const newJobSchema = namedSchema(
+  'NewJob',
+  'The file, the table and the settings of a job.',
+  {
+    ...fieldsOf(jobSpecSchema, {
+      file: 'The unit file of a container.',
+      table: 'The response of `uploadJobTable`, or a range. If absent, the job has one row.',
     }),
-  ),
-  ...Type.Partial(Type.Object(jobSettingsSchema.properties)).properties,
-})
+    fileName: Type.Optional(
+      Type.String({ maxLength: 256, description: 'The name of the file in errors and warnings.' }),
+    ),
+    fromUnit: Type.Optional(
+      Type.String({
+        maxLength: 256,
+        description:
+          "The unit or template of the cluster that has this file. The job then stays within the permissions of the unit's submitter.",
+      }),
+    ),
+    ...Type.Partial(Type.Object(jobSettingsSchema.properties)).properties,
+  },
+)
 export type NewJob = Type.Static<typeof newJobSchema>
 
-export const jobSummarySchema = component('JobSummary', 'A job and its progress.', {
+export const jobSummarySchema = namedSchema('JobSummary', 'A job and its progress.', {
   name: string('The name of the job. Its instances are the units `NAME@ROW.service`.'),
   state: oneOf([...jobStates]),
   message: string('Why the job has failed or was stopped, or why it is blocked. Otherwise empty.'),
@@ -95,13 +99,13 @@ export const jobSummarySchema = component('JobSummary', 'A job and its progress.
 })
 export type JobSummary = Shape<typeof jobSummarySchema>
 
-export const jobsResponseSchema = component('JobsResponse', 'The jobs of the cluster.', {
+export const jobsResponseSchema = namedSchema('JobsResponse', 'The jobs of the cluster.', {
   ...listingSchema.properties,
   jobs: list(jobSummarySchema, 'The newest job comes first.'),
 })
 export type JobsResponse = Shape<typeof jobsResponseSchema>
 
-export const jobResponseSchema = component(
+export const jobResponseSchema = namedSchema(
   'JobResponse',
   'A job with its settings and its history.',
   {
@@ -117,7 +121,7 @@ export const jobResponseSchema = component(
 )
 export type JobResponse = Shape<typeof jobResponseSchema>
 
-export const jobChangeSchema = component('JobChange', 'The job after a change.', {
+export const jobChangeSchema = namedSchema('JobChange', 'The job after a change.', {
   job: jobSummarySchema,
 })
 
@@ -126,29 +130,33 @@ export const jobWarningsSchema = list(
   'The settings of the file that have no effect, or an unexpected one.',
 )
 
-export const startedJobSchema = component('StartedJob', 'A new job.', {
+export const startedJobSchema = namedSchema('StartedJob', 'A new job.', {
   job: jobSummarySchema,
   warnings: jobWarningsSchema,
 })
 
-export const jobResultSchema = component('JobResult', 'The result of the last attempt at a row.', {
-  row: integer('The number of the row, from 1.'),
-  values: map(string(), 'The values of the row, by column.'),
-  status: oneOf(['done', 'failed']),
-  exitCode: nullable(integer('Null if no container has exited.')),
-  message: string('Why the row has failed. Empty if it is done.'),
-  attempt: integer('From 1.'),
-  machine: string('The id of the machine. Empty if the row never got one.'),
-  machineName: string('The name of the machine.'),
-  startedMs: time('When the container started.'),
-  finishedMs: time('When the container exited.'),
-  interruptions: integer('How many times the row ran again because its machine was lost.'),
-  output: string('The end of the output. In a batch, only one row has it.'),
-  files: map(
-    Type.Union([Type.Object({ text: string() }), Type.Object({ base64: string() })]),
-    'The files of the results directory, by path. A container has chosen the paths: check them before use.',
-  ),
-})
+export const jobResultSchema = namedSchema(
+  'JobResult',
+  'The result of the last attempt at a row.',
+  {
+    row: integer('The number of the row, from 1.'),
+    values: map(string(), 'The values of the row, by column.'),
+    status: oneOf(['done', 'failed']),
+    exitCode: nullable(integer('Null if no container has exited.')),
+    message: string('Why the row has failed. Empty if it is done.'),
+    attempt: integer('From 1.'),
+    machine: string('The id of the machine. Empty if the row never got one.'),
+    machineName: string('The name of the machine.'),
+    startedMs: time('When the container started.'),
+    finishedMs: time('When the container exited.'),
+    interruptions: integer('How many times the row ran again because its machine was lost.'),
+    output: string('The end of the output. In a batch, only one row has it.'),
+    files: map(
+      Type.Union([Type.Object({ text: string() }), Type.Object({ base64: string() })]),
+      'The files of the results directory, by path. A container has chosen the paths: check them before use.',
+    ),
+  },
+)
 export type JobResult = Shape<typeof jobResultSchema>
 
 export const jobResultLineSchema = Type.Union(
@@ -165,7 +173,7 @@ export const jobResultLineSchema = Type.Union(
 )
 export type JobResultLine = Shape<typeof jobResultLineSchema>
 
-export const jobInterruptionRowSchema = component(
+export const jobInterruptionRowSchema = namedSchema(
   'JobInterruption',
   'An instance has lost its machine or its container before it had a result.',
   {
@@ -182,6 +190,10 @@ export const jobInterruptionRowSchema = component(
 )
 export type JobInterruption = Shape<typeof jobInterruptionRowSchema>
 
-export const jobInterruptionsSchema = component('JobInterruptions', 'The interruptions of a job.', {
-  interruptions: list(jobInterruptionRowSchema, 'The first 10,000, oldest first.'),
-})
+export const jobInterruptionsSchema = namedSchema(
+  'JobInterruptions',
+  'The interruptions of a job.',
+  {
+    interruptions: list(jobInterruptionRowSchema, 'The first 10,000, oldest first.'),
+  },
+)

@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { jobStates } from '../../../core/records/job-schemas.ts'
 import { runOutcomes, scheduleSettingsSchema } from '../../../core/records/schedule-schemas.ts'
 import { listingSchema } from '../response-schemas.ts'
-import { boolean, component, fieldsOf, list, oneOf, string, time } from '../fields.ts'
+import { boolean, namedSchema, fieldsOf, list, oneOf, string, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
 import { jobWarningsSchema, newJobSchema } from './response-schemas.ts'
 
@@ -17,7 +17,7 @@ const settingsFields = fieldsOf(scheduleSettingsSchema, {
   keep: 'The number of ended jobs that the schedule keeps, besides its last success. The default is 5.',
 })
 
-export const newScheduleSchema = component('NewSchedule', 'A job, and when it starts.', {
+export const newScheduleSchema = namedSchema('NewSchedule', 'A job, and when it starts.', {
   ...Type.Partial(Type.Object(settingsFields)).properties,
   cron: settingsFields.cron,
   job: newJobSchema,
@@ -25,7 +25,7 @@ export const newScheduleSchema = component('NewSchedule', 'A job, and when it st
 })
 export type NewSchedule = Type.Static<typeof newScheduleSchema>
 
-export const scheduleRowSchema = component('Schedule', 'A schedule with its next and last run.', {
+export const scheduleRowSchema = namedSchema('Schedule', 'A schedule with its next and last run.', {
   name: string('The name of the schedule. Its jobs are `NAME-TIME`.'),
   ...settingsFields,
   isPaused: boolean('The schedule starts no jobs.'),
@@ -44,7 +44,7 @@ export const scheduleRowSchema = component('Schedule', 'A schedule with its next
 })
 export type ScheduleRow = Shape<typeof scheduleRowSchema>
 
-export const schedulesResponseSchema = component(
+export const schedulesResponseSchema = namedSchema(
   'SchedulesResponse',
   'The schedules of the cluster.',
   {
@@ -53,11 +53,11 @@ export const schedulesResponseSchema = component(
   },
 )
 
-export const scheduleChangeSchema = component('ScheduleChange', 'The schedule after a change.', {
+export const scheduleChangeSchema = namedSchema('ScheduleChange', 'The schedule after a change.', {
   schedule: scheduleRowSchema,
 })
 
-export const storedScheduleSchema = component('StoredSchedule', 'A new or replaced schedule.', {
+export const storedScheduleSchema = namedSchema('StoredSchedule', 'A new or replaced schedule.', {
   schedule: scheduleRowSchema,
   warnings: jobWarningsSchema,
 })

@@ -11,7 +11,7 @@ import {
   readLocalRecord,
   type RecordReader,
 } from '../../cluster-state/record-access.ts'
-import { calendarOf, expressionError } from '../../schedules/calendar.ts'
+import { parseCalendar, expressionError } from '../../schedules/calendar.ts'
 import {
   decidePause,
   decidePut,
@@ -108,7 +108,7 @@ const putRoute = (context: ApiContext): Route =>
       requireNameAndAccess(sender, name)
       await readAndRequireFeature(store, 'schedules')
       const settings = settingsOf(body)
-      const nextMs = (await calendarOf(settings)).next(clock.wallMs())
+      const nextMs = (await parseCalendar(settings)).next(clock.wallMs())
       if (nextMs === undefined) throw expressionError(settings.cron, 'no date matches it')
       const given = { fileName: `${name}.service`, ...body.job }
       const firstJob = scheduledJobName(name, nextMs)
@@ -206,7 +206,7 @@ async function readRow(
     lastName === undefined ? undefined : await readLocalRecord(store, jobStatuses, lastName)
   return {
     ...{ name, ...settings, isPaused },
-    nextMs: isPaused ? null : ((await calendarOf(settings)).next(nowMs) ?? null),
+    nextMs: isPaused ? null : ((await parseCalendar(settings)).next(nowMs) ?? null),
     lastRun: status?.lastRun ?? null,
     lastJob: job === undefined ? null : { name: job.value.name, state: job.value.state },
   }

@@ -8,7 +8,7 @@ import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { blobsOf } from '../projects/blobs.ts'
-import { type Route, route, uploadOf } from '../route.ts'
+import { type Route, route, asByteStream } from '../route.ts'
 import { readUpload } from '../upload.ts'
 import { jobTableSchema } from './response-schemas.ts'
 
@@ -34,7 +34,7 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
       responses: { 200: jobTableSchema },
     },
     handler: async ({ body }) => {
-      const chunks = uploadOf(body)
+      const chunks = asByteStream(body)
       if (chunks === undefined) throw badRequest('the table is missing', formatHint)
       await readAndRequireFeature(context.store, 'jobs')
       const requireRoom = await quota.beginUpload()

@@ -49,9 +49,9 @@ import {
   excludeSystemKeys,
 } from './shapes.ts'
 import { badRequest } from '../errors.ts'
-import { type ApiReply, type ApiRequest, type Route, route, uploadOf } from '../route.ts'
+import { type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { string } from '../fields.ts'
-import { content, described } from '../responses.ts'
+import { content, withDescription } from '../responses.ts'
 
 /** The largest number of keys in one response. The store also limits the size of a response in bytes. */
 export const keysPerPageMax = maxRowsPerRange
@@ -68,7 +68,7 @@ const leaseField = Type.Optional(
 /** JSON numbers above this bound are not exact. */
 export const revisionSchema = Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER })
 export const encodingSchema = Type.Optional(
-  described(kvEncodingSchema, 'How values are written. The default is text where possible.'),
+  withDescription(kvEncodingSchema, 'How values are written. The default is text where possible.'),
 )
 /** The fields by which a request selects keys: see `selectionOf`. */
 export const selectionQuery = {
@@ -316,7 +316,7 @@ async function put(
 ): Promise<KvPutResponse> {
   const selection = selectionOf(query)
   if (selection.rangeEnd !== undefined) throw badRequest('put needs one key: ?key=KEY')
-  const upload = uploadOf(body)
+  const upload = asByteStream(body)
   const value = upload === undefined ? valueOf(body.value, body.encoding) : await readAll(upload)
   const lease = upload === undefined ? (body.lease ?? query.lease) : query.lease
   const operation = { kind: 'put', key: selection.key, value } as const

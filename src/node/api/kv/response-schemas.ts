@@ -1,6 +1,6 @@
 /** The responses of `/v1/kv`. */
 import * as Type from 'typebox'
-import { boolean, component, integer, list, number, oneOf, string, time } from '../fields.ts'
+import { boolean, namedSchema, integer, list, number, oneOf, string, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
 
 export const kvEncodingSchema = Type.Enum(['utf8', 'base64'], {
@@ -9,7 +9,7 @@ export const kvEncodingSchema = Type.Enum(['utf8', 'base64'], {
 })
 export type KvEncoding = Shape<typeof kvEncodingSchema>
 
-const kvItemSchema = component('KvItem', 'A key with its value.', {
+const kvItemSchema = namedSchema('KvItem', 'A key with its value.', {
   key: string(),
   value: Type.Optional(string('Absent when the request asked for keys only.')),
   encoding: Type.Optional(kvEncodingSchema),
@@ -31,13 +31,13 @@ const kvReadSchema = Type.Object({
 })
 export type KvRead = Shape<typeof kvReadSchema>
 
-export const kvGetResponseSchema = component('KvGetResponse', 'The response for `key`.', {
+export const kvGetResponseSchema = namedSchema('KvGetResponse', 'The response for `key`.', {
   ...kvReadSchema.properties,
   item: nullable(kvItemSchema, { description: 'Null when the key does not exist.' }),
 })
 export type KvGetResponse = Shape<typeof kvGetResponseSchema>
 
-export const kvListResponseSchema = component(
+export const kvListResponseSchema = namedSchema(
   'KvListResponse',
   'The response for a prefix or a range.',
   {
@@ -48,22 +48,26 @@ export const kvListResponseSchema = component(
 )
 export type KvListResponse = Shape<typeof kvListResponseSchema>
 
-export const kvPutResponseSchema = component('KvPutResponse', 'The value was written.', {
+export const kvPutResponseSchema = namedSchema('KvPutResponse', 'The value was written.', {
   revision: revisionAfterField,
 })
 export type KvPutResponse = Shape<typeof kvPutResponseSchema>
 
-export const kvDeleteResponseSchema = component('KvDeleteResponse', 'The keys were deleted.', {
+export const kvDeleteResponseSchema = namedSchema('KvDeleteResponse', 'The keys were deleted.', {
   revision: revisionAfterField,
   deleted: deletedField,
 })
 export type KvDeleteResponse = Shape<typeof kvDeleteResponseSchema>
 
-export const kvCasResponseSchema = component('KvCasResponse', 'The result of a compare-and-swap.', {
-  succeeded: boolean('The key was as expected, and was written.'),
-  revision: revisionAfterField,
-  item: nullable(kvItemSchema, { description: 'After a failure: the key, if it exists.' }),
-})
+export const kvCasResponseSchema = namedSchema(
+  'KvCasResponse',
+  'The result of a compare-and-swap.',
+  {
+    succeeded: boolean('The key was as expected, and was written.'),
+    revision: revisionAfterField,
+    item: nullable(kvItemSchema, { description: 'After a failure: the key, if it exists.' }),
+  },
+)
 export type KvCasResponse = Shape<typeof kvCasResponseSchema>
 
 const kvTxnResultSchema = Type.Union(
@@ -76,16 +80,20 @@ const kvTxnResultSchema = Type.Union(
 )
 export type KvTxnResult = Shape<typeof kvTxnResultSchema>
 
-export const kvTxnResponseSchema = component('KvTxnResponse', 'The result of a transaction.', {
+export const kvTxnResponseSchema = namedSchema('KvTxnResponse', 'The result of a transaction.', {
   succeeded: boolean('True when every compare held and `then` ran; false when `else` ran.'),
   revision: revisionAfterField,
   results: list(kvTxnResultSchema, 'A result for each operation that ran, in the same order.'),
 })
 export type KvTxnResponse = Shape<typeof kvTxnResponseSchema>
 
-export const kvCompactResponseSchema = component('KvCompactResponse', 'The history was deleted.', {
-  revision: integer('The oldest revision that the caller asked to keep.'),
-})
+export const kvCompactResponseSchema = namedSchema(
+  'KvCompactResponse',
+  'The history was deleted.',
+  {
+    revision: integer('The oldest revision that the caller asked to keep.'),
+  },
+)
 export type KvCompactResponse = Shape<typeof kvCompactResponseSchema>
 
 const kvEventSchema = Type.Union(
@@ -97,24 +105,24 @@ const kvEventSchema = Type.Union(
 )
 export type KvEvent = Shape<typeof kvEventSchema>
 
-export const kvChangeSchema = component('KvChange', 'All changes of one revision in a watch.', {
+export const kvChangeSchema = namedSchema('KvChange', 'All changes of one revision in a watch.', {
   revision: integer(),
   events: list(kvEventSchema, 'Ordered by key.'),
 })
 export type KvChange = Shape<typeof kvChangeSchema>
 
-export const kvProgressSchema = component('KvProgress', 'The progress of a watch.', {
+export const kvProgressSchema = namedSchema('KvProgress', 'The progress of a watch.', {
   revision: integer('The watch has sent every change up to this revision.'),
 })
 export type KvProgress = Shape<typeof kvProgressSchema>
 
-export const kvLeaseSchema = component('KvLease', 'A lease. Its keys are deleted when it ends.', {
+export const kvLeaseSchema = namedSchema('KvLease', 'A lease. Its keys are deleted when it ends.', {
   id: string('The id of the lease.'),
   ttlMs: integer('The lease ends this long after its last renewal.'),
 })
 export type KvLease = Shape<typeof kvLeaseSchema>
 
-export const kvLeasesResponseSchema = component('KvLeasesResponse', 'A page of the leases.', {
+export const kvLeasesResponseSchema = namedSchema('KvLeasesResponse', 'A page of the leases.', {
   leases: list(
     Type.Object({ ...kvLeaseSchema.properties, keys: integer('The number of its keys.') }),
     'Sorted by id.',
@@ -123,7 +131,7 @@ export const kvLeasesResponseSchema = component('KvLeasesResponse', 'A page of t
 })
 export type KvLeasesResponse = Shape<typeof kvLeasesResponseSchema>
 
-export const kvQuotaResponseSchema = component('KvQuotaResponse', 'The quota of the store.', {
+export const kvQuotaResponseSchema = namedSchema('KvQuotaResponse', 'The quota of the store.', {
   usedBytes: integer('The size of live keys and values, plus about 256 bytes for each key.'),
   quotaBytes: integer('The limit for `usedBytes`.'),
   reserveBytes: integer("The part of the quota that only the system's own keys may use."),
@@ -131,6 +139,6 @@ export const kvQuotaResponseSchema = component('KvQuotaResponse', 'The quota of 
 })
 export type KvQuotaResponse = Shape<typeof kvQuotaResponseSchema>
 
-export const kvLeaseIdSchema = component('KvLeaseId', 'The lease that the request named.', {
+export const kvLeaseIdSchema = namedSchema('KvLeaseId', 'The lease that the request named.', {
   id: kvLeaseSchema.properties.id,
 })

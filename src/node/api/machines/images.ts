@@ -14,7 +14,7 @@ import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/
 import { type ImageNodeRow, type ImageRow, imageRowSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Route, route, uploadOf } from '../route.ts'
+import { type Route, route, asByteStream } from '../route.ts'
 import { imagesResponseSchema, removedSchema } from '../operation-response-schemas.ts'
 
 const importQuery = Type.Object({
@@ -58,7 +58,7 @@ export const imageRoutes = (context: ApiContext): Route[] => [
           'use lower-case letters, digits, dots and hyphens',
         )
       }
-      const archive = uploadOf(body)
+      const archive = asByteStream(body)
       if (archive === undefined) {
         throw badRequest('the body must be the archive, as application/octet-stream')
       }

@@ -1,7 +1,7 @@
 /**
- * Runs on the leader. It watches the updates of projects with `failure_action: rollback`, and deploys the previous
- * revision when an update fails. The project's record says what to watch, so the next leader continues, and no client
- * has to wait.
+ * Runs on the leader. It monitors the updates of projects with `failure_action: rollback`, and deploys the previous
+ * revision when an update fails. The update is stored in the project's record, so monitoring survives a change
+ * of leader and needs no connected client.
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text/text.ts'
@@ -17,12 +17,12 @@ import type { ProjectRecord } from '../../../core/records/project-schemas.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import type { UnitStateRecord } from '../../../core/records/unit-schemas.ts'
-import { type UpdatedUnit, UpdateWatch } from '../../../core/rollout/update-watch.ts'
+import { type UpdatedUnit, UpdateMonitor } from '../../../core/rollout/update-monitor.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../../leader/context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../../leader/context.ts'
 import { decideDeployment } from './deployment.ts'
 
 const checkEveryMs = 200
@@ -31,28 +31,28 @@ type Project = Stored<ProjectRecord>
 type Update = NonNullable<ProjectRecord['update']>
 
 export function startAutomaticRollbacks(context: ControllerContext, leaderTerm: LeaderTerm): void {
-  /** The running watches, by the `modRevision` of the project's record. */
-  const watches = new Map<number, AbortController>()
-  const view = viewOf(context, projects, leaderTerm, () => {
+  /** One monitor for each update in progress, keyed by the `modRevision` of the project's record. */
+  const monitors = new Map<number, AbortController>()
+  const view = watchRecords(context, projects, leaderTerm, () => {
     const current = new Map(view.items.values().map((each) => [each.modRevision as number, each]))
-    for (const [revision, stop] of watches) {
-      if (current.has(revision)) continue
+    for (const [modRevision, stop] of monitors) {
+      if (current.has(modRevision)) continue
       stop.abort()
-      watches.delete(revision)
+      monitors.delete(modRevision)
     }
-    for (const [revision, project] of current) {
+    for (const [modRevision, project] of current) {
       const { update } = project.value
-      if (update === undefined || watches.has(revision)) continue
+      if (update === undefined || monitors.has(modRevision)) continue
       const stop = new AbortController()
-      watches.set(revision, stop)
+      monitors.set(modRevision, stop)
       const signal = AbortSignal.any([stop.signal, leaderTerm.signal])
-      void watchUpdate(context, { ...leaderTerm, signal }, project, update)
+      void monitorUpdate(context, { ...leaderTerm, signal }, project, update)
     }
   })
 }
 
-/** Runs until the project's record changes. The watch's own final write is such a change. Never rejects. */
-async function watchUpdate(
+/** Runs until the project's record changes. The monitor's own final write is such a change. Never rejects. */
+async function monitorUpdate(
   context: ControllerContext,
   leaderTerm: LeaderTerm,
   project: Project,
@@ -60,22 +60,31 @@ async function watchUpdate(
 ): Promise<void> {
   const { store, clock, log } = context
   const { signal, term } = leaderTerm
-  const read: typeof states.read = (item) =>
-    update.units.includes(states.partsOf(item.key)[1]) ? states.read(item) : undefined
-  const view = viewOf(context, { ...states, read }, leaderTerm, () => undefined)
-  const watch = new UpdateWatch(update.monitorMs)
+  const read: typeof states.read = (item) => {
+    const [, unitName] = states.partsOf(item.key)
+    return update.units.includes(unitName) ? states.read(item) : undefined
+  }
+  const view = watchRecords(context, { ...states, read }, leaderTerm, () => undefined)
+  const monitor = new UpdateMonitor(update.monitorMs)
   while (!signal.aborted) {
     await sleep(clock, checkEveryMs, signal)
     try {
-      const outcome = watch.observe(
+      const outcome = monitor.observe(
         await readUnits(context, update, view.values),
         clock.monotonicMs(),
       )
       if (outcome.kind === 'running' || signal.aborted) continue
       const { compare, then } =
         outcome.kind === 'failed'
-          ? await decideRollback(context, project, `${outcome.unit} has failed: ${outcome.reason}`)
-          : endOfWatch(project, outcome.kind === 'stalled' ? [stalledEvent(context, project)] : [])
+          ? await buildRollbackTransaction(
+              context,
+              project,
+              `${outcome.unit} has failed: ${outcome.reason}`,
+            )
+          : clearUpdateTransaction(
+              project,
+              outcome.kind === 'stalled' ? [stalledEvent(context, project)] : [],
+            )
       await store.transact({ compare, then, otherwise: [], term })
     } catch (error) {
       log.debug('cannot check an update', {
@@ -115,7 +124,7 @@ const stalledEvent = (context: ControllerContext, { value: { name } }: Project):
     message: `the update of the project ${name} makes no progress, and is no longer rolled back automatically. Next: jangada compose -p ${name} ps`,
   })
 
-function endOfWatch(project: Project, events: readonly Operation[] = []) {
+function clearUpdateTransaction(project: Project, events: readonly Operation[] = []) {
   const { update: _update, ...record } = project.value
   return {
     compare: [unchanged(project.key, project)],
@@ -124,18 +133,22 @@ function endOfWatch(project: Project, events: readonly Operation[] = []) {
 }
 
 /** The rollback has the permissions of the user who has deployed the update. Stopped services stay stopped. */
-async function decideRollback(context: ControllerContext, project: Project, failure: string) {
+async function buildRollbackTransaction(
+  context: ControllerContext,
+  project: Project,
+  failure: string,
+) {
   const { name, revisions, update } = project.value
-  const [to = 0, from = 0] = revisions.slice(-2).map(({ number }) => number)
-  const earlier = await readLocalRecord(context.store, projectRevisions, name, String(to))
+  const [previous = 0, current = 0] = revisions.slice(-2).map(({ number }) => number)
+  const earlier = await readLocalRecord(context.store, projectRevisions, name, String(previous))
   const permissions = {
     isPrivileged: update?.isPrivileged === true,
     mayUseHostUnits: false,
     limits: undefined,
-    isMonitor: false,
+    hasMonitorScope: false,
   }
   const report = (severity: 'warning' | 'alarm', result: string) => {
-    const message = `revision ${from} of the project ${name} ${result}`
+    const message = `revision ${current} of the project ${name} ${result}`
     return putEvent(context, {
       kind: 'project.rolled-back',
       severity,
@@ -144,19 +157,23 @@ async function decideRollback(context: ControllerContext, project: Project, fail
     })
   }
   try {
-    if (earlier === undefined) return endOfWatch(project)
+    if (earlier === undefined) return clearUpdateTransaction(project)
     const rollbackCause = cutText(failure, textMax)
     const deployment = {
       project: name,
       services: earlier.value.services,
+      // No service is started: each unit keeps its desired state.
       start: [],
-      basedOn: from,
+      basedOn: current,
       rollbackCause,
     }
     const { compare, then } = await decideDeployment({ ...context, permissions }, deployment)
     return {
       compare,
-      then: [...then, report('warning', `was rolled back to revision ${to}, because ${failure}`)],
+      then: [
+        ...then,
+        report('warning', `was rolled back to revision ${previous}, because ${failure}`),
+      ],
     }
   } catch (error) {
     const refusals = [
@@ -168,6 +185,6 @@ async function decideRollback(context: ControllerContext, project: Project, fail
     ] as const
     if (!refusals.some((code) => isJangadaError(error, code))) throw error
     const result = `has failed, and cannot be rolled back: ${describeError(error)}. Next: jangada compose -p ${name} rollback`
-    return endOfWatch(project, [report('alarm', result)])
+    return clearUpdateTransaction(project, [report('alarm', result)])
   }
 }

@@ -5,10 +5,10 @@ import { isSha256 } from '../../../base/machines/image-manifest.ts'
 import { digest as digestSchema, text } from '../../../core/records/fields.ts'
 import { blobBytesMax } from '../../blobs/blob-files.ts'
 import type { BuildRequest } from '../../blobs/builds.ts'
-import { recordResult } from '../audited.ts'
+import { auditOutcome } from '../audited.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type ApiRequest, type Route, route, uploadOf } from '../route.ts'
+import { type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { readUpload } from '../upload.ts'
 import {
   blobExistsSchema,
@@ -66,7 +66,7 @@ export const blobRoutes = (context: ApiContext): Route[] => [
       responses: { 200: blobStoredSchema },
     },
     handler: async ({ params: { digest }, body }) => {
-      const chunks = uploadOf(body)
+      const chunks = asByteStream(body)
       if (chunks === undefined) throw badRequest('send the blob as application/octet-stream')
       const [blobs, expected] = [blobsOf(context), requireDigest(digest)]
       return readUpload(chunks, blobBytesMax, async (upload) => ({
@@ -78,7 +78,7 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/builds',
     access: 'deploy',
-    recordsResult: true,
+    auditsOutcomeLater: true,
     schema: {
       operationId: 'buildImage',
       summary: 'Builds an image and stores it as a blob; answers with lines of JSON',
@@ -113,7 +113,7 @@ async function* buildLines(
     ) ?? Promise.reject(new JangadaError('JGD_NOT_FOUND', 'this node builds no images'))
   const end = async (result: string | JangadaError): Promise<void> => {
     const isBuilt = typeof result === 'string'
-    await recordResult(context, request, isBuilt ? 'ok' : result.code)
+    await auditOutcome(context, request, isBuilt ? 'ok' : result.code)
     next.resolve({ line: isBuilt ? { digest: result } : { error: result.toBody() } })
   }
   void build.catch(toBuildError).then(end)

@@ -3,14 +3,14 @@ import * as Type from 'typebox'
 import * as records from '../../../core/records/project-schemas.ts'
 import { listingSchema, unitNameField, unitRowSchema } from '../response-schemas.ts'
 import { errorBodySchema } from '../error-responses.ts'
-import { boolean, component, fieldsOf, integer, list } from '../fields.ts'
+import { boolean, namedSchema, fieldsOf, integer, list } from '../fields.ts'
 import { oneOf, string, strings, time } from '../fields.ts'
 import type { Shape } from '../responses.ts'
 
 const serviceNameField = string('The name of the service.')
 const revisionNumberField = integer('The number of the revision. The first one is 1.')
 
-export const serviceSchema = component(
+export const serviceSchema = namedSchema(
   'Service',
   'A service of a project.',
   fieldsOf(records.serviceSchema, {
@@ -25,7 +25,7 @@ export const serviceSchema = component(
 )
 export type ServiceRecord = Shape<typeof serviceSchema>
 
-const projectRowSchema = component('ProjectRow', 'A set of units that are deployed as one.', {
+const projectRowSchema = namedSchema('ProjectRow', 'A set of units that are deployed as one.', {
   name: string('The name of the project.'),
   number: integer('The number of the current revision.'),
   history: list(
@@ -51,20 +51,24 @@ const projectRowSchema = component('ProjectRow', 'A set of units that are deploy
 })
 export type ProjectRow = Shape<typeof projectRowSchema>
 
-export const projectsResponseSchema = component('ProjectsResponse', 'Projects with their units.', {
-  ...listingSchema.properties,
-  projects: list(projectRowSchema),
-})
+export const projectsResponseSchema = namedSchema(
+  'ProjectsResponse',
+  'Projects with their units.',
+  {
+    ...listingSchema.properties,
+    projects: list(projectRowSchema),
+  },
+)
 export type ProjectsResponse = Shape<typeof projectsResponseSchema>
 
-export const revisionResponseSchema = component('RevisionResponse', 'A revision of a project.', {
+export const revisionResponseSchema = namedSchema('RevisionResponse', 'A revision of a project.', {
   number: revisionNumberField,
   services: list(serviceSchema),
   autoscaled: strings('The services with an autoscaler. A deployment keeps their `replicas`.'),
 })
 export type RevisionResponse = Shape<typeof revisionResponseSchema>
 
-const deployedUnitSchema = component('DeployedUnit', 'The change of a unit in a deployment.', {
+const deployedUnitSchema = namedSchema('DeployedUnit', 'The change of a unit in a deployment.', {
   name: unitNameField,
   service: serviceNameField,
   hash: unitRowSchema.properties.hash,
@@ -75,7 +79,7 @@ const deployedUnitSchema = component('DeployedUnit', 'The change of a unit in a 
 })
 export type DeployedUnit = Shape<typeof deployedUnitSchema>
 
-export const deploymentResponseSchema = component('DeploymentResponse', 'A changed project.', {
+export const deploymentResponseSchema = namedSchema('DeploymentResponse', 'A changed project.', {
   number: integer('The number of the current revision; 0 after the project was removed.'),
   units: list(deployedUnitSchema),
 })
@@ -91,14 +95,14 @@ export const buildLineSchema = Type.Union(
 )
 export type BuildLine = Shape<typeof buildLineSchema>
 
-export const projectSecretSchema = component('ProjectSecret', 'A stored secret of a project.', {
+export const projectSecretSchema = namedSchema('ProjectSecret', 'A stored secret of a project.', {
   name: string('The name for unit files. Each value of the secret gets a name of its own.'),
 })
 
-export const blobExistsSchema = component('BlobExists', 'Whether the cluster has a blob.', {
+export const blobExistsSchema = namedSchema('BlobExists', 'Whether the cluster has a blob.', {
   exists: boolean(),
 })
 
-export const blobStoredSchema = component('BlobStored', 'The blob was stored.', {
+export const blobStoredSchema = namedSchema('BlobStored', 'The blob was stored.', {
   digest: string('Its SHA-256, in hex.'),
 })

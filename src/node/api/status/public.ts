@@ -138,7 +138,7 @@ function renderStatusFor(
   permissions: Permissions,
   snapshot: StatusSnapshot,
 ): Promise<Uint8Array> {
-  const audience = permissions.isMonitor ? 'monitors' : 'readers'
+  const audience = permissions.hasMonitorScope ? 'monitors' : 'readers'
   if (permissions.limits === undefined) return text.json(snapshot, audience)
   const { visible, visibleEvents } = visibleTo(permissions, snapshot.records)
   const filtered = { ...snapshot, records: visible, events: visibleEvents(snapshot.events) }

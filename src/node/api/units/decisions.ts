@@ -74,7 +74,7 @@ export async function findUnit(
  * Throws JGD_UNIT_UNKNOWN when `name` has no template, and JGD_FORBIDDEN when the sender has no access to the
  * template.
  */
-export async function templateOf(
+export async function readTemplate(
   context: StoreContext,
   permissions: Permissions,
   name: ParsedUnitName,

@@ -22,7 +22,7 @@ import { requireAccess, requireMayExec, permissionsOf, visibleTo } from '../perm
 import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
 import { badRequest } from '../errors.ts'
-import { type ApiReply, type ApiRequest, type Route, route, uploadOf } from '../route.ts'
+import { type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { bytes } from '../responses.ts'
 
 /** An error within this time becomes an error response instead of a broken stream. */
@@ -71,7 +71,7 @@ async function runInContainer(
   { params, query, body, client, caller }: ApiRequest<typeof execUrl, typeof execQuery>,
   reply: ApiReply,
 ): Promise<unknown> {
-  const upload = uploadOf(body)
+  const upload = asByteStream(body)
   if (upload === undefined) throw badRequest('the body must be frames, as application/octet-stream')
   const permissions = permissionsOf(caller)
   requireAccess(permissions, params.name)

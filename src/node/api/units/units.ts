@@ -54,7 +54,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       const permissions = permissionsOf(caller)
       const { records, listing } = await readVisible(context, permissions)
       const units = unitRows(records.visible)
-      return { ...listing, units: permissions.isMonitor ? units.map(monitorUnitRow) : units }
+      return { ...listing, units: permissions.hasMonitorScope ? units.map(monitorUnitRow) : units }
     },
   }),
   route({

@@ -20,7 +20,7 @@ import {
   requireName,
   sourceOfTemplate,
   type UnitFileSource,
-  templateOf,
+  readTemplate,
 } from './decisions.ts'
 import { unknownUnitError } from './units.ts'
 
@@ -140,7 +140,7 @@ async function sourceOf(
 ): Promise<UnitFileSource> {
   if (text !== undefined) return { text, fileName: name.name }
   try {
-    return sourceOfTemplate(await templateOf(context, permissions, name))
+    return sourceOfTemplate(await readTemplate(context, permissions, name))
   } catch (error) {
     const isMissing = exists && isJangadaError(error, 'JGD_UNIT_UNKNOWN')
     throw isMissing ? missingReplacementError(name) : error

@@ -30,7 +30,12 @@ import {
   type Verdict,
 } from '../../replica/heartbeat-messages.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
-import { assertStillLeading, type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+import {
+  assertStillLeading,
+  type ControllerContext,
+  type LeaderTerm,
+  watchRecords,
+} from '../context.ts'
 import { SilentAgentRecorder } from './silent-agent-recorder.ts'
 import { StallWatch } from './stall-watch.ts'
 import { KernelProbes } from './kernel-probes.ts'
@@ -111,7 +116,7 @@ export class LivenessController {
     this.#stallWatch = new StallWatch(context.clock, leaderTerm.signal)
     this.#silentAgentRecorder = new SilentAgentRecorder(options)
     this.#probes = new KernelProbes(options)
-    this.#machines = viewOf(context, machines, leaderTerm, () => this.#machinesChanged())
+    this.#machines = watchRecords(context, machines, leaderTerm, () => this.#machinesChanged())
     void this.#run()
   }
 

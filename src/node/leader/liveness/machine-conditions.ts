@@ -23,7 +23,7 @@ import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import type { RelayedHeartbeat } from '../../replica/heartbeat-messages.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 
 /** The time between two comparisons of all clocks. */
 const clocksEveryMs = 5_000
@@ -58,7 +58,7 @@ export class MachineConditions {
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
     this.#leaderTerm = leaderTerm
-    this.#machines = viewOf(context, machines, leaderTerm, () => undefined)
+    this.#machines = watchRecords(context, machines, leaderTerm, () => undefined)
     void this.#compareClocks()
   }
 

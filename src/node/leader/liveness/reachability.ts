@@ -10,7 +10,7 @@ import { Sleeper } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 
 /** The pause between two checks, so that they do not keep a new leader of thousands of machines busy. */
 const checkEveryMs = 200
@@ -41,7 +41,7 @@ export class Reachability {
 
   constructor(options: ReachabilityOptions) {
     this.#options = options
-    this.#machines = viewOf(options.context, machines, options.leaderTerm, () => {
+    this.#machines = watchRecords(options.context, machines, options.leaderTerm, () => {
       this.#idleUntilMs = -Infinity
     })
   }

@@ -20,7 +20,7 @@ import { TimeSlices } from '../../../ports/time-slices.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from '../context.ts'
+import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../context.ts'
 import { DrainDeadlines } from './drain-deadlines.ts'
 import { type MsUntilFenced, Fences } from './fence.ts'
 import { InstanceMoves, type MayMoveInstance } from './instance-moves.ts'
@@ -147,10 +147,10 @@ export class PlacementController {
     this.#rateLimiter = new ReplacementRateLimiter(context, leaderTerm)
     this.#planTask = new CoalescedTask(() => this.#run())
     const requestPlan = (): void => this.#planTask.request()
-    this.#machines = changeTrackingViewOf(context, machines, leaderTerm, requestPlan)
-    this.#units = changeTrackingViewOf(context, units, leaderTerm, requestPlan)
-    this.#placements = changeTrackingViewOf(context, placements, leaderTerm, requestPlan)
-    this.#crashes = changeTrackingViewOf(context, crashes, leaderTerm, requestPlan)
+    this.#machines = watchRecordChanges(context, machines, leaderTerm, requestPlan)
+    this.#units = watchRecordChanges(context, units, leaderTerm, requestPlan)
+    this.#placements = watchRecordChanges(context, placements, leaderTerm, requestPlan)
+    this.#crashes = watchRecordChanges(context, crashes, leaderTerm, requestPlan)
     this.#resources = new ResourceRecords(context, leaderTerm, requestPlan)
     this.#drains = new DrainDeadlines(context.clock)
     this.#fences = new Fences(this.#machines, this.#placements, msUntilFenced)

@@ -15,7 +15,7 @@ import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 
 export class ReplacementRateLimiter {
   readonly #context: ControllerContext
@@ -36,7 +36,7 @@ export class ReplacementRateLimiter {
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
     this.#leaderTerm = leaderTerm
-    this.#settings = viewOf(context, clusterSettings, leaderTerm, () => undefined)
+    this.#settings = watchRecords(context, clusterSettings, leaderTerm, () => undefined)
   }
 
   /** How many units may start elsewhere now. Undefined means no limit. */

@@ -16,7 +16,7 @@ import type { SchedulerUnit } from '../../../core/placement/types.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
-import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from '../context.ts'
+import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../context.ts'
 
 /** Operations that are committed only if all of `compare` are true. */
 export interface GuardedWrites {
@@ -35,9 +35,9 @@ export class ResourceRecords {
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm, onChange: () => void) {
     this.#context = context
-    this.leaving = changeTrackingViewOf(context, leavingUnits, leaderTerm, onChange)
-    this.volumes = changeTrackingViewOf(context, volumes, leaderTerm, onChange)
-    this.settings = changeTrackingViewOf(context, clusterSettings, leaderTerm, onChange)
+    this.leaving = watchRecordChanges(context, leavingUnits, leaderTerm, onChange)
+    this.volumes = watchRecordChanges(context, volumes, leaderTerm, onChange)
+    this.settings = watchRecordChanges(context, clusterSettings, leaderTerm, onChange)
   }
 
   get records(): {

@@ -28,7 +28,7 @@ import {
 import { sleep, type Timer } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 import { describeContainer } from './descriptions.ts'
 import { OwnedRecords } from './owned-records.ts'
 
@@ -86,7 +86,7 @@ export class OverlayAndPermitController {
       const stored = keyspace.units.read(item)
       return stored !== undefined && isCoordinated(stored.value) ? stored : undefined
     }
-    this.#coordinated = viewOf(context, { ...keyspace.units, read }, leaderTerm, () =>
+    this.#coordinated = watchRecords(context, { ...keyspace.units, read }, leaderTerm, () =>
       this.#task.request(),
     )
   }
@@ -296,11 +296,11 @@ const clusterViews = (
   leaderTerm: LeaderTerm,
   onChange: () => void,
 ) => ({
-  units: viewOf(context, keyspace.units, leaderTerm, onChange),
-  placements: viewOf(context, keyspace.placements, leaderTerm, onChange),
-  states: viewOf(context, keyspace.states, leaderTerm, onChange),
-  machines: viewOf(context, keyspace.machines, leaderTerm, onChange),
-  settings: viewOf(context, keyspace.clusterSettings, leaderTerm, onChange),
+  units: watchRecords(context, keyspace.units, leaderTerm, onChange),
+  placements: watchRecords(context, keyspace.placements, leaderTerm, onChange),
+  states: watchRecords(context, keyspace.states, leaderTerm, onChange),
+  machines: watchRecords(context, keyspace.machines, leaderTerm, onChange),
+  settings: watchRecords(context, keyspace.clusterSettings, leaderTerm, onChange),
 })
 
 const isAlive = (machine: MachineRecord | undefined): boolean =>

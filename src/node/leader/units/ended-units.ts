@@ -20,7 +20,7 @@ import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitReport } from '../../replica/heartbeat-messages.ts'
-import { type ControllerContext, type LeaderTerm, viewOf } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 import { UnitStateQueue } from './state-queue.ts'
 
 export class EndedUnits {
@@ -34,7 +34,7 @@ export class EndedUnits {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#queue = new UnitStateQueue(context.log)
-    this.#machines = viewOf(context, machines, leaderTerm, () => this.#task.request())
+    this.#machines = watchRecords(context, machines, leaderTerm, () => this.#task.request())
   }
 
   receive(machine: MachineId, reports: readonly UnitReport[]): void {

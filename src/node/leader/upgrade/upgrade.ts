@@ -24,7 +24,7 @@ import { readImageVersions } from '../../cluster-state/image-versions.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import type { UpgradeResponse, UpgradeRequest } from '../../upgrade/messages.ts'
-import { viewOf } from '../context.ts'
+import { watchRecords } from '../context.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
 import { ImageSteps, type ImageStepsOptions, type Writes } from './image.ts'
 import { type ImageMachine, readImageMachines, toUpgradeMachines } from './machines.ts'
@@ -148,7 +148,7 @@ export class UpgradeController {
   async #readMachines(upgrade: UpgradeRecord): Promise<readonly ImageMachine[] | undefined> {
     const { context, leaderTerm, quorum } = this.#options
     const view = <T>(kind: RecordKind<T, [string]>): RecordView<T, [string]> =>
-      viewOf(context, kind, leaderTerm, () => undefined)
+      watchRecords(context, kind, leaderTerm, () => undefined)
     this.#views ??= {
       machines: view(machines),
       members: view(members),

@@ -36,7 +36,7 @@ import { sleep, Sleeper } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
-import { assertStillLeading, viewOf } from '../context.ts'
+import { assertStillLeading, watchRecords } from '../context.ts'
 import { MemberProgress } from './member-progress.ts'
 import type { QuorumReport } from './quorum-report.ts'
 import { type VotersOptions, VotersSteps } from './steps.ts'
@@ -105,11 +105,11 @@ export class VotersController {
     const { context, leaderTerm } = options
     this.#sleeper = new Sleeper(context.clock, leaderTerm.signal)
     const onChange = (): void => this.#unsettle()
-    this.#machines = viewOf(context, machines, leaderTerm, onChange)
-    this.#admissions = viewOf(context, admissions, leaderTerm, onChange)
-    this.#members = viewOf(context, members, leaderTerm, onChange)
-    this.#votingPreferences = viewOf(context, votingPreferences, leaderTerm, onChange)
-    this.#settings = viewOf(context, clusterSettings, leaderTerm, onChange)
+    this.#machines = watchRecords(context, machines, leaderTerm, onChange)
+    this.#admissions = watchRecords(context, admissions, leaderTerm, onChange)
+    this.#members = watchRecords(context, members, leaderTerm, onChange)
+    this.#votingPreferences = watchRecords(context, votingPreferences, leaderTerm, onChange)
+    this.#settings = watchRecords(context, clusterSettings, leaderTerm, onChange)
     this.#memberProgress = new MemberProgress(context, leaderTerm)
     this.#steps = new VotersSteps(options, this.#machines, this.#members)
   }

@@ -799,7 +799,7 @@ export interface FleetMachine {
 
 /** A page of the machines. */
 export interface FleetMachinePage {
-  /** Send it to get the next page, which may be empty. */
+  /** Pass this token as `nextPageToken` to get the next page. That page may be empty. */
   nextPageToken?: string
   machines?: readonly FleetMachine[]
 }
@@ -818,7 +818,7 @@ export interface FleetSetUnitRequest {
 
 /** A unit with the options of its file. */
 export interface FleetUnit {
-  /** The state that it has reached. */
+  /** The current state of the unit. */
   currentState?: DesiredState
   /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
   desiredState: DesiredState
@@ -835,7 +835,7 @@ export interface FleetUnit {
 
 /** A page of the units. */
 export interface FleetUnitPage {
-  /** Send it to get the next page, which may be empty. */
+  /** Pass this token as `nextPageToken` to get the next page. That page may be empty. */
   nextPageToken?: string
   units?: readonly FleetUnit[]
 }
@@ -858,7 +858,7 @@ export interface FleetUnitState {
 
 /** A page of the states. */
 export interface FleetUnitStatePage {
-  /** Send it to get the next page, which may be empty. */
+  /** Pass this token as `nextPageToken` to get the next page. That page may be empty. */
   nextPageToken?: string
   states?: readonly FleetUnitState[]
 }

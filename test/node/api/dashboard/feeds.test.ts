@@ -24,7 +24,7 @@ function counterFeeds(feedsClock = clock) {
   return { feeds, counter, open, set }
 }
 
-t.test('a hundred browsers on one page cost one build for each change', async (t) => {
+t.test('a hundred browsers on the same page share one rendering of each change', async (t) => {
   const { counter, open, set } = counterFeeds()
   const browsers = Array.from({ length: 100 }, () => open())
   const nextEvents = async () => [...new Set(await Promise.all(browsers.map(({ next }) => next())))]
@@ -46,54 +46,60 @@ t.test('a browser that has missed a change gets the whole view', async (t) => {
 })
 
 t.test(
-  'the number of open pages is limited, and a page closes with its last browser',
+  'the number of feeds is limited, and a feed closes when its last subscriber disconnects',
   async (t) => {
     const { feeds, open } = counterFeeds()
     const browsers = Array.from({ length: 128 }, (_, at) => open(String(at)))
     for (const { next } of browsers) await next()
     await t.rejects(open('another').next(), { code: 'JGD_OVERLOADED' })
     const joined = open('0')
-    t.ok(await joined.next(), 'a page that is open already')
+    t.ok(await joined.next(), 'a feed that is already open')
     for (const { stop } of [...browsers, joined]) stop.abort()
     t.ok(feeds.isEmpty)
   },
 )
 
-t.test('one client cannot open all pages', async (t) => {
+t.test('one client can open at most 32 of the 128 feeds', async (t) => {
   const { open } = counterFeeds()
   for (let at = 0; at < 32; at += 1) await open(String(at), 'greedy').next()
   await t.rejects(open('more', 'greedy').next(), { code: 'JGD_OVERLOADED' })
   t.ok(await open('more', 'other').next())
 })
 
-t.test('long work gets a fifth of the time, and a full queue refuses more', async (t) => {
-  let nowMs = 0
-  const queue = new WorkQueue({
-    ...clock,
-    monotonicMs: () => nowMs,
-    after: (delayMs, fire) => clock.after(0, () => ((nowMs += delayMs), fire())),
-  })
-  const runs = Array.from({ length: 256 }, () => queue.run(() => (nowMs += 20)))
-  await t.rejects(
-    queue.run(() => 0),
-    { code: 'JGD_OVERLOADED' },
-  )
-  await Promise.all(runs)
-  t.equal(((256 * 20) / nowMs).toFixed(1), '0.2')
-})
+t.test(
+  'WorkQueue limits slow tasks to 20% of wall time, and rejects tasks when it is full',
+  async (t) => {
+    let nowMs = 0
+    const queue = new WorkQueue({
+      ...clock,
+      monotonicMs: () => nowMs,
+      after: (delayMs, fire) => clock.after(0, () => ((nowMs += delayMs), fire())),
+    })
+    const runs = Array.from({ length: 256 }, () => queue.run(() => (nowMs += 20)))
+    await t.rejects(
+      queue.run(() => 0),
+      { code: 'JGD_OVERLOADED' },
+    )
+    await Promise.all(runs)
+    t.equal(((256 * 20) / nowMs).toFixed(1), '0.2')
+  },
+)
 
-t.test('the pause is long after a change, but short after a tick', async (t) => {
-  const pauseAfter = async (cause: 'change' | 'tick'): Promise<number> => {
-    const pause = Promise.withResolvers<number>()
-    const after: typeof clock.after = (delayMs, fire) => {
-      pause.resolve(delayMs)
-      return clock.after(delayMs, fire)
+t.test(
+  'the next refresh waits 100 ms after a data change, and 20 ms after a periodic refresh',
+  async (t) => {
+    const pauseAfter = async (cause: 'change' | 'tick'): Promise<number> => {
+      const pause = Promise.withResolvers<number>()
+      const after: typeof clock.after = (delayMs, fire) => {
+        pause.resolve(delayMs)
+        return clock.after(delayMs, fire)
+      }
+      const { feeds, counter, open } = counterFeeds({ ...clock, after })
+      await open().next()
+      counter.value = 1
+      feeds.refresh(cause)
+      return pause.promise
     }
-    const { feeds, counter, open } = counterFeeds({ ...clock, after })
-    await open().next()
-    counter.value = 1
-    feeds.refresh(cause)
-    return pause.promise
-  }
-  t.same([await pauseAfter('change'), await pauseAfter('tick')], [100, 20])
-})
+    t.same([await pauseAfter('change'), await pauseAfter('tick')], [100, 20])
+  },
+)

@@ -1,6 +1,6 @@
 import t from 'tap'
 import type { UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
-import { UpdateWatch } from '../../../src/core/rollout/update-watch.ts'
+import { UpdateMonitor } from '../../../src/core/rollout/update-monitor.ts'
 
 const unit = (name: string, more: Partial<UnitStateRecord> = {}) => ({
   name,
@@ -21,13 +21,13 @@ const unit = (name: string, more: Partial<UnitStateRecord> = {}) => ({
 t.test(
   'an update is complete when every container has been ready for the monitoring time',
   async (t) => {
-    const watch = new UpdateWatch(5000)
-    t.match(watch.observe([unit('a'), unit('b', { hash: 'old', active: 'failed' })], 0), {
+    const monitor = new UpdateMonitor(5000)
+    t.match(monitor.observe([unit('a'), unit('b', { hash: 'old', active: 'failed' })], 0), {
       kind: 'running',
     })
-    t.match(watch.observe([unit('a'), unit('b')], 5000), { kind: 'running' })
+    t.match(monitor.observe([unit('a'), unit('b')], 5000), { kind: 'running' })
     t.match(
-      watch.observe([unit('a', { active: 'failed' }), unit('b')], 10_000),
+      monitor.observe([unit('a', { active: 'failed' }), unit('b')], 10_000),
       { kind: 'complete' },
       'a later failure does not count',
     )
@@ -44,18 +44,18 @@ t.test(
       { restarts: 1 },
       { isUpdateBlocked: true },
     ] as const) {
-      const watch = new UpdateWatch(5000)
-      watch.observe([unit('a')], 0)
-      t.match(watch.observe([unit('a', change)], 4000), { kind: 'failed', unit: 'a' })
+      const monitor = new UpdateMonitor(5000)
+      monitor.observe([unit('a')], 0)
+      t.match(monitor.observe([unit('a', change)], 4000), { kind: 'failed', unit: 'a' })
     }
   },
 )
 
 t.test('a much later failure does not roll back a stalled update', async (t) => {
-  const watch = new UpdateWatch(0)
+  const monitor = new UpdateMonitor(0)
   const unplaced = { ...unit('b'), states: [] }
-  watch.observe([unit('a'), unplaced], 0)
+  monitor.observe([unit('a'), unplaced], 0)
   const moved = unit('a', { machine: 'other', active: 'failed' })
-  t.match(watch.observe([moved, unplaced], 1000), { kind: 'running' })
-  t.match(watch.observe([moved, unplaced], 3_600_001), { kind: 'stalled' })
+  t.match(monitor.observe([moved, unplaced], 1000), { kind: 'running' })
+  t.match(monitor.observe([moved, unplaced], 3_600_001), { kind: 'stalled' })
 })

@@ -19,7 +19,7 @@ export type UpdateOutcome =
 /** An update has stalled when no container has passed for this long. A much later failure must not roll it back. */
 const stallMs = 3_600_000
 
-export class UpdateWatch {
+export class UpdateMonitor {
   readonly #monitorMs: number
   /**
    * Keyed by machine and unit: the restart count when the new file was first reported, and when the container became
@@ -29,7 +29,7 @@ export class UpdateWatch {
   /** The keys of `#seen` whose containers have passed. A later failure does not fail the update. */
   readonly #passed = new Set<string>()
 
-  /** The units whose containers have all passed. They are not watched again after a move. */
+  /** The units whose containers have all passed. They are not monitored again after a move. */
   readonly #finishedUnits = new Set<string>()
   #progress: { readonly count: number; readonly atMs: number } | undefined
 
