@@ -479,7 +479,7 @@ export class SchedulerState implements SchedulerView {
     const isReplacesTarget = this.#replacesRelation?.isReplacesTarget(name) === true
     this.#updateReplacements(before, after)
     this.colocatedDependents.update(before, after)
-    if (affectsPreemption(before, after, isReplacesTarget)) this.machineTable.invalidateChecks()
+    if (affectsPreemption(before, after, isReplacesTarget)) this.machineTable.resetChangeLog()
   }
 
   /**
@@ -500,7 +500,7 @@ export class SchedulerState implements SchedulerView {
         (has('machineOf') || (isAddedOrRemoved && replacesRelation.isReplacesTarget(unit.name))))
     if (!mayChangeCycles) return
     this.#replacesRelation = undefined
-    this.machineTable.invalidateChecks()
+    this.machineTable.resetChangeLog()
     for (const state of this.machines.values()) this.machinesToCheck.add(state)
   }
 }

@@ -34,7 +34,7 @@ export function bestMachineFor(
   }
   const { machineTable } = cluster
   const eligible = machineTable.metadataIndex.eligible(unit.rules)
-  if (acceptsFirstFit(unit) && machineTable.lastChoices === undefined)
+  if (acceptsFirstFit(unit) && machineTable.lastResortMachines === undefined)
     return machineTable.first(eligible, accept)
   const chooseIn = (among: BitSet): MachineState | undefined =>
     unit.rules.strategy === 'pack'
@@ -208,7 +208,7 @@ function fullestMachine(
   among: BitSet,
   accept: Accept,
 ): MachineState | undefined {
-  const { shares, memoryLeft, cpusLeft } = cluster.machineTable.fullness
+  const { shares, memoryLeft, cpusLeft } = cluster.machineTable.reservations
   const { memoryBytes, nanoCpus } = requestedCapacity(unit, cluster)
   let best: MachineState | undefined
   let bestShare = 0

@@ -1,26 +1,26 @@
 /** Decides which units may use a secret, and which machines may read it. */
 import { JangadaError } from '../../base/errors.ts'
 import type { SecretRecord } from '../records/trust-schemas.ts'
-import { coversName } from './token-limits.ts'
+import { allowsUnit } from './token-limits.ts'
 
 type Secret = Pick<SecretRecord, 'name' | 'units' | 'project'>
 
-/** Undefined when the unit may use the secret. */
-export const secretUseRefusal = (unit: string, secret: Secret): JangadaError | undefined =>
-  coversName(secret, unit) ? undefined : notAllowedError(unit, secret.name)
+/** Returns an error if the unit may not use the secret. */
+export const checkUnitMayUseSecret = (unit: string, secret: Secret): JangadaError | undefined =>
+  allowsUnit(secret, unit) ? undefined : notAllowedError(unit, secret.name)
 
 /**
- * Like `secretUseRefusal`, for a unit that is submitted with a limited token. Such a token gives no access to
- * what belongs to other teams. So an administrator must have allowed the secret for the unit by name. Without
- * this rule, a team could also submit a unit that waits for a secret that another team will create. The pattern
- * of a project's secret does not count, because no administrator has chosen it.
+ * Like `checkUnitMayUseSecret`, for a unit that is submitted with a limited token. Such a token must not reach the
+ * secrets of other teams, so the secret must exist, and an administrator must have put the unit on its `units`
+ * allowlist. Otherwise a team could name a secret that does not exist yet, and read it once another team creates it.
+ * The allowlist of a Compose project's secret is ignored, because no administrator wrote it.
  */
-export const limitedTokenSecretRefusal = (
+export const checkLimitedTokenMayUseSecret = (
   unit: string,
   name: string,
   secret: Secret | undefined,
 ): JangadaError | undefined =>
-  secret?.units !== undefined && secret.project === undefined && coversName(secret, unit)
+  secret?.units !== undefined && secret.project === undefined && allowsUnit(secret, unit)
     ? undefined
     : notAllowedError(unit, name)
 
@@ -41,8 +41,8 @@ export interface SecretRequestFacts {
   readonly record: Secret | undefined
 }
 
-/** Undefined when the machine may read the secret. */
-export function secretRequestRefusal({
+/** Returns an error if the machine may not read the secret. */
+export function checkMachineMayReadSecret({
   unit,
   name,
   isPlaced,
@@ -50,19 +50,19 @@ export function secretRequestRefusal({
   record,
 }: SecretRequestFacts): JangadaError | undefined {
   if (!isPlaced) return new JangadaError('JGD_FORBIDDEN', `${unit} is not placed on this machine`)
-  // A voter cannot read the environment files of the machine. If `$FLAGS` comes from such a file, the voter
-  // does not find the secret in `docker run $FLAGS --secret=key app`, because `$FLAGS` might contain the image name,
-  // which ends the options.
+  // The voter that handles this request parses the unit file, but cannot expand variables from the machine's
+  // `EnvironmentFile=`. In `docker run $FLAGS --secret=key app` it stops at `$FLAGS`, which could contain the image
+  // name, and so misses the `--secret`.
   if (!unitSecrets.includes(name)) {
     return new JangadaError(
       'JGD_FORBIDDEN',
       `the file of ${unit} does not name the secret ${name}`,
       {
-        hint: 'write --secret directly after "docker run": behind a variable of an environment file, it may not be found',
+        hint: 'put --secret directly after "docker run"; it may be missed if it comes after a variable from EnvironmentFile=',
       },
     )
   }
-  return record === undefined ? unknownSecretError(name) : secretUseRefusal(unit, record)
+  return record === undefined ? unknownSecretError(name) : checkUnitMayUseSecret(unit, record)
 }
 
 export const unknownSecretError = (name: string): JangadaError =>

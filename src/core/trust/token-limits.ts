@@ -31,7 +31,7 @@ export function parseUnitPattern(text: string): string | undefined {
     : `${text}.service`
 }
 
-export const coversName = ({ units }: TokenLimits, name: string): boolean =>
+export const allowsUnit = ({ units }: TokenLimits, name: string): boolean =>
   units === undefined || units.some((pattern) => globMatches(pattern, name))
 
 export const coversMachine = (
@@ -73,7 +73,7 @@ export function findLimitProblem(
   unit: SubmittedUnit,
 ): LimitProblem | undefined {
   const { name, rules, before, volumes } = unit
-  if (!coversName(limits, name)) return noAccessProblem(limits, name)
+  if (!allowsUnit(limits, name)) return noAccessProblem(limits, name)
   if (!staysOnMachines(limits, rules)) {
     return {
       message: `${name} could run on machines that you have no access to`,
@@ -138,14 +138,14 @@ export const noAccessProblem = (limits: TokenLimits, name: string): LimitProblem
  * brackets or backslashes.
  */
 const namesOwnUnits = (limits: TokenLimits, pattern: string): boolean =>
-  limits.units !== undefined && !/[[\]\\]/.test(pattern) && coversName(limits, pattern)
+  limits.units !== undefined && !/[[\]\\]/.test(pattern) && allowsUnit(limits, pattern)
 
 /**
  * Whether the token covers every possible instance of a template such as `web@.service`. An instance may have a file
  * of its own and run anywhere, so a token that is limited to some machines does not.
  */
 export const coversInstances = (limits: TokenLimits, template: string): boolean =>
-  limits.machines === undefined && coversName(limits, template.replace('@', '@*'))
+  limits.machines === undefined && allowsUnit(limits, template.replace('@', '@*'))
 
 /**
  * The patterns of unit names apply to volumes too: `web-*` covers the volume `web-data`, and `db.service`
@@ -153,7 +153,7 @@ export const coversInstances = (limits: TokenLimits, template: string): boolean 
  */
 export const coversVolume = (limits: TokenLimits, volume: string): boolean =>
   limits.units !== undefined &&
-  (coversName(limits, volume) || coversName(limits, `${volume}.service`))
+  (allowsUnit(limits, volume) || allowsUnit(limits, `${volume}.service`))
 
 const ownNamesHint = ({ units }: TokenLimits): string =>
   units === undefined

@@ -10,7 +10,7 @@ import type { MachineRecord } from '../../core/records/machine-schemas.ts'
 import type { UnitRecord } from '../../core/records/unit-schemas.ts'
 import {
   coversMachine,
-  coversName,
+  allowsUnit,
   coversVolume,
   findLimitProblem,
   type LimitProblem,
@@ -102,7 +102,7 @@ export function requireAccess(permissions: Permissions, name: string, record?: U
 /** Without `record`, only the name is checked. */
 export const hasAccess = ({ limits }: Permissions, name: string, record?: UnitRecord): boolean =>
   limits === undefined ||
-  (coversName(limits, name) && (record === undefined || coversUnit(limits, record)))
+  (allowsUnit(limits, name) && (record === undefined || coversUnit(limits, record)))
 
 export const hasMachineAccess = ({ limits }: Permissions, { metadata }: MachineRecord): boolean =>
   limits === undefined || coversMachine(limits, metadata)
@@ -118,7 +118,7 @@ export const hasJobAccess = (
   job?: Pick<JobRecord, 'permissions'>,
 ): boolean =>
   limits === undefined ||
-  (coversName(limits, `${name}@*.service`) &&
+  (allowsUnit(limits, `${name}@*.service`) &&
     (job === undefined ||
       staysOnMachines(limits, { metadata: job.permissions.limits?.machines ?? {} })))
 
@@ -126,7 +126,7 @@ export const hasJobAccess = (
  * A unit whose file this node cannot read might run on any machine, so a limit to some machines excludes it.
  */
 function coversUnit(limits: TokenLimits, record: UnitRecord): boolean {
-  if (!coversName(limits, record.name)) return false
+  if (!allowsUnit(limits, record.name)) return false
   if (limits.machines === undefined) return true
   const { rules } = unitFileOf(record)
   return rules !== undefined && staysOnMachines(limits, rules)
@@ -302,7 +302,7 @@ function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord
     const record = units.get(name)
     if (record !== undefined) return coversUnit(limits, record)
     // Without a record, only the name can tell whose unit it was.
-    return limits.machines === undefined && coversName(limits, name)
+    return limits.machines === undefined && allowsUnit(limits, name)
   }
   const redactOthers = (text: string): string =>
     text.replace(unitNamePattern, (name) => (isVisible(name) ? name : 'another unit'))
@@ -322,7 +322,7 @@ export async function readUnitVisibility(
   if (limits === undefined) return fullVisibility
   const units = new Map<string, UnitRecord>()
   for (const name of new Set(names)) {
-    if (!parseUnitName(name).ok || !coversName(limits, name)) continue
+    if (!parseUnitName(name).ok || !allowsUnit(limits, name)) continue
     const found = await readLocalRecord(store, keyspace.units, name)
     if (found !== undefined) units.set(name, found.value)
   }

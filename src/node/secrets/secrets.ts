@@ -13,7 +13,7 @@ import {
 import { JangadaError } from '../../base/errors.ts'
 import { placements, secrets, units } from '../../core/records/keyspace.ts'
 import type { CaCertificateRecord, SecretRecord } from '../../core/records/trust-schemas.ts'
-import { secretRequestRefusal, unknownSecretError } from '../../core/trust/secret-access.ts'
+import { checkMachineMayReadSecret, unknownSecretError } from '../../core/trust/secret-access.ts'
 import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listAll } from '../cluster-state/follow.ts'
@@ -118,7 +118,7 @@ export async function openSecret(
   const unitRecord = await readLocalRecord(store, units, unit)
   const record = (await readLocalRecord(store, secrets, name))?.value
   const parsed = unitRecord && parseContainerUnit(unit, unitRecord.value.file)
-  const refusal = secretRequestRefusal({
+  const refusal = checkMachineMayReadSecret({
     unit,
     name,
     isPlaced: placement !== undefined,

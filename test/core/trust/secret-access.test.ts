@@ -1,7 +1,7 @@
 import t from 'tap'
 import {
-  secretRequestRefusal,
-  limitedTokenSecretRefusal,
+  checkMachineMayReadSecret,
+  checkLimitedTokenMayUseSecret,
   type SecretRequestFacts,
 } from '../../../src/core/trust/secret-access.ts'
 
@@ -14,8 +14,12 @@ const allowed = {
 }
 
 t.test('a machine reads a secret only for a unit that is placed on it and uses it', async (t) => {
-  t.equal(secretRequestRefusal(allowed), undefined)
-  t.equal(secretRequestRefusal({ ...allowed, record: { name: 'db' } }), undefined, 'no patterns')
+  t.equal(checkMachineMayReadSecret(allowed), undefined)
+  t.equal(
+    checkMachineMayReadSecret({ ...allowed, record: { name: 'db' } }),
+    undefined,
+    'no patterns',
+  )
   const cases = [
     [{ isPlaced: false }, 'JGD_FORBIDDEN', 'not placed on this machine'],
     [{ unitSecrets: ['key'] }, 'JGD_FORBIDDEN', 'does not name the secret db'],
@@ -23,18 +27,18 @@ t.test('a machine reads a secret only for a unit that is placed on it and uses i
     [{ record: undefined }, 'JGD_NOT_FOUND', 'the secret db does not exist'],
   ] satisfies readonly [Partial<SecretRequestFacts>, string, string][]
   for (const [change, code, message] of cases) {
-    t.match(secretRequestRefusal({ ...allowed, ...change }), { code, message }, message)
+    t.match(checkMachineMayReadSecret({ ...allowed, ...change }), { code, message }, message)
   }
 })
 
 t.test('a limited token may use only secrets that were allowed for its units', async (t) => {
   const refuse = (units?: string[]) =>
-    limitedTokenSecretRefusal('web-1.service', 'db', { name: 'db', ...(units && { units }) })
+    checkLimitedTokenMayUseSecret('web-1.service', 'db', { name: 'db', ...(units && { units }) })
   t.equal(refuse(['web-*']), undefined)
   t.equal(refuse(['*']), undefined)
   t.match(refuse(), { code: 'JGD_FORBIDDEN', hint: /jangada secret allow db web-1\.service/ })
   t.match(refuse(['api-*']), { code: 'JGD_FORBIDDEN' })
-  const future = limitedTokenSecretRefusal('web-1.service', 'db', undefined)
+  const future = checkLimitedTokenMayUseSecret('web-1.service', 'db', undefined)
   t.match(
     future,
     { code: 'JGD_FORBIDDEN' },

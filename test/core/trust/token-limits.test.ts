@@ -4,7 +4,7 @@ import { defaultPlacementRules } from '../../../src/base/units/placement-rules.t
 import { SeededRandom } from '../../../src/base/random.ts'
 import {
   coversMachine,
-  coversName,
+  allowsUnit,
   coversVolume,
   findLimitProblem,
   parseUnitPattern,
@@ -55,7 +55,7 @@ t.test('no pattern lets a unit refer to units outside the limits of its token', 
     if (problem !== undefined) continue
     accepted += 1
     const name = randomText('ab')
-    const isOther = globMatches(written, name) && !coversName({ units: ['a.service', own] }, name)
+    const isOther = globMatches(written, name) && !allowsUnit({ units: ['a.service', own] }, name)
     if (isOther) t.fail(`${own} must not allow ${written}, which matches ${name}`)
   }
   t.ok(accepted > 1000, `${accepted} patterns were accepted`)

@@ -314,7 +314,7 @@ t.test('a plan shows its result and changes nothing', async (t) => {
       'old.service | wait | - | n1: MachineMetadata requires disk=ssd; disk is not set; n2: Replaces: next.service replaces it there (pattern old.*)',
       'web@1.service | start | 11111111.../10.77.0.1 | -',
       'web@2.service | start | 22222222.../10.77.0.2 | -',
-      'web@3.service | wait | - | n1: Conflicts: web@1.service is there (pattern web@* of this unit); n2: Conflicts: web@2.service is there (pattern web@* of this unit)',
+      'web@3.service | wait | - | n1: Conflicts: web@1.service is on this machine (this unit has Conflicts=web@*); n2: Conflicts: web@2.service is on this machine (this unit has Conflicts=web@*)',
       '',
     ],
   )

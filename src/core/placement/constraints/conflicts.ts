@@ -6,7 +6,7 @@ import type { UnitName } from '../../../base/ids.ts'
 import type { MachineState } from '../scheduler-view.ts'
 import { firstMatch } from '../index/patterns.ts'
 import type { SchedulerUnit } from '../types.ts'
-import { type Constraint, refusingNeighbour } from './constraint.ts'
+import { type Constraint, findUnitThatRejects } from './constraint.ts'
 
 interface ConflictObstacle {
   readonly kind: 'conflict'
@@ -22,46 +22,51 @@ export const conflicts: Constraint<ConflictObstacle> = {
   obstacle(unit, state, cluster) {
     const conflict = unit.rules.conflicts.length === 0 ? undefined : ownConflict(unit, state)
     if (conflict !== undefined) return conflict
-    const found = refusingNeighbour(unit.name, state, cluster, ({ rules }) => matching(rules, unit))
+    const found = findUnitThatRejects(unit.name, state, cluster, ({ rules }) =>
+      firstMatchingPattern(rules, unit),
+    )
     return found && { kind: 'conflict', with: found.by, pattern: found.reason, by: 'other' }
   },
   conflictPatterns: ({ rules }) => rules.conflicts,
   describe({ with: other, pattern, by }) {
-    const whose = by === 'self' ? 'this unit' : other
-    return `Conflicts: ${other} is there (pattern ${pattern} of ${whose})`
+    const declaredBy = by === 'self' ? 'this unit' : other
+    return `Conflicts: ${other} is on this machine (${declaredBy} has Conflicts=${pattern})`
   },
   remedy: ({ with: other }) => `add a machine, or unload ${other}`,
   violation(unit, { units }) {
     if (unit.rules.conflicts.length === 0) return undefined
     for (const other of units) {
       if (other.name === unit.name) continue
-      const pattern = matching(unit.rules, other)
+      const pattern = firstMatchingPattern(unit.rules, other)
       if (pattern !== undefined) return `${other.name} is also there (${pattern})`
     }
     return undefined
   },
 }
 
-const matching = (
+const firstMatchingPattern = (
   { conflicts: patterns }: SchedulerUnit['rules'],
   { name }: SchedulerUnit,
 ): string | undefined => patterns[firstMatch(patterns, name)]
 
 /**
  * Finds the conflict caused by the unit's first matching pattern. If several units match, it returns the one
- * that sorts first, because the same cluster must give the same reasons whatever its history.
+ * that sorts first, so that the result is deterministic and does not depend on insertion order.
  */
 function ownConflict(
   { name, rules }: SchedulerUnit,
   state: MachineState,
 ): ConflictObstacle | undefined {
-  let found: { readonly with: UnitName; readonly at: number } | undefined
+  let found: { readonly with: UnitName; readonly patternIndex: number } | undefined
   for (const other of state.units.keys()) {
-    const at = other === name ? -1 : firstMatch(rules.conflicts, other)
-    if (at < 0) continue
-    const isBefore = found === undefined || at < found.at || (at === found.at && other < found.with)
-    if (isBefore) found = { with: other, at }
+    const patternIndex = other === name ? -1 : firstMatch(rules.conflicts, other)
+    if (patternIndex < 0) continue
+    const isBefore =
+      found === undefined ||
+      patternIndex < found.patternIndex ||
+      (patternIndex === found.patternIndex && other < found.with)
+    if (isBefore) found = { with: other, patternIndex }
   }
-  const pattern = found && rules.conflicts[found.at]
+  const pattern = found && rules.conflicts[found.patternIndex]
   return found && { kind: 'conflict', with: found.with, pattern: pattern as string, by: 'self' }
 }

@@ -107,10 +107,10 @@ export interface GroupContents {
 
 /**
  * Finds a unit on the machine that refuses the unit `name`. `reasonOf` returns why a unit there refuses it,
- * or undefined. If several units refuse it, the result is the unit whose name sorts first, because the same
- * cluster must give the same reasons whatever its history.
+ * or undefined. If several units refuse it, the result is the unit whose name sorts first, so that the
+ * result is deterministic and does not depend on insertion order.
  */
-export function refusingNeighbour<T>(
+export function findUnitThatRejects<T>(
   name: UnitName,
   state: MachineState,
   cluster: SchedulerView,

@@ -9,7 +9,7 @@ import { forEachYielding, runWithoutPause } from '../../../base/concurrency/part
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import { firstMatch, PatternIndex } from '../index/patterns.ts'
 import type { SchedulerUnit } from '../types.ts'
-import { type Constraint, refusingNeighbour } from './constraint.ts'
+import { type Constraint, findUnitThatRejects } from './constraint.ts'
 
 interface ReplacedObstacle {
   readonly kind: 'replaced'
@@ -22,7 +22,7 @@ export const replaces: Constraint<ReplacedObstacle> = {
   enforced: 'always',
   titles: { replaced: 'Replaces' },
   obstacle({ name }, state, cluster) {
-    const found = refusingNeighbour(name, state, cluster, (other) =>
+    const found = findUnitThatRejects(name, state, cluster, (other) =>
       cluster.replacesRelation.pattern(other.name, name),
     )
     return found && { kind: 'replaced', by: found.by, pattern: found.reason }

@@ -1,11 +1,13 @@
 /**
  * All machines in the order of their ids. A machine's position in this order identifies it in each `BitSet`.
  * The table also keeps the ready machines in the order in which the scheduler tries them, and records which
- * machines have changed since an earlier check.
+ * machines have changed since a given `version`.
  *
- * Invariants: while `#order` is defined, the position of each machine is its index in `sorted`, and `#order`
- * holds exactly the ready machines, each under its number of units. A returned value of `version` stays
- * valid: `changedSince` returns either all machines that have changed since then, or undefined.
+ * Invariants:
+ * - While `#readyByUnitCount` is defined, it holds exactly the ready machines, bucketed by unit count, and the
+ *   position of each machine is its index in `sorted`.
+ * - `changedSince` accepts any earlier `version`. It returns the complete list of changes, or undefined if that
+ *   list is no longer known.
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { MetadataIndex } from './metadata-index.ts'
@@ -16,25 +18,25 @@ import { LoadOrder } from './load-order.ts'
 import type { SchedulerMachine } from '../types.ts'
 
 /**
- * The list of changes is dropped when it has this many entries for each machine: it is then faster to check
- * all machines again.
+ * The change log is dropped when its length reaches this many times the number of machines. It is then faster
+ * to check all machines again.
  */
 const changesKeptPerMachine = 4
 
 export class MachineTable {
   readonly #machines: ReadonlyMap<MachineId, MachineState>
-  #sorted: MachineState[] = []
-  #order: LoadOrder | undefined
+  #machinesById: MachineState[] = []
+  #readyByUnitCount: LoadOrder | undefined
   #metadataIndex: MetadataIndex | undefined
   #all = new BitSet(0)
-  #lastChoices = new BitSet(0)
-  #lastChoiceCount = 0
+  #lastResortMachines = new BitSet(0)
+  #lastResortCount = 0
   #shares = new Float64Array()
   #memoryLeft = new Float64Array()
   #cpusLeft = new Float64Array()
-  /** The positions of changed machines, in order of change. The first one has the number `#changedFrom`. */
-  #changed: number[] = []
-  #changedFrom = 0
+  /** The positions of changed machines, oldest change first. */
+  #changeLog: number[] = []
+  #changeLogStartVersion = 0
 
   constructor(machines: ReadonlyMap<MachineId, MachineState>) {
     this.#machines = machines
@@ -43,7 +45,7 @@ export class MachineTable {
   /** A number that grows with every change. */
   get version(): number {
     this.#ensureOrder()
-    return this.#changedFrom + this.#changed.length
+    return this.#changeLogStartVersion + this.#changeLog.length
   }
 
   get size(): number {
@@ -52,7 +54,7 @@ export class MachineTable {
 
   get metadataIndex(): MetadataIndex {
     this.#ensureOrder()
-    this.#metadataIndex ??= new MetadataIndex(this.#sorted.map(({ machine }) => machine))
+    this.#metadataIndex ??= new MetadataIndex(this.#machinesById.map(({ machine }) => machine))
     return this.#metadataIndex
   }
 
@@ -66,16 +68,16 @@ export class MachineTable {
    * The machines with a condition that makes them the last choice; undefined if there are none. The caller must
    * not change the set.
    */
-  get lastChoices(): BitSet | undefined {
+  get lastResortMachines(): BitSet | undefined {
     this.#ensureOrder()
-    return this.#lastChoiceCount === 0 ? undefined : this.#lastChoices
+    return this.#lastResortCount === 0 ? undefined : this.#lastResortMachines
   }
 
   /**
    * Arrays indexed by position. `shares` has each machine's reserved share (`reservedShareOf`), or -1 if it is not
    * ready. The other two have the unreserved capacity, in bytes and in billionths of a processor.
    */
-  get fullness(): {
+  get reservations(): {
     readonly shares: Float64Array
     readonly memoryLeft: Float64Array
     readonly cpusLeft: Float64Array
@@ -86,7 +88,7 @@ export class MachineTable {
 
   at(position: number): MachineState {
     this.#ensureOrder()
-    return this.#sorted[position] as MachineState
+    return this.#machinesById[position] as MachineState
   }
 
   positionOf(state: MachineState): number {
@@ -97,7 +99,7 @@ export class MachineTable {
   /** All machines in the order of their ids, including lost ones. */
   get sorted(): readonly MachineState[] {
     this.#ensureOrder()
-    return this.#sorted
+    return this.#machinesById
   }
 
   /** The ready machines, in the order in which the scheduler tries them. */
@@ -116,8 +118,8 @@ export class MachineTable {
     accept: (state: MachineState) => boolean,
   ): MachineState | undefined {
     const order = this.#ensureOrder()
-    const position = order.first(among, (each) => accept(this.#sorted[each] as MachineState))
-    return position < 0 ? undefined : this.#sorted[position]
+    const position = order.first(among, (each) => accept(this.#machinesById[each] as MachineState))
+    return position < 0 ? undefined : this.#machinesById[position]
   }
 
   /** The number of ready machines in `among`. */
@@ -131,24 +133,28 @@ export class MachineTable {
    */
   changedSince(since: number): readonly number[] | undefined {
     const version = this.version
-    if (since < this.#changedFrom) return undefined
+    if (since < this.#changeLogStartVersion) return undefined
     if (since === version) return []
-    return [...new Set(this.#changed.slice(since - this.#changedFrom))].toSorted((a, b) => a - b)
+    return [...new Set(this.#changeLog.slice(since - this.#changeLogStartVersion))].toSorted(
+      (a, b) => a - b,
+    )
   }
 
   /** Call this before `state` changes. */
   beforeChange(state: MachineState): void {
-    if (this.#order === undefined || state.machine.status !== 'ready') return
-    this.#order.delete(state.position, state.units.size)
+    if (this.#readyByUnitCount === undefined || state.machine.status !== 'ready') return
+    this.#readyByUnitCount.delete(state.position, state.units.size)
   }
 
   /** Call this after `state` has changed. */
   afterChange(state: MachineState): void {
-    if (this.#order === undefined) return
-    if (state.machine.status === 'ready') this.#order.add(state.position, state.units.size)
-    this.#updateFullness(state)
-    if (this.#changed.length >= this.#sorted.length * changesKeptPerMachine) this.invalidateChecks()
-    this.#changed.push(state.position)
+    if (this.#readyByUnitCount === undefined) return
+    if (state.machine.status === 'ready')
+      this.#readyByUnitCount.add(state.position, state.units.size)
+    this.#updateReservations(state)
+    if (this.#changeLog.length >= this.#machinesById.length * changesKeptPerMachine)
+      this.resetChangeLog()
+    this.#changeLog.push(state.position)
   }
 
   updateMetadataIndex(before: SchedulerMachine, after: SchedulerMachine): void {
@@ -157,7 +163,7 @@ export class MachineTable {
 
   /** Call this after machines were added or removed. */
   invalidateOrder(): void {
-    this.#order = undefined
+    this.#readyByUnitCount = undefined
     this.#metadataIndex = undefined
   }
 
@@ -165,17 +171,17 @@ export class MachineTable {
    * After this call, `changedSince` returns undefined for every earlier value of `version`, so that all
    * machines are checked again.
    */
-  invalidateChecks(): void {
-    this.#changedFrom += this.#changed.length + 1
-    this.#changed = []
+  resetChangeLog(): void {
+    this.#changeLogStartVersion += this.#changeLog.length + 1
+    this.#changeLog = []
   }
 
-  #updateFullness(state: MachineState): void {
+  #updateReservations(state: MachineState): void {
     const { position, reserved, machine } = state
     const isLastChoice = machine.lastChoiceConditions !== undefined
-    if (isLastChoice !== this.#lastChoices.has(position)) {
-      this.#lastChoices[isLastChoice ? 'add' : 'delete'](position)
-      this.#lastChoiceCount += isLastChoice ? 1 : -1
+    if (isLastChoice !== this.#lastResortMachines.has(position)) {
+      this.#lastResortMachines[isLastChoice ? 'add' : 'delete'](position)
+      this.#lastResortCount += isLastChoice ? 1 : -1
     }
     this.#shares[position] = machine.status === 'ready' ? reservedShareOf(state) : -1
     this.#memoryLeft[position] = machine.capacity.memoryBytes - reserved.memoryBytes
@@ -183,26 +189,26 @@ export class MachineTable {
   }
 
   #ensureOrder(): LoadOrder {
-    if (this.#order !== undefined) return this.#order
+    if (this.#readyByUnitCount !== undefined) return this.#readyByUnitCount
     const { size } = this.#machines
     const order = new LoadOrder(size)
     this.#all = new BitSet(size)
-    this.#lastChoices = new BitSet(size)
-    this.#lastChoiceCount = 0
+    this.#lastResortMachines = new BitSet(size)
+    this.#lastResortCount = 0
     this.#shares = new Float64Array(size)
     this.#memoryLeft = new Float64Array(size)
     this.#cpusLeft = new Float64Array(size)
-    this.#sorted = [...this.#machines.values()].toSorted((a, b) =>
+    this.#machinesById = [...this.#machines.values()].toSorted((a, b) =>
       a.machine.id < b.machine.id ? -1 : 1,
     )
-    for (const [position, state] of this.#sorted.entries()) {
+    for (const [position, state] of this.#machinesById.entries()) {
       state.position = position
       this.#all.add(position)
-      this.#updateFullness(state)
+      this.#updateReservations(state)
       if (state.machine.status === 'ready') order.add(position, state.units.size)
     }
-    this.#order = order
-    this.invalidateChecks()
+    this.#readyByUnitCount = order
+    this.resetChangeLog()
     return order
   }
 }

@@ -4,7 +4,7 @@ import { type Revision, revision } from '../../../base/ids.ts'
 import { eventMatcher, type EventMatcher } from '../../../core/records/event-filter.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/event-schemas.ts'
-import { coversMachine, coversName } from '../../../core/trust/token-limits.ts'
+import { coversMachine, allowsUnit } from '../../../core/trust/token-limits.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { followEvents, type NewEvents, readEvents } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -154,7 +154,7 @@ async function matcherOf(
   const id = machine === undefined ? undefined : await findMachineId(context, permissions, machine)
   const matches = eventMatcher({ unit, machine: id, sinceMs: since })
   if (limits === undefined) return matches
-  return (event) => event.unit !== '' && coversName(limits, event.unit) && matches(event)
+  return (event) => event.unit !== '' && allowsUnit(limits, event.unit) && matches(event)
 }
 
 /** Also finds machines that wait for admission, and machines that have left if no other machine has their name. */

@@ -6,7 +6,10 @@ import { clusterSettings, crashes, secrets, units } from '../../../core/records/
 import type { Stored } from '../../../core/records/record.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/unit-schemas.ts'
 import type { Operation } from '../../../core/store/types.ts'
-import { secretUseRefusal, limitedTokenSecretRefusal } from '../../../core/trust/secret-access.ts'
+import {
+  checkUnitMayUseSecret,
+  checkLimitedTokenMayUseSecret,
+} from '../../../core/trust/secret-access.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { jobSection, jobSectionRefusal } from '../../../core/units/sections/job-instance.ts'
 import { featureOfKey } from '../../../core/units/sections/keys.ts'
@@ -289,8 +292,8 @@ export async function requireSecretAccess(
     const record = (await readLocalRecord(store, secrets, name))?.value
     const refusal =
       limits === undefined
-        ? record && secretUseRefusal(unit, record)
-        : limitedTokenSecretRefusal(unit, name, record)
+        ? record && checkUnitMayUseSecret(unit, record)
+        : checkLimitedTokenMayUseSecret(unit, name, record)
     if (refusal !== undefined) throw refusal
   }
 }

@@ -25,7 +25,7 @@ t.test('a conflict holds in both directions, and ends when one unit is destroyed
   const first = applyPlan({ machines, units: [loud, shy], placements: [] })
   t.same(first.where, { 'loud.service': [1] })
   const reasons = placementReasons(first.after, shy)
-  t.match(reasons[0]?.text, /loud.service is there \(pattern loud\.\* of this unit\)/)
+  t.match(reasons[0]?.text, /loud.service is on this machine \(this unit has Conflicts=loud\.\*\)/)
   const second = applyPlan({ ...first.after, units: [shy] })
   t.same(second.where, { 'shy.service': [1] })
   const third = applyPlan({ ...second.after, units: [shy, loud] })
