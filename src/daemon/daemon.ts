@@ -16,7 +16,7 @@ import type { Log } from '../ports/log.ts'
 import { applyCloudConfig } from './machine/cloud-config.ts'
 import type { UpConfig } from './config.ts'
 import { readDiskReport } from './machine/disk-report.ts'
-import { waitForDiskRequest } from './machine/disk-request.ts'
+import { waitUntilDiskIsPrepared } from './machine/disk-request.ts'
 import {
   bootArguments,
   isStateDurable,
@@ -111,7 +111,7 @@ async function waitForIdentity(
   signal: AbortSignal,
 ): Promise<IdentityFiles | undefined> {
   const clock = systemClock()
-  await waitForDiskRequest(clock)
+  await waitUntilDiskIsPrepared(clock)
   await finishIdentityChange(await openStateDirectory(config))
   const stored = await storedIdentity(config)
   if (stored !== undefined) return stored

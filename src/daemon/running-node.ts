@@ -783,7 +783,7 @@ export class RunningNode {
     for (const text of macs) {
       const mac = parseMac(text)
       if (mac === undefined || !this.#timeline.has(mac)) continue
-      this.#timeline.record(mac, { kind: 'refused', code }, this.#clock.wallMs())
+      this.#timeline.recordStep(mac, { kind: 'refused', code }, this.#clock.wallMs())
     }
   }
 

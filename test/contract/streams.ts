@@ -270,9 +270,9 @@ async function closesStreamsOfLostAddresses(t: Test, fixture: StreamsFixture): P
   const { client, clientHandlers } = await connectPair(t, fixture)
   const addresses = client.streams.localAddresses()
   t.same(addresses, [client.host])
-  client.streams.closeFromOtherAddresses(new Set(addresses))
+  client.streams.closeUnlessLocalAddressIn(new Set(addresses))
   t.same(client.streams.localAddresses(), addresses, 'the machine still has the address')
-  client.streams.closeFromOtherAddresses(new Set(['192.0.2.1']))
+  client.streams.closeUnlessLocalAddressIn(new Set(['192.0.2.1']))
   await fixture.run(clientHandlers.until(() => clientHandlers.closes.length > 0))
   t.same(client.streams.localAddresses(), [])
 }

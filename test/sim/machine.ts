@@ -266,7 +266,8 @@ export class SimulatedMachine {
       resourceChecks: {
         memory: async () => this.memory,
         mountPoints: async () => this.mountPoints,
-        whyNotWritable: async () => (this.engine.imageStore.isReadOnly ? 'EROFS' : undefined),
+        detectFileSystemFailure: async () =>
+          this.engine.imageStore.isReadOnly ? 'EROFS' : undefined,
         kernelTables: async () => this.kernelTables,
         hasEngineFirewallRules: async () => this.hasEngineRules,
       },

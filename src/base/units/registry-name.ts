@@ -18,14 +18,14 @@ export function registryOfImage(reference: string): string {
   const slash = reference.indexOf('/')
   const first = reference.slice(0, Math.max(0, slash))
   const isHost = /[.:]/.test(first) || first === 'localhost' || first !== first.toLowerCase()
-  return isHost ? registryName(first) : dockerHub
+  return isHost ? normalizeRegistryName(first) : dockerHub
 }
 
 /**
  * Normalizes a registry's name or URL: `https://registry.example.com/v1/` becomes `registry.example.com`, and
  * each name of Docker's registry becomes `docker.io`.
  */
-export function registryName(text: string): string {
+export function normalizeRegistryName(text: string): string {
   const host =
     text
       .trim()

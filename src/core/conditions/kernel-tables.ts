@@ -22,7 +22,7 @@ export const tableThreshold: Threshold = {
 
 /** How full a kernel table is. `ports/KernelTable` has this shape. */
 export interface TableUse {
-  readonly kind: 'processes' | 'open-files' | 'connections' | 'socket-pages' | 'own-descriptors'
+  readonly kind: 'processes' | 'open-files' | 'conntrack' | 'tcp-memory' | 'process-fds'
   readonly used: number
   readonly max: number
 }
@@ -50,21 +50,21 @@ const conditionTexts = {
       `${name} has ${used} open files, and the kernel allows ${max}. At the limit no program can open another file. ` +
       `Next: run "sysctl -w fs.file-max=${2 * max}" on that machine; "lsof" lists the open files`,
   },
-  connections: {
+  conntrack: {
     type: 'ConntrackPressure',
     reason: 'ConnectionsUsedUp',
     text: ({ used, max }: TableUse, name: string) =>
       `the firewall of ${name} tracks ${used} connections, and its limit is ${max}. At the limit it drops new connections. ` +
       `Next: run "sysctl -w net.netfilter.nf_conntrack_max=${2 * max}" on that machine, and set the same value in /etc/sysctl.d`,
   },
-  'socket-pages': {
+  'tcp-memory': {
     type: 'SocketPressure',
     reason: 'SocketMemoryUsedUp',
     text: ({ used, max }: TableUse, name: string) =>
       `the TCP sockets of ${name} use ${used} pages of memory, and the kernel allows ${max}. At the limit it drops packets. ` +
       'Next: run "ss -tmp" on that machine to find the programs with full queues, or raise net.ipv4.tcp_mem',
   },
-  'own-descriptors': {
+  'process-fds': {
     type: 'FileDescriptorPressure',
     reason: 'FileDescriptorsUsedUp',
     text: ({ used, max }: TableUse, name: string) =>

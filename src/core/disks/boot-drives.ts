@@ -10,7 +10,7 @@ const drivesMax = 10
  *
  * BIOS has its own order of disks. The machine tries them all only if no other disk can have an old system on it.
  */
-export function bootDrivesOf(
+export function countBootDrives(
   machine: Pick<MachineRecord, 'durable' | 'roleCeiling' | 'disks' | 'hasBootSlot'>,
 ): number {
   if (!machine.durable) return 0

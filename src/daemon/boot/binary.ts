@@ -37,14 +37,18 @@ export async function ownBinary(options: OwnBinaryOptions): Promise<NodeBinary> 
   const { sha256, size } = await digestOfFile(file)
   const originalOf = (digest: string): string =>
     digest === sha256 ? file : path.join(options.stateDirectory, filePath(digest))
-  return { sha256, ...contentOf(file, size), compressed: compressedCopies(originalOf, options) }
+  return {
+    sha256,
+    ...contentOf(file, size),
+    compressed: createCompressedBinaryCache(originalOf, options),
+  }
 }
 
 /**
  * Returns a function that finds the compressed copy of a binary by the digest of the original. The first call for a
  * digest starts the compression. Until the copy is complete, the result is undefined.
  */
-export function compressedCopies(
+export function createCompressedBinaryCache(
   originalOf: (digest: string) => string,
   { stateDirectory, log, signal }: OwnBinaryOptions,
 ): (digest: string) => FileContent | undefined {
@@ -55,7 +59,7 @@ export function compressedCopies(
     try {
       const others = [...copies.keys()]
       copies.set(digest, undefined)
-      const copy = await compressedCopy(originalOf(digest), directory, digest, others, signal)
+      const copy = await compressAndPrune(originalOf(digest), directory, digest, others, signal)
       copies.set(digest, copy)
     } catch (error) {
       if (signal.aborted) return
@@ -70,21 +74,21 @@ export function compressedCopies(
 }
 
 /**
- * Compresses `file` into `directory`, or reuses the result of an earlier start. Removes all other copies, except
- * those with a digest in `used`. Rejects when `signal` aborts.
+ * Compresses `file` into `directory`, or reuses the result of an earlier start. Removes all other files there, except
+ * those whose name starts with an entry of `keep`. Rejects when `signal` aborts.
  */
-export async function compressedCopy(
+export async function compressAndPrune(
   file: string,
   directory: string,
   sha256: string,
-  used: readonly string[],
+  keep: readonly string[],
   signal: AbortSignal,
 ): Promise<FileContent> {
   const target = path.join(directory, `${sha256}.zst`)
   if (!(await fileExists(target))) {
     await makeDirectories(directory)
-    const isUsed = (name: string): boolean => used.some((each) => name.startsWith(each))
-    const others = (await namesIn(directory)).filter((name) => !isUsed(name))
+    const isKept = (name: string): boolean => keep.some((each) => name.startsWith(each))
+    const others = (await namesIn(directory)).filter((name) => !isKept(name))
     await removePaths(directory, others)
     await compressFile(file, target, signal)
   }

@@ -19,7 +19,7 @@ import { BootsInProgress } from '../../node/boot/boots-in-progress.ts'
 import { openKnownServers } from '../../node/boot/known-servers.ts'
 import type { OnUnknownRelay } from '../../node/boot/dhcp-server.ts'
 import { StoreBindings } from '../../node/boot/store-bindings.ts'
-import { storeCluster } from '../../node/boot/store-cluster.ts'
+import { watchBootCluster } from '../../node/boot/store-cluster.ts'
 import { storeSubnets } from '../../node/boot/subnets.ts'
 import type { ClusterCore } from '../../node/cluster-core.ts'
 import { putEvent } from '../../node/cluster-state/events.ts'
@@ -92,7 +92,7 @@ export async function openBootService(
   const shared = { store: core.store, clock, log, signal }
   const subnets = storeSubnets({ ...shared, nameServers })
   config.kernelArguments.forEach(checkKernelArgument)
-  const cluster = storeCluster({
+  const cluster = watchBootCluster({
     ...shared,
     ownAddress: options.address,
     enrolPort: config.ports.api,

@@ -46,7 +46,7 @@ export async function requestDisk(
   log.info('preparing a disk for the state of this machine')
   const request: DiskRequest = { ...permission, clusterId, machineId }
   await replaceFile(directoryDisk(runtimeDirectory), requestName, utf8(JSON.stringify(request)))
-  await waitForDiskRequest(clock)
+  await waitUntilDiskIsPrepared(clock)
   if (await isStateDurable(stateDirectory)) log.info('the state of this machine is on its disk')
   else log.warn('no disk is used', { cause: (await readDiskReport())?.problem })
 }
@@ -55,7 +55,7 @@ export async function requestDisk(
  * Waits until no request for a disk is pending. Until then, the node must not use its state directory: the disk is
  * mounted over it. A node that restarts meanwhile has to wait too.
  */
-export async function waitForDiskRequest(clock: Clock, file = diskRequestFile): Promise<void> {
+export async function waitUntilDiskIsPrepared(clock: Clock, file = diskRequestFile): Promise<void> {
   const deadlineMs = clock.monotonicMs() + requestMsMax
   while (await fileExists(file)) {
     if (clock.monotonicMs() > deadlineMs) {

@@ -288,9 +288,9 @@ export class Agent {
   get #engineContext(): UsageContext {
     const { clusterId, containers, clock } = this.#options
     const { signal } = this.#stop
-    const listedContainers = (): ReturnType<UsageContext['listedContainers']> =>
+    const lastContainerList = (): ReturnType<UsageContext['lastContainerList']> =>
       this.#engineWatch.containers
-    return { clusterId, containers, clock, signal, listedContainers }
+    return { clusterId, containers, clock, signal, lastContainerList }
   }
 
   #createPlacedUnits(): PlacedUnits {
@@ -315,7 +315,7 @@ export class Agent {
       specOf: (unit: UnitName, hash: string) => this.#placedUnits.specOf(unit, hash),
       placedUnits: () => this.#placedUnits.desired,
       unitRevisionOf: (unit: UnitName) => this.#placedUnits.unitRevisionOf(unit),
-      listedContainers: () => this.#engineWatch.containers,
+      lastContainerList: () => this.#engineWatch.containers,
     }
     const keptVolumes = new KeptVolumes(options)
     const [blobs, networks] = [new UnitBlobs(options), new UnitNetworks(options)]
@@ -395,7 +395,7 @@ export class Agent {
   #createUnlistedContainers(): UnlistedContainers {
     return new UnlistedContainers({
       ...this.#options,
-      listedContainers: () => this.#engineWatch.containers,
+      lastContainerList: () => this.#engineWatch.containers,
       onEvent: (event) => void this.#writeEvent(event),
     })
   }

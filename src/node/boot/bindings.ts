@@ -69,8 +69,8 @@ export interface BootingMachine {
 export interface BootCluster {
   /** `needsSerial`: a different profile might apply if the machine reported its serial number. */
   profileFor(machine: BootingMachine): Promise<Profile & { readonly needsSerial: boolean }>
-  /** How many drives the machine tries when it cannot boot over the network: `bootDrivesOf`. */
-  bootDrives(machine: Pick<BootingMachine, 'mac' | 'uuid'>): number
+  /** How many drives the machine tries when it cannot boot over the network: `countBootDrives`. */
+  bootDriveCount(machine: Pick<BootingMachine, 'mac' | 'uuid'>): number
   /** The host name that DHCP gives to the machine; undefined for none. */
   hostnameFor(mac: Mac): string | undefined
   /** `ADDRESS:PORT` of the nodes at which a machine can enrol, the nearest first. */

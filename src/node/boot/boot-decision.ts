@@ -60,7 +60,7 @@ export interface ScriptRequest extends BootingMachine {
   readonly address: Ipv4
   /** The subnet of the boot link, with this node's address. */
   readonly subnet: Subnet
-  /** See `BootCluster.bootDrives`. */
+  /** See `BootCluster.bootDriveCount`. */
   readonly drives: number
 }
 

@@ -15,7 +15,7 @@ export const recordAndCount =
     if (step.kind === 'report' && reason === undefined && stages[0] && !hasStarted) {
       metrics.observe('jangada_boot_duration_seconds', Math.max(0, atMs - stages[0].beganMs))
     }
-    timeline.record(mac, step, atMs)
+    timeline.recordStep(mac, step, atMs)
   }
 
 function failureOf(step: BootStep): string | undefined {

@@ -1,5 +1,5 @@
 /** The latest boot of each machine that this node has seen, in memory. */
-import { type Boot, withStep } from '../../core/netboot/boots/boot.ts'
+import { type Boot, applyBootStep } from '../../core/netboot/boots/boot.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
 import type { OnBootStep } from '../../core/netboot/boots/step.ts'
 
@@ -13,10 +13,10 @@ export const machinesMax = 256
 export class BootTimeline {
   readonly #boots = new Map<Mac, Boot>()
 
-  readonly record: OnBootStep = (mac, step, atMs) => {
-    const known = this.#boots.get(mac)
-    const boot = withStep(known, mac, step, atMs)
-    if (boot === undefined || boot === known) return
+  readonly recordStep: OnBootStep = (mac, step, atMs) => {
+    const previousBoot = this.#boots.get(mac)
+    const boot = applyBootStep(previousBoot, mac, step, atMs)
+    if (boot === undefined || boot === previousBoot) return
     this.#boots.delete(mac)
     this.#boots.set(mac, boot)
     const [oldest] = this.#boots.keys()

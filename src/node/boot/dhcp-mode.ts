@@ -23,7 +23,7 @@ export interface DhcpModeOptions {
   readonly datagrams: Pick<Datagrams, 'open'>
   readonly clock: Clock
   /** The addresses of the boot nodes of this cluster. They do not answer probes. */
-  readonly servers: () => readonly Ipv4[]
+  readonly bootNodeAddresses: () => readonly Ipv4[]
   readonly onModeChange: OnModeChange
   readonly onForeignServer: OnForeignServer
   readonly onProbeFailure: OnProbeFailure
@@ -65,7 +65,7 @@ export type OnProbeFailure = (failure: {
 const probeWaitsMs = [1500, 3500]
 const probeEveryMs = 60_000
 
-export class DhcpModeWatch {
+export class DhcpModeDetector {
   readonly #options: DhcpModeOptions
   readonly #closed = new AbortController()
   #otherServer: OtherServer
@@ -94,7 +94,7 @@ export class DhcpModeWatch {
   }
 
   /** The other server, if it has appeared after this node gave the addresses, and no operator has accepted it. */
-  get newServer(): Ipv4 | undefined {
+  get unexpectedServer(): Ipv4 | undefined {
     return this.#hasServedAlone && this.#options.link.settings().dhcp === 'auto'
       ? this.otherServer
       : undefined
@@ -144,7 +144,7 @@ export class DhcpModeWatch {
   #onProbeEnd(response: Ipv4 | undefined): void {
     if (this.#closed.signal.aborted) return
     this.#hasProbeFailed = false
-    const { link, knownServers, servers, onModeChange, onForeignServer } = this.#options
+    const { link, knownServers, bootNodeAddresses, onModeChange, onForeignServer } = this.#options
     const before = this.#otherServer
     const after = updateAfterProbe(before, response)
     this.#otherServer = after
@@ -161,7 +161,8 @@ export class DhcpModeWatch {
       onModeChange({ link: name, mode: after.mode, server })
     } else if (reported !== undefined && after.mode === 'full') {
       // The reported server ignores this node's probes, but answers other clients.
-      if (!servers().includes(reported.server)) onForeignServer({ link: name, ...reported })
+      if (!bootNodeAddresses().includes(reported.server))
+        onForeignServer({ link: name, ...reported })
     }
   }
 

@@ -30,7 +30,7 @@ import type { RelayedSubnet, ServedSubnet } from './bindings.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
 import type { OnBootStep } from '../../core/netboot/boots/step.ts'
 import type { BootsInProgress } from './boots-in-progress.ts'
-import { DhcpModeWatch } from './dhcp-mode.ts'
+import { DhcpModeDetector } from './dhcp-mode.ts'
 import type { OnForeignServer, OnModeChange, OnProbeFailure } from './dhcp-mode.ts'
 import type { KnownServers } from './known-servers.ts'
 import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
@@ -122,7 +122,7 @@ class Server implements DhcpServer {
    * bindingsInFlightMax.
    */
   readonly #leftToOthers = new Set<Mac>()
-  readonly #mode: DhcpModeWatch
+  readonly #mode: DhcpModeDetector
   /** When a client last chose a foreign server, or else when this server opened. Monotonic. */
   #chosenMs: number
   /** The sockets by port: `serverPort` and `bootServerPort`. */
@@ -136,9 +136,9 @@ class Server implements DhcpServer {
     this.#declines = new TokenBucket(declinesPerSecondMax, declinesPerSecondMax, nowMs)
     this.#errors = new TokenBucket(errorsPerSecondMax, errorsBurstMax, nowMs)
     this.#alarms = new TokenBucket(alarmsPerSecondMax, alarmsBurstMax, nowMs)
-    this.#mode = new DhcpModeWatch({
+    this.#mode = new DhcpModeDetector({
       ...options,
-      servers: () => this.#servers(),
+      bootNodeAddresses: () => this.#servers(),
       onForeignServer: (foreign) => this.#reportForeignServer(foreign, options.link),
     })
   }
@@ -162,9 +162,9 @@ class Server implements DhcpServer {
   get foreignServer(): ForeignServer | undefined {
     const { link, knownServers } = this.#options
     this.#expireChosenServer()
-    const { newServer } = this.#mode
-    if (newServer === undefined) return knownServers.get(link).chosen
-    return { server: formatIpv4(newServer), subnet: formatSubnet(link) }
+    const { unexpectedServer } = this.#mode
+    if (unexpectedServer === undefined) return knownServers.get(link).chosen
+    return { server: formatIpv4(unexpectedServer), subnet: formatSubnet(link) }
   }
 
   /** Forgets the server that a client has chosen, once an operator has accepted it or `foreignServerKeptMs` has passed. */

@@ -190,7 +190,7 @@ async function sendScript(
   // can be switched off. Such a machine boots, and then waits until an operator admits it.
   const uuid = parseUuid(request.query.get('uuid') ?? '')
   const serial = request.query.get('serial')?.trim().slice(0, serialMax)
-  const drives = options.cluster.bootDrives({ mac, uuid })
+  const drives = options.cluster.bootDriveCount({ mac, uuid })
   const scriptRequest = { mac, uuid, serial, machine, address: remote, subnet: link, drives }
   const decision = await decideBoot(options, scriptRequest, diskStarts.get(mac))
   const { text, step } = render(options.templates, loader, decision, drives)
@@ -220,10 +220,10 @@ function render(
   decision: BootDecision,
   drives: number,
 ): { readonly text: string; readonly step?: BootStep } {
-  const writerFor = (bootDrives: number): ScriptWriter =>
+  const writerFor = (bootDriveCount: number): ScriptWriter =>
     loader === 'ipxe'
-      ? createIpxeWriter(templates.ipxe, bootDrives)
-      : createGrubWriter(templates.grub, bootDrives)
+      ? createIpxeWriter(templates.ipxe, bootDriveCount)
+      : createGrubWriter(templates.grub, bootDriveCount)
   const writer = writerFor(drives)
   const wait = (reason: string, next: AfterWait) => ({
     text: writer.wait(reason, next),

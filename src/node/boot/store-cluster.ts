@@ -1,5 +1,5 @@
 /** The facts about the cluster that the boot server (`bootd.ts`) needs, kept up to date from the store. */
-import { bootDrivesOf } from '../../core/disks/boot-drives.ts'
+import { countBootDrives } from '../../core/disks/boot-drives.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
 import {
   isHostIn,
@@ -82,7 +82,7 @@ const profileReader =
   }
 
 /** Follows the machine records until `signal` aborts. */
-export function storeCluster(options: StoreClusterOptions): StoreCluster {
+export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
   const { ownAddress, enrolPort, caPin, ...followOptions } = options
   let addresses: readonly Ipv4[] = []
   let servers: readonly Ipv4[] = []
@@ -118,9 +118,9 @@ export function storeCluster(options: StoreClusterOptions): StoreCluster {
   return {
     listed: Promise.all(lists),
     profileFor: profileReader(options, idsOf),
-    bootDrives: (machine) => {
+    bootDriveCount: (machine) => {
       const known = idsOf(machine).flatMap((id) => view.get(id)?.value ?? [])
-      return Math.max(0, ...known.map(bootDrivesOf))
+      return Math.max(0, ...known.map(countBootDrives))
     },
     hostnameFor: () => undefined,
     joinAddresses: () =>

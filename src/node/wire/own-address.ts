@@ -1,5 +1,5 @@
 /**
- * Tracks this machine's own address while the node runs. A DHCP lease may bring another address at any time.
+ * Tracks this machine's own address while the node runs. DHCP can change the address at any time.
  * A machine with several addresses learns from its connections which address other machines use.
  */
 import type { LocalAddress } from '../../base/network/local-address.ts'
@@ -62,7 +62,7 @@ export class OwnAddress {
     // probably come back.
     if (local.some(({ isReachableFromOutside }) => isReachableFromOutside)) {
       const addresses = new Set(local.map(({ address }) => address))
-      streams.closeFromOtherAddresses(addresses)
+      streams.closeUnlessLocalAddressIn(addresses)
     }
     const next = announcedAddress({
       configured: source.configured(local),
@@ -71,7 +71,10 @@ export class OwnAddress {
       inUse: streams.localAddresses(),
     })
     if (next === undefined || next === this.#current) return
-    log.info('this machine now announces another address', { address: next, before: this.#current })
+    log.info('this machine now announces a different address', {
+      address: next,
+      before: this.#current,
+    })
     this.#current = next
     onChange()
   }

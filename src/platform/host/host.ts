@@ -9,7 +9,12 @@ import type { LocalAddress } from '../../base/network/local-address.ts'
 import type { Host, HostFacts } from '../../ports/host/host.ts'
 import { containersWithProcesses } from '../engine/container-processes.ts'
 import { hasEngineFirewallRules } from '../engine/firewall.ts'
-import { readKernelTables, readMountPoints, reserveLocalPorts, whyNotWritable } from './limits.ts'
+import {
+  readKernelTables,
+  readMountPoints,
+  reserveLocalPorts,
+  detectFileSystemFailure,
+} from './limits.ts'
 import { readHostMemory } from './memory.ts'
 import { readMachineUsage, virtualLink } from './kernel-usage.ts'
 
@@ -25,7 +30,7 @@ export function systemHost(options: HostOptions = {}): Host {
     memory: () => readHostMemory('/'),
     usage: () => readMachineUsage('/'),
     mountPoints: () => readMountPoints('/'),
-    whyNotWritable,
+    detectFileSystemFailure,
     kernelTables: () => readKernelTables('/'),
     hasEngineFirewallRules: () => hasEngineFirewallRules('/'),
     reservePorts: async (ports) => reserveLocalPorts('/', ports),

@@ -43,18 +43,18 @@ const diskFaultCodes = new Set(['EROFS', 'EIO', 'EUCLEAN', 'ENXIO', 'ENODEV'])
 
 /**
  * The error code when the file system at `directory` has failed; otherwise undefined, even if the directory is
- * absent. With `triesWrite` it creates and removes a directory, because a failed file system is not always
+ * absent. With `shouldTestWrite` it creates and removes a directory, because a failed file system is not always
  * marked read-only: since Linux 6.12, a failed ext4 is not marked, and only a write shows the failure
  * (longhorn/longhorn#13452).
  */
-export async function whyNotWritable(
+export async function detectFileSystemFailure(
   directory: string,
-  triesWrite: boolean,
+  shouldTestWrite: boolean,
 ): Promise<string | undefined> {
   try {
     await access(directory, constants.W_OK)
     await stat(directory)
-    if (!triesWrite) return undefined
+    if (!shouldTestWrite) return undefined
     const testDirectory = path.join(directory, '.jangada-write-trial')
     await rmdir(testDirectory).catch(() => undefined)
     await mkdir(testDirectory)
@@ -93,9 +93,9 @@ export async function readKernelTables(root: string): Promise<readonly KernelTab
   const tables: KernelTable[] = [
     { kind: 'processes', used: tasks, max: Math.min(pids, threads) },
     { kind: 'open-files', used: files, max: filesMax },
-    { kind: 'connections', used: connections, max: connectionsMax },
-    { kind: 'socket-pages', used: socketPages, max: socketPagesMax },
-    { kind: 'own-descriptors', used: await countDescriptors(root), max: descriptorsMax },
+    { kind: 'conntrack', used: connections, max: connectionsMax },
+    { kind: 'tcp-memory', used: socketPages, max: socketPagesMax },
+    { kind: 'process-fds', used: await countDescriptors(root), max: descriptorsMax },
   ]
   return tables.filter(({ max }) => max > 0 && max !== Infinity)
 }

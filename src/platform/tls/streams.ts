@@ -132,7 +132,7 @@ class NodeTlsStreams implements TlsStreams {
     return [...streamsByAddress].toSorted(([, a], [, b]) => b - a).map(([address]) => address)
   }
 
-  closeFromOtherAddresses(addresses: ReadonlySet<string>): void {
+  closeUnlessLocalAddressIn(addresses: ReadonlySet<string>): void {
     const isRemoved = (address: string | undefined): boolean =>
       address !== undefined && address !== '' && !addresses.has(address)
     const addressLostError = (address = ''): StreamError =>

@@ -16,10 +16,10 @@ export interface Host {
   /**
    * The system's error name, such as `EROFS` or `EIO`, when the file system of `directory` has failed and
    * accepts no writes. Otherwise undefined, even when a write fails for another reason, such as missing permissions.
-   * With `triesWrite`, the check writes to the disk: this finds more faults and costs a little disk
+   * With `shouldTestWrite`, the check writes to the disk: this finds more faults and costs a little disk
    * time.
    */
-  whyNotWritable(directory: string, triesWrite: boolean): Promise<string | undefined>
+  detectFileSystemFailure(directory: string, shouldTestWrite: boolean): Promise<string | undefined>
   /** The kernel tables that a machine can run out of, with their usage. */
   kernelTables(): Promise<readonly KernelTable[]>
   /**
@@ -28,8 +28,8 @@ export interface Host {
    */
   hasEngineFirewallRules(): Promise<boolean | undefined>
   /**
-   * Stops the kernel from giving these ports to outgoing connections. Resolves with false when some ports
-   * were left out because too few would remain for outgoing connections. Rejects when the kernel refuses.
+   * Excludes these ports from the ephemeral port range. Resolves with false if some were not reserved because too
+   * few ephemeral ports would remain. Rejects when the kernel refuses.
    */
   reservePorts(ports: readonly number[]): Promise<boolean>
   /** The containers among `ids` that have a process. Asks the kernel, because the engine may be unresponsive. */
@@ -44,8 +44,8 @@ export interface Host {
 }
 
 export interface KernelTable {
-  /** `socket-pages`: the memory of all TCP sockets. `own-descriptors`: the files and sockets of this process. */
-  readonly kind: 'processes' | 'open-files' | 'connections' | 'socket-pages' | 'own-descriptors'
+  /** `tcp-memory`: the memory of all TCP sockets, in pages. `process-fds`: the file descriptors of this process. */
+  readonly kind: 'processes' | 'open-files' | 'conntrack' | 'tcp-memory' | 'process-fds'
   readonly used: number
   /** Above 0. */
   readonly max: number

@@ -30,7 +30,7 @@ export interface PeerStreams extends Streams {
    * Closes the streams whose local address is not in `addresses`. After this machine loses an address, the packets of
    * its streams stop arriving, but neither side gets an error.
    */
-  closeFromOtherAddresses(addresses: ReadonlySet<string>): void
+  closeUnlessLocalAddressIn(addresses: ReadonlySet<string>): void
 }
 
 /**

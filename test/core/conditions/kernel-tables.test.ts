@@ -14,7 +14,7 @@ t.test('each full kernel table is reported after a delay, as a condition of its 
       { kind: 'processes', used: processes, max: 100 } as const,
       ...(connections === undefined
         ? []
-        : [{ kind: 'connections', used: connections, max: 65_536 } as const]),
+        : [{ kind: 'conntrack', used: connections, max: 65_536 } as const]),
     ]
     state = updateKernelTables(state, tables, nowMs, 'n1')
     return state.conditions.map(({ type }) => type)

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { bootDrivesOf } from '../../../src/core/disks/boot-drives.ts'
+import { countBootDrives } from '../../../src/core/disks/boot-drives.ts'
 import type { DiskRecord } from '../../../src/core/records/machine-schemas.ts'
 
 const diskWith = (status: DiskRecord['status'], bytes = 1e12): DiskRecord => ({
@@ -13,18 +13,18 @@ const voter = { durable: true, roleCeiling: 'voter' } as const
 t.test(
   'a machine that may vote tries all its disks, unless one of them may hold an old system',
   async (t) => {
-    t.equal(bootDrivesOf(voter), 1, 'a machine with an installed system reports no disks')
-    t.equal(bootDrivesOf({ ...voter, disks: [diskWith('empty'), diskWith('used')] }), 2)
-    t.equal(bootDrivesOf({ ...voter, disks: [diskWith('used'), diskWith('unusable', 0)] }), 1)
+    t.equal(countBootDrives(voter), 1, 'a machine with an installed system reports no disks')
+    t.equal(countBootDrives({ ...voter, disks: [diskWith('empty'), diskWith('used')] }), 2)
+    t.equal(countBootDrives({ ...voter, disks: [diskWith('used'), diskWith('unusable', 0)] }), 1)
     t.equal(
-      bootDrivesOf({
+      countBootDrives({
         ...voter,
         disks: [diskWith('empty'), diskWith('used'), diskWith('unusable')],
       }),
       1,
     )
     t.equal(
-      bootDrivesOf({ ...voter, disks: Array.from({ length: 16 }, () => diskWith('used')) }),
+      countBootDrives({ ...voter, disks: Array.from({ length: 16 }, () => diskWith('used')) }),
       10,
     )
   },
@@ -33,10 +33,10 @@ t.test(
 t.test('a worker boots from its disk only after it has stored a boot slot', async (t) => {
   const worker = { durable: true, roleCeiling: 'worker' as const, disks: [diskWith('used')] }
   const netbooted = { ...worker, rootImage: 'a'.repeat(64) }
-  t.equal(bootDrivesOf({ ...netbooted, hasBootSlot: true }), 1)
-  t.equal(bootDrivesOf(netbooted), 0)
+  t.equal(countBootDrives({ ...netbooted, hasBootSlot: true }), 1)
+  t.equal(countBootDrives(netbooted), 0)
 })
 
 t.test('a machine without a disk waits for the network', async (t) => {
-  t.equal(bootDrivesOf({ ...voter, durable: false }), 0)
+  t.equal(countBootDrives({ ...voter, durable: false }), 0)
 })

@@ -11,7 +11,7 @@ import {
   stagesMax,
   stageText,
   withRecords,
-  withStep,
+  applyBootStep,
 } from '../../../src/core/netboot/boots/boot.ts'
 import { findProblem, problemRules } from '../../../src/core/netboot/boots/problems.ts'
 import type { BootStep } from '../../../src/core/netboot/boots/step.ts'
@@ -27,7 +27,7 @@ type Observed = readonly (readonly [number, BootStep])[]
 
 function bootOf(steps: Observed, known?: Boot): Boot {
   let boot = known
-  for (const [atSeconds, step] of steps) boot = withStep(boot, mac, step, atSeconds * second)
+  for (const [atSeconds, step] of steps) boot = applyBootStep(boot, mac, step, atSeconds * second)
   if (boot === undefined) throw new Error('these steps are not a boot')
   return boot
 }
@@ -115,8 +115,8 @@ t.test('a boot is a list of stages, from the first packet until the machine is r
 })
 
 t.test('phones and running machines also use DHCP, but do not boot', (t) => {
-  t.equal(withStep(undefined, mac, { kind: 'discover', client: 'os' }, 0), undefined)
-  t.equal(withStep(undefined, mac, { kind: 'ack', client: 'os' }, 0), undefined)
+  t.equal(applyBootStep(undefined, mac, { kind: 'discover', client: 'os' }, 0), undefined)
+  t.equal(applyBootStep(undefined, mac, { kind: 'ack', client: 'os' }, 0), undefined)
   const boot = bootOf(wholeBoot)
   const renewed = bootOf(
     [
@@ -266,7 +266,7 @@ t.test('a machine is not stuck if its image is not meant to join the cluster', (
   const seen: string[] = []
   let boot: Boot | undefined
   for (const [at, step] of steps.entries()) {
-    boot = withStep(boot, mac, step, at * second) as Boot
+    boot = applyBootStep(boot, mac, step, at * second) as Boot
     seen.push(stageText(currentStage(boot)))
   }
   t.same(seen, [
@@ -288,8 +288,8 @@ t.test('a machine is not stuck if its image is not meant to join the cluster', (
 
 t.test('a machine told to boot from its own disk is not stuck, unless it keeps rebooting', (t) => {
   const start = (boot: Boot | undefined, atMs: number): Boot | undefined => {
-    const asked = withStep(boot, mac, { kind: 'discover', client: 'ipxe' }, atMs)
-    return withStep(asked, mac, { kind: 'own-disk' }, atMs + 1000)
+    const asked = applyBootStep(boot, mac, { kind: 'discover', client: 'ipxe' }, atMs)
+    return applyBootStep(asked, mac, { kind: 'own-disk' }, atMs + 1000)
   }
   const first = start(undefined, 0) as Boot
   t.equal(stageText(currentStage(first)), 'starts from its own disk')

@@ -5,16 +5,16 @@ import { setImmediate } from 'node:timers/promises'
 import { zstdDecompressSync } from 'node:zlib'
 import t from 'tap'
 import { silentLog } from '../../node/api/fixture.ts'
-import { compressedCopies, compressedCopy } from '../../../src/daemon/boot/binary.ts'
+import { createCompressedBinaryCache, compressAndPrune } from '../../../src/daemon/boot/binary.ts'
 
-const running = new AbortController().signal
+const neverAborted = new AbortController().signal
 
 t.test('the binary is compressed once for each release in use', async (t) => {
   const directory = t.testdir({ binary: 'the binary' })
   const binary = path.join(directory, 'binary')
   const copies = path.join(directory, 'copies')
-  const read = async (sha256: string, used: readonly string[] = []): Promise<string> => {
-    const { size, open } = await compressedCopy(binary, copies, sha256, used, running)
+  const read = async (sha256: string, keep: readonly string[] = []): Promise<string> => {
+    const { size, open } = await compressAndPrune(binary, copies, sha256, keep, neverAborted)
     const parts: Uint8Array[] = []
     for await (const part of open({ start: 0, end: size })) parts.push(part)
     return zstdDecompressSync(Buffer.concat(parts)).toString()
@@ -32,8 +32,8 @@ t.test('the binary is compressed once for each release in use', async (t) => {
 t.test('a booting machine does not wait for the binary to be compressed', async (t) => {
   const stateDirectory = t.testdir({ binary: Buffer.alloc(1e6, 'the binary') })
   const binary = path.join(stateDirectory, 'binary')
-  const options = { stateDirectory, log: silentLog, signal: running }
-  const compressed = compressedCopies(() => binary, options)
+  const options = { stateDirectory, log: silentLog, signal: neverAborted }
+  const compressed = createCompressedBinaryCache(() => binary, options)
   t.equal(compressed('aa'), undefined)
   while (compressed('aa') === undefined) await setImmediate()
   t.ok((compressed('aa')?.size ?? 0) < 1e6)
@@ -43,10 +43,11 @@ t.test('a booting machine does not wait for the binary to be compressed', async 
 t.test('a node that stops leaves no incomplete copy', async (t) => {
   const directory = t.testdir({ binary: Buffer.alloc(3e6) })
   const node = new AbortController()
-  const copy = compressedCopy(
+  const copy = compressAndPrune(
     path.join(directory, 'binary'),
     directory,
     'aa',
+    // Keeps the original, which is in the same directory.
     ['binary'],
     node.signal,
   )
@@ -55,10 +56,16 @@ t.test('a node that stops leaves no incomplete copy', async (t) => {
   t.notOk(existsSync(path.join(directory, 'aa.zst')))
 })
 
-t.test('a part of the binary that repeats megabytes later is stored once', async (t) => {
+t.test('compression deduplicates blocks that are 3 MB apart', async (t) => {
   const part = randomBytes(3_000_000)
   const directory = t.testdir({ binary: Buffer.concat([part, part]) })
   const copies = path.join(directory, 'copies')
-  const { size } = await compressedCopy(path.join(directory, 'binary'), copies, 'aa', [], running)
+  const { size } = await compressAndPrune(
+    path.join(directory, 'binary'),
+    copies,
+    'aa',
+    [],
+    neverAborted,
+  )
   t.ok(size < 1.1 * part.length)
 })

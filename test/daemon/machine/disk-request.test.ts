@@ -2,11 +2,11 @@ import { rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
 import { pollForIdentity } from '../../../src/daemon/daemon.ts'
-import { waitForDiskRequest } from '../../../src/daemon/machine/disk-request.ts'
+import { waitUntilDiskIsPrepared } from '../../../src/daemon/machine/disk-request.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 
 /** A clock whose timers call `onWait` and then fire immediately. */
-function skippingClock(onWait: (nowMs: number) => void = () => undefined): Clock {
+function fastForwardClock(onWait: (nowMs: number) => void = () => undefined): Clock {
   let nowMs = 0
   return {
     monotonicMs: () => nowMs,
@@ -25,18 +25,18 @@ t.test('a node that restarts while its disk is being prepared waits for the disk
   const file = path.join(t.testdir(), 'request.json')
   writeFileSync(file, '{}')
   let waits = 0
-  const clock = skippingClock(() => {
+  const clock = fastForwardClock(() => {
     waits += 1
     if (waits === 3) rmSync(file)
   })
-  await waitForDiskRequest(clock, file)
+  await waitUntilDiskIsPrepared(clock, file)
   t.equal(waits, 3)
   writeFileSync(file, '{}')
-  await t.rejects(waitForDiskRequest(skippingClock(), file), { code: 'JGD_DISK_FAILED' })
+  await t.rejects(waitUntilDiskIsPrepared(fastForwardClock(), file), { code: 'JGD_DISK_FAILED' })
 })
 
-t.test('a machine that cannot use the state on its disk does not wait for ever', async (t) => {
+t.test('pollForIdentity times out if no identity can be read', async (t) => {
   const { signal } = new AbortController()
-  const found = await pollForIdentity(async () => undefined, skippingClock(), signal, 300_000)
+  const found = await pollForIdentity(async () => undefined, fastForwardClock(), signal, 300_000)
   t.equal(found, undefined)
 })

@@ -3,7 +3,7 @@ import { joinUnlessDiskAppears } from '../../../src/daemon/machine/late-disk.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 
 /** A clock whose timers fire immediately. */
-const skippingClock: Clock = {
+const fastForwardClock: Clock = {
   monotonicMs: () => 0,
   wallMs: () => 0,
   after: (_delayMs, fire) => {
@@ -23,7 +23,7 @@ const waitForEver = (ended: AbortSignal): Promise<string> =>
 t.test('a voter whose disk is late does not wait for a quorum that needs its vote', async (t) => {
   let searches = 0
   const search = async (): Promise<boolean> => ++searches === 3
-  t.equal(await joinUnlessDiskAppears(waitForEver, search, skippingClock, signal), undefined)
+  t.equal(await joinUnlessDiskAppears(waitForEver, search, fastForwardClock, signal), undefined)
   t.equal(searches, 3)
 })
 
@@ -44,10 +44,10 @@ t.test('the search for a disk stops once the machine joins or is refused', async
     await begun
     return 'joined'
   }
-  t.equal(await joinUnlessDiskAppears(joinMeanwhile, search, skippingClock, signal), 'joined')
+  t.equal(await joinUnlessDiskAppears(joinMeanwhile, search, fastForwardClock, signal), 'joined')
   t.equal(isSearching, false, 'the disk is not mounted while the node writes its new identity')
   const refuse = async (): Promise<string> => {
     throw new Error('refused')
   }
-  await t.rejects(joinUnlessDiskAppears(refuse, search, skippingClock, signal), /refused/)
+  await t.rejects(joinUnlessDiskAppears(refuse, search, fastForwardClock, signal), /refused/)
 })

@@ -163,7 +163,7 @@ export class AgentFixture {
         return Promise.resolve(new Set(runningIds.filter((id) => ids.includes(id))))
       },
       mountPoints: () => Promise.resolve(this.mountPoints),
-      whyNotWritable: () => this.#engineDisk(undefined),
+      detectFileSystemFailure: () => this.#engineDisk(undefined),
       kernelTables: () => Promise.resolve([]),
       hasEngineFirewallRules: () => Promise.resolve(undefined),
       reservePorts: async (ports) => {

@@ -104,7 +104,7 @@ export const cluster: BootHttpOptions['cluster'] = {
   otherBootNodes: () => [ip('10.77.0.11')],
   machineAddresses: () => [],
   dhcpSubnets: () => [],
-  bootDrives: (machine) => (machine.mac === machineWithDisk.mac ? 2 : 0),
+  bootDriveCount: (machine) => (machine.mac === machineWithDisk.mac ? 2 : 0),
 }
 
 export const clock: BootHttpOptions['clock'] = {
@@ -140,7 +140,7 @@ export function makeBootNode(changes: Partial<BootHttpOptions> = {}): Node {
     downloads: new Downloads(),
     metrics: { count: () => {}, gauge: () => {}, observe: () => {} },
     httpPort: 7380,
-    onBootStep: timeline.record,
+    onBootStep: timeline.recordStep,
     ...changes,
   })
   const defaults: BootRequest = {

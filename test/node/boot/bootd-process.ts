@@ -149,7 +149,7 @@ const bootd = createBootd({
     otherBootNodes: () => [],
     machineAddresses: () => [],
     dhcpSubnets: () => [],
-    bootDrives: () => 0,
+    bootDriveCount: () => 0,
   },
   assets: {
     image: async (name) =>

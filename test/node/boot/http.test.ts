@@ -132,7 +132,7 @@ t.test('a machine starts from its own disk when its profile says so', async (t) 
   let profile = { ...defaultProfile, needsSerial: false }
   let nowMs = 0
   const { ask, stages } = makeBootNode({
-    cluster: { ...cluster, profileFor: async () => profile, bootDrives: () => 2 },
+    cluster: { ...cluster, profileFor: async () => profile, bootDriveCount: () => 2 },
     clock: { ...clock, monotonicMs: () => nowMs },
   })
   profile = { ...profile, bootFrom: 'disk' }
@@ -363,8 +363,8 @@ t.test('the binary is also served compressed, if a compressed copy exists', asyn
 t.test('the timeline remembers a limited number of machines', (t) => {
   const timeline = new BootTimeline()
   for (let i = 0; i < 999; i += 1) {
-    timeline.record(`52:54:${i}` as Mac, { kind: 'script' }, i)
-    timeline.record(mac, { kind: 'discover', client: 'pxe' }, i)
+    timeline.recordStep(`52:54:${i}` as Mac, { kind: 'script' }, i)
+    timeline.recordStep(mac, { kind: 'discover', client: 'pxe' }, i)
   }
   t.equal(timeline.boots.length, 256)
   t.equal(timeline.boots.at(-1)?.mac, mac, 'the machine that was seen last is kept')

@@ -64,7 +64,7 @@ export const simulatedCluster: BootCluster = {
   otherBootNodes: () => [],
   machineAddresses: () => [],
   dhcpSubnets: () => [],
-  bootDrives: () => 0,
+  bootDriveCount: () => 0,
 }
 
 /** Timers never fire. */

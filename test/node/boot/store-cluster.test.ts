@@ -3,7 +3,7 @@ import { formatIpv4, formatSubnet } from '../../../src/base/network/ipv4.ts'
 import { bootFiles, machines } from '../../../src/core/records/keyspace.ts'
 import type { BootFilesRecord } from '../../../src/core/records/boot-schemas.ts'
 import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
-import { storeCluster } from '../../../src/node/boot/store-cluster.ts'
+import { watchBootCluster } from '../../../src/node/boot/store-cluster.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import type { Log } from '../../../src/ports/log.ts'
 import { ip, mac, uuid } from '../../core/netboot/clients.ts'
@@ -40,7 +40,7 @@ t.test(
     t.teardown(() => stop.abort())
     const ignore = (): void => {}
     const log: Log = { debug: ignore, info: ignore, warn: ignore, error: ignore, child: () => log }
-    const cluster = storeCluster({
+    const cluster = watchBootCluster({
       store: access,
       clock: systemClock(),
       log,
@@ -106,7 +106,7 @@ t.test(
     ]
     const then = all.map((record) => machines.put(record, record.id))
     await access.transact({ compare: [], then, otherwise: [] })
-    const cluster = storeCluster({
+    const cluster = watchBootCluster({
       store: access,
       clock: systemClock(),
       log: quietLog,

@@ -6,7 +6,7 @@ import {
   readKernelTables,
   readMountPoints,
   reserveLocalPorts,
-  whyNotWritable,
+  detectFileSystemFailure,
 } from '../../../src/platform/host/limits.ts'
 import { systemHost } from '../../../src/platform/host/host.ts'
 
@@ -36,7 +36,7 @@ t.test('the fill levels of the kernel tables are read', async (t) => {
   t.same(await readKernelTables(t.testdir({ proc: { loadavg, sys } })), [
     { kind: 'processes', used: 800, max: 31_000 },
     { kind: 'open-files', used: 1472, max: 9000 },
-    { kind: 'connections', used: 60_000, max: 65_536 },
+    { kind: 'conntrack', used: 60_000, max: 65_536 },
   ])
   const tables = await systemHost().kernelTables()
   t.ok(tables.some(({ kind, used, max }) => kind === 'processes' && used > 0 && used < max))
@@ -52,20 +52,20 @@ t.test('the memory of sockets and the descriptors of this process are tables too
   }
   const sys = { net: { ipv4: { tcp_mem: '100\t150\t200\n' } } }
   t.same(await readKernelTables(t.testdir({ proc: { net, self, sys } })), [
-    { kind: 'socket-pages', used: 180, max: 200 },
-    { kind: 'own-descriptors', used: 2, max: 1024 },
+    { kind: 'tcp-memory', used: 180, max: 200 },
+    { kind: 'process-fds', used: 2, max: 1024 },
   ])
   const tables = await systemHost().kernelTables()
-  t.ok(tables.some(({ kind, used, max }) => kind === 'own-descriptors' && used > 2 && used < max))
+  t.ok(tables.some(({ kind, used, max }) => kind === 'process-fds' && used > 2 && used < max))
 })
 
 t.test('neither a writable directory nor a missing directory is a fault', async (t) => {
   const directory = t.testdir({})
-  const triesWrite = true
-  t.equal(await whyNotWritable(directory, triesWrite), undefined)
-  t.equal(await whyNotWritable(path.join(directory, 'none'), triesWrite), undefined)
+  const shouldTestWrite = true
+  t.equal(await detectFileSystemFailure(directory, shouldTestWrite), undefined)
+  t.equal(await detectFileSystemFailure(path.join(directory, 'none'), shouldTestWrite), undefined)
   t.equal(
-    await whyNotWritable('/proc/self/fd', triesWrite),
+    await detectFileSystemFailure('/proc/self/fd', shouldTestWrite),
     undefined,
     'a missing permission is not a fault',
   )

@@ -228,8 +228,8 @@ t.test('a connection attempt ends when its local address is removed', async (t) 
   const server = await silentServer(t)
   const opening = client.connect(server, { timeoutMs: 60_000, handlers: ignoringHandlers })
   await server.firstConnection
-  client.closeFromOtherAddresses(new Set(['127.0.0.1']))
-  client.closeFromOtherAddresses(new Set(['10.77.0.101']))
+  client.closeUnlessLocalAddressIn(new Set(['127.0.0.1']))
+  client.closeUnlessLocalAddressIn(new Set(['10.77.0.101']))
   await t.rejects(opening, { message: 'this machine no longer has the address 127.0.0.1' })
 })
 

@@ -1,19 +1,20 @@
 /**
- * A boot node derived a machine's id from the UUID and the MAC address in its request. But iPXE sends the UUID in
- * another byte order than Linux, and an id may come from another network card. So these machines lost their
- * label-based profiles, and waited forever for a quorum instead of starting from their disks.
+ * The bug: a boot node derived a machine's id from the UUID and the MAC address in its request. But iPXE sends the
+ * UUID in a different byte order than Linux, and an id may come from a different NIC. So the boot node did not
+ * recognise some known machines. They got the default profile and no fallback to their disks, so they waited
+ * forever for a boot node with a quorum.
  */
 import t from 'tap'
 import type { Test } from 'tap'
 import { assertPresent } from '../../../src/base/assert.ts'
-import { withStep } from '../../../src/core/netboot/boots/boot.ts'
+import { applyBootStep } from '../../../src/core/netboot/boots/boot.ts'
 import { parseUuid } from '../../../src/core/netboot/hardware.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../src/core/records/trust-schemas.ts'
 import { approve, pendingRecord } from '../../../src/core/trust/admission.ts'
 import { machineIdCandidates } from '../../../src/core/trust/machine-id.ts'
 import { bootRows } from '../../../src/node/api/machines/boots.ts'
-import { storeCluster } from '../../../src/node/boot/store-cluster.ts'
+import { watchBootCluster } from '../../../src/node/boot/store-cluster.ts'
 import { mac } from '../../core/netboot/clients.ts'
 import { clock, machine, makeNode, silentLog } from '../../node/api/fixture.ts'
 import { localStore } from '../../node/boot/local-store.ts'
@@ -26,18 +27,24 @@ const lowerMac = '52:54:00:00:00:01'
 const idOf = ({ uuid: smbiosUuid, macs }: Pick<AdmissionRecord, 'uuid' | 'macs'>) =>
   assertPresent(machineIdCandidates({ smbiosUuid, macs })[0], 'an id')
 
-function waiting(hardware: Pick<AdmissionRecord, 'uuid' | 'macs'>, nowMs = 1): AdmissionRecord {
+function pendingAdmission(
+  hardware: Pick<AdmissionRecord, 'uuid' | 'macs'>,
+  nowMs = 1,
+): AdmissionRecord {
   const key = { keyHash: 'a'.repeat(64), publicKey: '' }
   const applicant = { ...hardware, ...key, machineId: idOf(hardware), address: '' }
   return pendingRecord(undefined, { ...applicant, name: `since-${nowMs}` }, nowMs)
 }
 
-const admitted = (hardware: Pick<AdmissionRecord, 'uuid' | 'macs'>): AdmissionRecord =>
-  approve(waiting(hardware), 'sticky', 'voter', 1)
+const approvedAdmission = (hardware: Pick<AdmissionRecord, 'uuid' | 'macs'>): AdmissionRecord =>
+  approve(pendingAdmission(hardware), 'sticky', 'voter', 1)
 
 const putAdmission = (record: AdmissionRecord) => keyspace.admissions.put(record, record.machineId)
 
-/** What a boot node decides for the card `mac`. The machine of `known` has a disk and a label. */
+/**
+ * Returns the profile and the boot drive count for a request from the test's NIC. `known` is the admission record
+ * of a machine with a disk and a label.
+ */
 async function decide(
   t: Test,
   sentUuid: string,
@@ -54,7 +61,7 @@ async function decide(
   await store.transact({ compare: [], then, otherwise: [] })
   const stop = new AbortController()
   t.teardown(() => stop.abort())
-  const cluster = storeCluster({
+  const cluster = watchBootCluster({
     store,
     clock,
     log: silentLog,
@@ -66,47 +73,58 @@ async function decide(
   })
   await cluster.listed
   const request = { mac, uuid: parseUuid(sentUuid), serial: undefined }
-  return { drives: cluster.bootDrives(request), profile: (await cluster.profileFor(request)).name }
+  return {
+    drives: cluster.bootDriveCount(request),
+    profile: (await cluster.profileFor(request)).name,
+  }
 }
 
 const recognised = { drives: 1, profile: 'gpu' }
 
 t.test('a boot node knows the disk and the labels of a booting machine', async (t) => {
-  const known = admitted({ uuid, macs: [lowerMac, mac] })
+  const known = approvedAdmission({ uuid, macs: [lowerMac, mac] })
   t.same(await decide(t, uuid, known), recognised, 'GRUB')
   t.same(await decide(t, uuidInDhcp, known), recognised, 'iPXE')
   t.same(await decide(t, '', known), recognised, 'firmware that sends no UUID')
   t.same(await decide(t, otherUuids[0]!, known), recognised, 'a new mainboard')
-  const withoutUuid = admitted({ uuid: '', macs: [lowerMac, mac] })
-  t.same(await decide(t, '', withoutUuid), recognised, 'an id from another network card')
+  const withoutUuid = approvedAdmission({ uuid: '', macs: [lowerMac, mac] })
+  t.same(await decide(t, '', withoutUuid), recognised, 'an id from a different NIC')
 })
 
-t.test('a boot node does not confuse machines that share a UUID or a card', async (t) => {
+t.test('a boot node does not confuse machines that share a UUID or a NIC', async (t) => {
   const unknown = { drives: 0, profile: 'default' }
-  t.same(await decide(t, uuid, admitted({ uuid, macs: [lowerMac] })), unknown)
-  const known = admitted({ uuid, macs: [mac] })
-  const other = waiting({ uuid: otherUuids[0]!, macs: [mac] }, 2)
+  t.same(await decide(t, uuid, approvedAdmission({ uuid, macs: [lowerMac] })), unknown)
+  const known = approvedAdmission({ uuid, macs: [mac] })
+  const other = pendingAdmission({ uuid: otherUuids[0]!, macs: [mac] }, 2)
   t.same(await decide(t, uuidInDhcp, known, other), recognised)
   t.same(await decide(t, other.uuid, known, other), recognised)
   t.same(await decide(t, other.uuid, known, approve(other, 'sticky', 'worker', 3)), unknown)
   t.same(await decide(t, '', known, other), recognised, 'an admitted machine comes first')
 })
 
-t.test('after a change of the UUID, a MAC address names the newly admitted machine', async (t) => {
-  for (const newUuid of otherUuids) {
-    const current = approve(waiting({ uuid: newUuid, macs: [mac] }, 2000), 'sticky', 'worker', 2500)
-    const records = [admitted({ uuid, macs: [mac] }), current].toSorted((a, b) =>
-      a.machineId.localeCompare(b.machineId),
-    )
-    const boot = withStep(undefined, mac, { kind: 'discover', client: 'pxe' }, 1000)
-    const rows = bootRows([assertPresent(boot, 'a boot')], records, [], 3000)
-    t.same(
-      rows.map((row) => row.machine),
-      [current.machineId],
-    )
-    const node = await makeNode()
-    node.store.put(...records.map(putAdmission))
-    const { value } = await node.ask('GET', `/v1/machines/${encodeURIComponent(mac)}/profile`)
-    t.equal(value.machine, current.name)
-  }
-})
+t.test(
+  'after a change of the UUID, the MAC address resolves to the newly admitted machine',
+  async (t) => {
+    for (const newUuid of otherUuids) {
+      const current = approve(
+        pendingAdmission({ uuid: newUuid, macs: [mac] }, 2000),
+        'sticky',
+        'worker',
+        2500,
+      )
+      const records = [approvedAdmission({ uuid, macs: [mac] }), current].toSorted((a, b) =>
+        a.machineId.localeCompare(b.machineId),
+      )
+      const boot = applyBootStep(undefined, mac, { kind: 'discover', client: 'pxe' }, 1000)
+      const rows = bootRows([assertPresent(boot, 'a boot')], records, [], 3000)
+      t.same(
+        rows.map((row) => row.machine),
+        [current.machineId],
+      )
+      const node = await makeNode()
+      node.store.put(...records.map(putAdmission))
+      const { value } = await node.ask('GET', `/v1/machines/${encodeURIComponent(mac)}/profile`)
+      t.equal(value.machine, current.name)
+    }
+  },
+)

@@ -4,7 +4,7 @@
  */
 import t, { type Test } from 'tap'
 import type { MachineId } from '../../../src/base/ids.ts'
-import { withStep } from '../../../src/core/netboot/boots/boot.ts'
+import { applyBootStep } from '../../../src/core/netboot/boots/boot.ts'
 import { parseUuid } from '../../../src/core/netboot/hardware.ts'
 import { admissions, bindingsByAddress } from '../../../src/core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../src/core/records/trust-schemas.ts'
@@ -36,7 +36,7 @@ const impostor = (name = 'impostor', id = idOf()) =>
 const put = (record: AdmissionRecord) => admissions.put(record, record.machineId)
 
 async function nodeWith(other: AdmissionRecord) {
-  const boots = [withStep(undefined, mac, { kind: 'discover', client: 'pxe' }, 1000)]
+  const boots = [applyBootStep(undefined, mac, { kind: 'discover', client: 'pxe' }, 1000)]
   const node = await makeNode({
     clock: { ...clock, wallMs: () => 2000 },
     readBoots: async () => ({ wallMs: 2000, boots }) as BootsOfNode,

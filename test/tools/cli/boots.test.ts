@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import t from 'tap'
 import { machineId, type MachineId } from '../../../src/base/ids.ts'
-import { type Boot, withStep } from '../../../src/core/netboot/boots/boot.ts'
+import { type Boot, applyBootStep } from '../../../src/core/netboot/boots/boot.ts'
 import type { BootStep } from '../../../src/core/netboot/boots/step.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../src/core/records/trust-schemas.ts'
@@ -42,7 +42,7 @@ const admission = (
 
 function bootOf(mac: string, steps: readonly (readonly [number, BootStep])[]): Boot {
   let boot: Boot | undefined
-  for (const [atMs, step] of steps) boot = withStep(boot, mac, step, atMs)
+  for (const [atMs, step] of steps) boot = applyBootStep(boot, mac, step, atMs)
   return boot as Boot
 }
 

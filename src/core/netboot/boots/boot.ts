@@ -77,7 +77,7 @@ type StageChange = Pick<BootStage, 'kind' | 'subject' | 'state'> & {
  * Returns the boot after `step`, or `known` itself if the step belongs to no boot: a phone or a running
  * machine also uses DHCP.
  */
-export function withStep(
+export function applyBootStep(
   known: Boot | undefined,
   mac: string,
   step: BootStep,

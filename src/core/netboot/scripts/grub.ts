@@ -36,7 +36,7 @@ export const renderGrubConfig = (
   port: number,
 ): string => render(network, { port: [String(port)] })
 
-/** `drives` is the result of `bootDrivesOf`. */
+/** `drives` is the result of `countBootDrives`. */
 export function createGrubWriter(
   templates: Pick<GrubTemplates, 'boot' | 'wait'>,
   drives: number,

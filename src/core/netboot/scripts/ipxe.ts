@@ -18,7 +18,7 @@ export interface IpxeTemplates {
 /** UEFI machines find the initramfs by the name that the script gives it. */
 const initrd = ['initrd=initrd.img']
 
-/** `drives` is the result of `bootDrivesOf`. */
+/** `drives` is the result of `countBootDrives`. */
 export function createIpxeWriter(templates: IpxeTemplates, drives: number): ScriptWriter {
   // What the machine does when it cannot boot over the network now.
   const end = drives === 0 ? templates.retry : render(templates.disk, { drives: String(drives) })

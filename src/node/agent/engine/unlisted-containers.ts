@@ -15,7 +15,7 @@ export interface UnlistedContainersOptions {
   readonly facts: { readonly name: string }
   readonly host: Pick<Host, 'containersWithProcesses'>
   /** The containers that the engine listed last. */
-  readonly listedContainers: () => readonly ContainerFacts[] | undefined
+  readonly lastContainerList: () => readonly ContainerFacts[] | undefined
   readonly onEvent: (
     event: Pick<EventRecord, 'kind' | 'severity' | 'message' | 'unit' | 'machine'>,
   ) => void
@@ -45,9 +45,9 @@ export class UnlistedContainers {
    * unknown to the engine.
    */
   async throwIfStillRunning(unit: UnitName): Promise<void> {
-    const { host, listedContainers } = this.#options
+    const { host, lastContainerList } = this.#options
     const id = this.#latest.get(unit)
-    if (id === undefined || listedContainers()?.some((container) => container.id === id)) return
+    if (id === undefined || lastContainerList()?.some((container) => container.id === id)) return
     if ((await host.containersWithProcesses([id])).has(id)) throw this.#reportRunning(unit, id)
     this.#latest.delete(unit)
   }

@@ -11,11 +11,7 @@ import type { ExecProcess } from '../../../ports/engine/containers.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
 import { checker } from '../../replica/wire-schemas.ts'
 import type { Attachments } from './attachments.ts'
-import {
-  engineDownError,
-  type EngineContext,
-  newestContainer,
-} from '../engine/listed-containers.ts'
+import { engineDownError, type EngineContext, newestContainer } from '../engine/find-container.ts'
 
 /** At most this many input bytes are sent before the command has read them. */
 export const execInputWindow = 262_144
@@ -140,8 +136,8 @@ export class ExecSessions {
     signal: AbortSignal,
   ): Promise<ExecProcess> {
     if (command === undefined) return this.#attachments.attach({ unit, hash }, terminal, signal)
-    const { listedContainers, clusterId, containers } = this.#context
-    const listed = listedContainers()
+    const { lastContainerList, clusterId, containers } = this.#context
+    const listed = lastContainerList()
     if (listed === undefined) throw engineDownError()
     const container = newestContainer(listed, clusterId, unit)
     if (container?.state !== 'running') {

@@ -5,7 +5,7 @@ import { jobOf, ownerOf } from '../../../core/reconcile/labels.ts'
 import type { ContainerFacts, Containers, LogOptions } from '../../../ports/engine/containers.ts'
 import type { HostUnits } from '../../../ports/host/host-units.ts'
 import { journalId, type LocalRuns, type Run } from '../../logs/runs.ts'
-import { engineDownError } from '../engine/listed-containers.ts'
+import { engineDownError } from '../engine/find-container.ts'
 import type { PreviousRuns, SavedRun } from './previous-runs.ts'
 
 export interface UnitRunsOptions {

@@ -26,7 +26,7 @@ export interface UnitBlobsOptions {
   /** The files of the units on this machine. Undefined while they are not all known. */
   readonly specs: () => readonly ContainerUnitSpec[] | undefined
   /** Undefined while the engine does not answer. */
-  readonly listedContainers: () => readonly ContainerFacts[] | undefined
+  readonly lastContainerList: () => readonly ContainerFacts[] | undefined
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -118,8 +118,8 @@ export class UnitBlobs {
 
   /** Resolves with false when the blob has to be checked again later. */
   async #removeIfUnused(digest: string): Promise<boolean> {
-    const { blobs, specs, listedContainers, log } = this.#options
-    const [placed, containers] = [specs(), listedContainers()]
+    const { blobs, specs, lastContainerList, log } = this.#options
+    const [placed, containers] = [specs(), lastContainerList()]
     if (placed === undefined || containers === undefined) return false
     if (this.#changedBlobs.has(digest) || placed.some((spec) => spec.blobs.includes(digest)))
       return true

@@ -58,7 +58,10 @@ export interface MachineConditionsOptions {
   /** The machine's name, for messages. */
   readonly name: string
   readonly containers: Pick<Containers, 'probeEngine'>
-  readonly host: Pick<Host, 'memory' | 'whyNotWritable' | 'kernelTables' | 'hasEngineFirewallRules'>
+  readonly host: Pick<
+    Host,
+    'memory' | 'detectFileSystemFailure' | 'kernelTables' | 'hasEngineFirewallRules'
+  >
   readonly clock: Clock
   readonly log: Log
   readonly metrics: Metrics
@@ -233,7 +236,7 @@ export class MachineConditions {
     const shouldTestWrite =
       this.#readOnlyFilesystemCondition !== undefined || nowMs >= this.#nextTestWriteMs
     if (shouldTestWrite) this.#nextTestWriteMs = nowMs + testWriteEveryMs
-    this.#setWhyNotWritable(await host.whyNotWritable(path, shouldTestWrite))
+    this.#setWhyNotWritable(await host.detectFileSystemFailure(path, shouldTestWrite))
   }
 
   #setWhyNotWritable(reason: string | undefined): void {

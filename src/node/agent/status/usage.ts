@@ -5,7 +5,7 @@ import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { ResourceUsage } from '../../../ports/usage.ts'
 import { checker } from '../../replica/wire-schemas.ts'
 import type { CallMethods } from '../../wire/calls.ts'
-import { engineDownError, type EngineContext } from '../engine/listed-containers.ts'
+import { engineDownError, type EngineContext } from '../engine/find-container.ts'
 
 /** Time between the two measurements from which a rate is calculated. */
 const measureIntervalMs = 1000
@@ -70,8 +70,8 @@ export class Usage {
 
   /** The running containers of this cluster's units, also of host units. None while the engine does not answer. */
   async containers(): Promise<readonly MeasuredContainer[]> {
-    const { containers, clusterId, listedContainers } = this.#context
-    const running = (listedContainers() ?? [])
+    const { containers, clusterId, lastContainerList } = this.#context
+    const running = (lastContainerList() ?? [])
       .flatMap((container) => {
         const { id, state, startedAtMs, memoryLimitBytes } = container
         const owner = ownerOf(container) ?? hostUnitOf(container)
@@ -88,8 +88,8 @@ export class Usage {
   }
 
   async #measure(): Promise<readonly UnitUsage[]> {
-    const { clock, listedContainers, signal } = this.#context
-    if (listedContainers() === undefined) throw engineDownError()
+    const { clock, lastContainerList, signal } = this.#context
+    if (lastContainerList() === undefined) throw engineDownError()
     const first = new Map((await this.containers()).map(({ id, usage }) => [id, usage]))
     const beganMs = clock.monotonicMs()
     await sleep(clock, measureIntervalMs, signal)

@@ -1,5 +1,9 @@
 /** The credentials of container registries: stores them, lists them without passwords, removes them. */
-import { isRegistryName, registryName, registryOfImage } from '../../../base/units/registry-name.ts'
+import {
+  isRegistryName,
+  normalizeRegistryName,
+  registryOfImage,
+} from '../../../base/units/registry-name.ts'
 import { registries } from '../../../core/records/keyspace.ts'
 import type { RegistryRecord } from '../../../core/records/trust-schemas.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -69,7 +73,7 @@ export function registryRoutes(context: ApiContext): Route[] {
 }
 
 function checkName(text: string): string {
-  const registry = registryName(text)
+  const registry = normalizeRegistryName(text)
   if (isRegistryName(registry)) return registry
   throw badRequest(`"${registry}" is not a registry: expected a host, with a port if necessary`)
 }

@@ -7,7 +7,7 @@ import { describeError } from '../../../base/errors.ts'
 import { type MachineId, machineId } from '../../../base/ids.ts'
 import type { ImageManifest } from '../../../base/machines/image-manifest.ts'
 import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
-import { bootDrivesOf } from '../../../core/disks/boot-drives.ts'
+import { countBootDrives } from '../../../core/disks/boot-drives.ts'
 import { bootFiles, machines, placements, upgrades } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
@@ -217,7 +217,7 @@ export class ImageSteps {
     const rebooting = all.find((each) => each.id === id)
     if (rebooting === undefined) return `${name} has left the cluster`
     const files = await listRecords(this.#options.context.store, bootFiles, 'local')
-    const startsFromDisk = bootDrivesOf(machine) > 0
+    const startsFromDisk = countBootDrives(machine) > 0
     return (
       findRebootObstacle(upgrade.value, rebooting, all) ??
       findBootObstacle(

@@ -1,5 +1,5 @@
 import type { InferredOptionTypes } from 'yargs'
-import { registryName } from '../../../base/units/registry-name.ts'
+import { normalizeRegistryName } from '../../../base/units/registry-name.ts'
 import type { RegistryRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
@@ -39,7 +39,7 @@ const login = defineCommand({
       ),
   handler: async (args) => {
     const { environment, json, setExitCode } = args
-    const registry = registryName(args.registry)
+    const registry = normalizeRegistryName(args.registry)
     const credentials = await readCredentials(args, registry)
     if (credentials === undefined) {
       setExitCode(interruptedCode)
@@ -96,7 +96,7 @@ const logout = defineCommand({
       .example('$0 registry logout registry.example.com:5000', ''),
   handler: async (args) => {
     const { environment, json } = args
-    const registry = registryName(args.registry)
+    const registry = normalizeRegistryName(args.registry)
     await openNode(args).deleteRegistry(registry)
     if (json) printJson(environment, { registry })
     else environment.printLines(`Credentials for ${registry} deleted\n`)

@@ -31,7 +31,7 @@ function setUp(...unpacked: string[]) {
       },
     },
     specs: () => machine.specs,
-    listedContainers: () => machine.containers,
+    lastContainerList: () => machine.containers,
     clock: new SimulatedClock(time, random),
     log: silentLog,
     signal,

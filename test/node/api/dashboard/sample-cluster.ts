@@ -6,7 +6,7 @@ import { Readable } from 'node:stream'
 import { machineId, type MachineId, memberId } from '../../../../src/base/ids.ts'
 import { emptyHistory } from '../../../../src/core/jobs/progress.ts'
 import { toRanges } from '../../../../src/core/jobs/rows.ts'
-import { withStep } from '../../../../src/core/netboot/boots/boot.ts'
+import { applyBootStep } from '../../../../src/core/netboot/boots/boot.ts'
 import { parseMac } from '../../../../src/core/netboot/hardware.ts'
 import type { JobRecord, JobStatusRecord } from '../../../../src/core/records/job-schemas.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
@@ -338,7 +338,7 @@ function inventedResponses(machines: number): Partial<ApiContext> {
     lagEntries: 0,
   }
   const mac = parseMac('52:54:00:00:00:0e')!
-  const boot = withStep(undefined, mac, { kind: 'discover', client: 'pxe' }, clock.wallMs())
+  const boot = applyBootStep(undefined, mac, { kind: 'discover', client: 'pxe' }, clock.wallMs())
   return {
     blobs: { ...memoryBlobs(), exists: async () => true },
     metricsHistory: {

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { withStep } from '../../../../src/core/netboot/boots/boot.ts'
+import { applyBootStep } from '../../../../src/core/netboot/boots/boot.ts'
 import { parseMac } from '../../../../src/core/netboot/hardware.ts'
 import type { BootsOfNode } from '../../../../src/node/boot/boots-call.ts'
 import { clock, ids, machine, makeNode } from '../fixture.ts'
@@ -7,7 +7,7 @@ import { clock, ids, machine, makeNode } from '../fixture.ts'
 t.test('a slow boot node does not skew the timestamps from another boot node', async (t) => {
   const mac = parseMac('52:54:00:00:00:04')!
   const beganMs = 1_000_000
-  const boot = withStep(undefined, mac, { kind: 'discover', client: 'pxe' }, beganMs)
+  const boot = applyBootStep(undefined, mac, { kind: 'discover', client: 'pxe' }, beganMs)
   let nowMs = beganMs + 5000
   let answerSlowly = (): void => undefined
   const slowResponse = new Promise<void>((resolve) => {

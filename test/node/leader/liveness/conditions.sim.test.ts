@@ -165,7 +165,7 @@ t.test('machines without firewall rules or conntrack space get new units last', 
   const cluster = await startCluster(3)
   const [withoutRules, withoutConnections, healthy] = cluster.machines
   withoutRules!.hasEngineRules = false
-  withoutConnections!.kernelTables = [{ kind: 'connections', used: 65_536, max: 65_536 }]
+  withoutConnections!.kernelTables = [{ kind: 'conntrack', used: 65_536, max: 65_536 }]
   t.ok(await waitForConditions(cluster, withoutRules!, ['NetworkUnavailable=true']))
   t.ok(await waitForConditions(cluster, withoutConnections!, ['ConntrackPressure=true']))
   const names = [1, 2, 3].map((number) => `job-${number}.service`)

@@ -125,7 +125,7 @@ export class SimulatedStreams implements PeerStreams {
     return [...new Set([...this.#ends].map(({ localAddress }) => localAddress))]
   }
 
-  closeFromOtherAddresses(addresses: ReadonlySet<string>): void {
+  closeUnlessLocalAddressIn(addresses: ReadonlySet<string>): void {
     for (const end of [...this.#ends]) {
       if (!addresses.has(end.localAddress)) end.reset('the address is gone')
     }

@@ -6,8 +6,8 @@ import type { ContainerFacts, Containers } from '../../../ports/engine/container
 export interface EngineContext {
   readonly clusterId: string
   readonly containers: Containers
-  /** Undefined while the engine does not answer. */
-  readonly listedContainers: () => readonly ContainerFacts[] | undefined
+  /** The result of the agent's last listing. Undefined while the engine does not answer. */
+  readonly lastContainerList: () => readonly ContainerFacts[] | undefined
 }
 
 export const engineDownError = (): JangadaError =>
