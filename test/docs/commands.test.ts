@@ -2,7 +2,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
 import { documentedCommands } from '../etcd/compare.ts'
-import { completeInlineCommands, inlineStory } from './inline-story.ts'
+import { runnableInlineCommands, inlineStory } from './inline-story.ts'
 import { longStories } from './long-stories.ts'
 import { type Command, isTestItself, parsePage, readPage, repository, userPages } from './pages.ts'
 import { parseJangada } from './parse.ts'
@@ -37,7 +37,7 @@ t.test('a story runs each command of a block, unless the command is a test itsel
 
 t.test('a story runs each jangada command within a sentence', async (t) => {
   const inline = pages.flatMap((page) => page.inlineCommands).map(({ text }) => text)
-  const complete = await completeInlineCommands()
+  const complete = await runnableInlineCommands()
   const run = new Set(
     [inlineStory(complete), ...slowStories].flatMap(commandsOf).map(({ text }) => text),
   )

@@ -1,19 +1,22 @@
 /**
- * Runs the `jangada` commands within sentences and tables, each text once, on a cluster of four hosts. They do not form
- * a story as a page's blocks do, so the steps create what a command expects to find.
+ * Runs each distinct `jangada` command that appears as inline code in the documentation, on a cluster of four hosts.
+ * Unlike a page's code blocks, these commands do not build on each other, so `steps` sets up the prerequisites of each.
  */
 import { type Command, readPage, userPages } from './pages.ts'
 import { parseJangada } from './parse.ts'
 import type { Story } from './story.ts'
 
-/** These need a machine outside of a cluster, or one that has failed, boots or is being upgraded: `situation-stories.ts`. */
-const needsAnotherSituation = new RegExp(
+/**
+ * Matches the commands that need a machine in a special state: not joined, failed, booting or upgrading.
+ * `situation-stories.ts` tests them.
+ */
+const needsSpecialMachineState = new RegExp(
   '^dist/|wal\\.aside|^jangada (rack|init|up|join|leave|recover|accept-hardware|admit|power|upgrade|' +
     'image (build|import)|snapshot restore|volumes forget)\\b',
 )
 
-/** All distinct commands that are more than the name of a command. */
-export async function completeInlineCommands(): Promise<Command[]> {
+/** All distinct inline commands. Omits mere mentions, such as `jangada why` without a unit. */
+export async function runnableInlineCommands(): Promise<Command[]> {
   const all = userPages.flatMap((name) => readPage(name).inlineCommands)
   const complete: Command[] = []
   for (const [text, [first]] of Map.groupBy(all, (command) => command.text)) {
@@ -23,13 +26,13 @@ export async function completeInlineCommands(): Promise<Command[]> {
 }
 
 const inProject = { before: 'export COMPOSE_FILE=examples/compose/compose.yaml' }
-const runs = (unit: string) => ({
+const withRunningUnit = (unit: string) => ({
   before: `cp worker@.service ${unit.replace(/@.*/, '@')}.service; jangada start ./${unit}.service`,
 })
 
 export const inlineStory = (commands: readonly Command[]): Story => ({
   page: 'docs/README.md',
-  commands: commands.filter(({ text }) => !needsAnotherSituation.test(text)),
+  commands: commands.filter(({ text }) => !needsSpecialMachineState.test(text)),
   prepare: `cp examples/web.service .; cp examples/hello@.service worker@.service; cp worker@.service web@.service
     jangada submit web@.service; jangada user add alice`,
   replace: {
@@ -59,6 +62,7 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
       after: 'jangada autoscale rm shop/web; jangada compose -f shop.yaml -p shop down',
     },
     'jangada registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
+    // The prompt is the name of the secret, and `replace` has turned NAME into `alice`.
     'jangada secret set': { answers: { alice: 'secret' } },
     'jangada secret allow db-password': { before: 'echo secret | jangada secret set db-password' },
     'jangada snapshot': { replace: { FILE: 'cluster.snapshot' } },
@@ -83,8 +87,8 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
       before: `jangada exec web -- kill 1`,
       retriesUntilSuccess: true,
     },
-    'jangada why d': runs('d'),
-    'jangada logs postgres@1': runs('postgres@1'),
+    'jangada why d': withRunningUnit('d'),
+    'jangada logs postgres@1': withRunningUnit('postgres@1'),
     'jangada drain n2': { before: 'jangada destroy fast-disk db-a db-b; jangada compose down' },
   },
 })

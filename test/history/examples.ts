@@ -8,7 +8,7 @@ import type { Operation } from './operation.ts'
  * Tries every ordering of the operations on one key that is consistent with their start and end times. Use it for up
  * to about eight operations.
  */
-export function hasValidOrder(operations: readonly Operation[]): boolean {
+export function isLinearizableByBruteForce(operations: readonly Operation[]): boolean {
   const informative = operations.filter(({ op, ok }) => {
     return op === 'put' ? ok !== false : op === 'cas' || ok === true
   })
@@ -32,7 +32,7 @@ function canComplete(remaining: readonly Operation[], currentValue: string | nul
 }
 
 /** Generates a linearizable history. */
-export function atomicHistory(
+export function randomLinearizableHistory(
   random: SeededRandom,
   { operations: count, clients }: { readonly operations: number; readonly clients: number },
 ): Operation[] {

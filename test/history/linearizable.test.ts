@@ -1,13 +1,13 @@
 /**
- * Tests the linearizability checker with small examples, against a simple checker, and with long
+ * Tests the linearizability checker with small examples, against a brute-force checker, and with long
  * histories.
  */
 import t from 'tap'
 import { SeededRandom } from '../../src/base/random.ts'
 import fc from '../support/fast-check.ts'
-import { atomicHistory, withStaleRead, hasValidOrder } from './examples.ts'
+import { randomLinearizableHistory, withStaleRead, isLinearizableByBruteForce } from './examples.ts'
 import { checkHistory } from './linearizable.ts'
-import { lineOf, type Operation, parseHistory, textOf } from './operation.ts'
+import { formatOperation, type Operation, parseHistory, formatHistory } from './operation.ts'
 
 type Text = string | null
 let client = 0
@@ -23,10 +23,10 @@ const get = (value: Text, start: number, end: number): Operation =>
   operationOf('get', [value, null], true, [start, end])
 const cas = (expected: Text, value: Text, ok: boolean, at: readonly [number, number]): Operation =>
   operationOf('cas', [value, expected], ok, at)
-/** `lostPut` and `lostCas`: the response was lost, so the client does not know whether the write happened. */
-const lostPut = (value: Text, start: number): Operation =>
+/** `unknownPut` and `unknownCas`: the outcome is unknown. The response was lost, so the client does not know whether the write happened. */
+const unknownPut = (value: Text, start: number): Operation =>
   operationOf('put', [value, null], null, [start, null])
-const lostCas = (expected: Text, value: Text, start: number): Operation =>
+const unknownCas = (expected: Text, value: Text, start: number): Operation =>
   operationOf('cas', [value, expected], null, [start, null])
 
 const examples: readonly (readonly [string, boolean, readonly Operation[]])[] = [
@@ -51,8 +51,16 @@ const examples: readonly (readonly [string, boolean, readonly Operation[]])[] = 
     true,
     [put('a', 0, 1), cas('a', 'b', true, [2, 3]), get('b', 4, 5)],
   ],
-  ['a swap of another value succeeds', false, [put('a', 0, 1), cas('x', 'b', true, [2, 3])]],
-  ['a swap of another value is refused', true, [put('a', 0, 1), cas(null, 'b', false, [2, 3])]],
+  [
+    'a swap with the wrong expected value succeeds',
+    false,
+    [put('a', 0, 1), cas('x', 'b', true, [2, 3])],
+  ],
+  [
+    'a swap with the wrong expected value is refused',
+    true,
+    [put('a', 0, 1), cas(null, 'b', false, [2, 3])],
+  ],
   ['a swap of the current value is refused', false, [put('a', 0, 1), cas('a', 'b', false, [2, 3])]],
   [
     'two swaps of the same value succeed',
@@ -62,48 +70,52 @@ const examples: readonly (readonly [string, boolean, readonly Operation[]])[] = 
   [
     'a write with an unknown outcome never happens',
     true,
-    [lostPut('a', 0), get(null, 1, 2), get(null, 3, 4)],
+    [unknownPut('a', 0), get(null, 1, 2), get(null, 3, 4)],
   ],
   [
     'a write with an unknown outcome happens later',
     true,
-    [lostPut('a', 0), get(null, 1, 2), get('a', 8, 9)],
+    [unknownPut('a', 0), get(null, 1, 2), get('a', 8, 9)],
   ],
   [
     'a write with an unknown outcome happens twice',
     false,
-    [lostPut('a', 0), get('a', 1, 2), put('b', 3, 4), get('a', 5, 6)],
+    [unknownPut('a', 0), get('a', 1, 2), put('b', 3, 4), get('a', 5, 6)],
   ],
-  ['a write happens before its request', false, [get('a', 0, 1), lostPut('a', 2)]],
+  ['a write happens before its request', false, [get('a', 0, 1), unknownPut('a', 2)]],
   [
     'a write with an unknown outcome explains a refused swap',
     true,
-    [put('a', 0, 1), lostPut('b', 2), cas('a', 'c', false, [3, 4])],
+    [put('a', 0, 1), unknownPut('b', 2), cas('a', 'c', false, [3, 4])],
   ],
   [
     'one write with an unknown outcome does not explain two refused swaps',
     false,
     [
-      ...[put('a', 0, 1), lostPut('b', 2), cas('a', 'c', false, [3, 4])],
+      ...[put('a', 0, 1), unknownPut('b', 2), cas('a', 'c', false, [3, 4])],
       ...[put('a', 5, 6), cas('a', 'd', false, [7, 8])],
     ],
   ],
   [
     'a swap with an unknown outcome happens',
     true,
-    [put('a', 0, 1), lostCas('a', 'b', 2), get('a', 3, 4), get('b', 5, 6)],
+    [put('a', 0, 1), unknownCas('a', 'b', 2), get('a', 3, 4), get('b', 5, 6)],
   ],
   [
     'a swap with an unknown outcome happens despite a wrong expected value',
     false,
-    [put('a', 0, 1), lostCas('x', 'b', 2), get('b', 5, 6)],
+    [put('a', 0, 1), unknownCas('x', 'b', 2), get('b', 5, 6)],
   ],
 ]
 
 t.test('small examples are classified correctly', (t) => {
   for (const [name, isLinearizable, operations] of examples) {
     t.equal(checkHistory(operations).kind, isLinearizable ? 'linearizable' : 'broken', name)
-    t.equal(hasValidOrder(operations), isLinearizable, `${name}, with the simple checker`)
+    t.equal(
+      isLinearizableByBruteForce(operations),
+      isLinearizable,
+      `${name}, with the brute-force checker`,
+    )
   }
   t.end()
 })
@@ -133,7 +145,7 @@ const anyOperation = fc
 t.test('random short histories get the same verdict from both checkers', (t) => {
   let broken = 0
   const property = fc.property(fc.array(anyOperation, { maxLength: 7 }), (operations) => {
-    const isLinearizable = hasValidOrder(operations)
+    const isLinearizable = isLinearizableByBruteForce(operations)
     if (!isLinearizable) broken += 1
     return (checkHistory(operations).kind === 'linearizable') === isLinearizable
   })
@@ -145,7 +157,10 @@ t.test('random short histories get the same verdict from both checkers', (t) => 
 
 t.test('long histories are linearizable until one read is changed', (t) => {
   for (let seed = 1; seed <= 10; seed += 1) {
-    const history = atomicHistory(new SeededRandom(seed), { operations: 600, clients: 16 })
+    const history = randomLinearizableHistory(new SeededRandom(seed), {
+      operations: 600,
+      clients: 16,
+    })
     t.ok(history.filter(({ ok }) => ok === null).length > 5, 'some outcomes are unknown')
     t.equal(checkHistory(history).kind, 'linearizable')
     const reads = history.filter(({ op }) => op === 'get')
@@ -160,23 +175,28 @@ t.test('long histories are linearizable until one read is changed', (t) => {
   t.end()
 })
 
-t.test('many unknown outcomes do not make the search slow, and the search is limited', (t) => {
-  const lost = Array.from({ length: 40 }, (_, at) => lostPut(`lost${at}`, at))
-  const reads = lost.slice(0, 20).map(({ value }, at) => get(value, 100 + 2 * at, 101 + 2 * at))
-  t.equal(checkHistory([...lost, ...reads]).kind, 'linearizable')
-  t.equal(checkHistory([...lost, ...reads, get('never', 900, 901)]).kind, 'broken')
-  const overlapping = [put('a', 0, 9), put('b', 0, 9), get('a', 0, 9), get('b', 0, 9)]
-  const keyStatesMax = 2
-  const verdict = checkHistory(overlapping, keyStatesMax)
-  t.same(verdict, { kind: 'undecided', key: 'k' })
-  t.end()
-})
+t.test(
+  'the checker stays fast with many unknown outcomes, and is undecided at its state limit',
+  (t) => {
+    const unknown = Array.from({ length: 40 }, (_, at) => unknownPut(`unknown${at}`, at))
+    const reads = unknown
+      .slice(0, 20)
+      .map(({ value }, at) => get(value, 100 + 2 * at, 101 + 2 * at))
+    t.equal(checkHistory([...unknown, ...reads]).kind, 'linearizable')
+    t.equal(checkHistory([...unknown, ...reads, get('never', 900, 901)]).kind, 'broken')
+    const overlapping = [put('a', 0, 9), put('b', 0, 9), get('a', 0, 9), get('b', 0, 9)]
+    const statesPerKeyMax = 2
+    const verdict = checkHistory(overlapping, statesPerKeyMax)
+    t.same(verdict, { kind: 'undecided', key: 'k' })
+    t.end()
+  },
+)
 
 t.test('the error for an invalid file has the line number', (t) => {
-  const history = [put('a', 0, 1), lostPut('b', 2), get(null, 3, 4)]
-  t.same(parseHistory(textOf(history)), history)
+  const history = [put('a', 0, 1), unknownPut('b', 2), get(null, 3, 4)]
+  t.same(parseHistory(formatHistory(history)), history)
   t.equal(
-    lineOf({
+    formatOperation({
       client: 1,
       op: 'put',
       key: 'k',
@@ -188,11 +208,11 @@ t.test('the error for an invalid file has the line number', (t) => {
     }),
     '{"client":1,"op":"put","key":"k","value":"v","expected":null,"ok":null,"start":5,"end":null}',
   )
-  const fileWithSecondLine = (line: string) => `${lineOf(get(null, 0, 1))}\n${line}\n`
+  const fileWithSecondLine = (line: string) => `${formatOperation(get(null, 0, 1))}\n${line}\n`
   t.throws(() => parseHistory(''), { code: 'JGD_USAGE', message: /no operation/ })
   t.throws(() => parseHistory(fileWithSecondLine('{')), { message: /line 2 is not JSON/ })
   t.throws(() => parseHistory(fileWithSecondLine('7')), { message: /line 2 is not an object/ })
-  const readOfUnknownClient = { ...get('a', 5, 6), client: 9 }
+  const validRead = { ...get('a', 5, 6), client: 9 }
   const broken: readonly (readonly [object, RegExp])[] = [
     [{ op: 'del' }, /line 2: op is/],
     [{ client: 'x' }, /line 2: client/],
@@ -205,14 +225,11 @@ t.test('the error for an invalid file has the line number', (t) => {
     [{ end: null }, /line 2: end/],
   ]
   for (const [change, message] of broken) {
-    t.throws(
-      () => parseHistory(fileWithSecondLine(JSON.stringify({ ...readOfUnknownClient, ...change }))),
-      {
-        message,
-      },
-    )
+    t.throws(() => parseHistory(fileWithSecondLine(JSON.stringify({ ...validRead, ...change }))), {
+      message,
+    })
   }
-  const busy = [readOfUnknownClient, { ...get('a', 5, 7), client: 9 }]
-  t.throws(() => parseHistory(textOf(busy)), { message: /client 9 begins/ })
+  const busy = [validRead, { ...get('a', 5, 7), client: 9 }]
+  t.throws(() => parseHistory(formatHistory(busy)), { message: /client 9 begins/ })
   t.end()
 })

@@ -26,15 +26,15 @@ export type Verdict =
   | { readonly kind: 'undecided'; readonly key: string }
 
 /** The maximum number of states to visit per key. Reaching it takes a few seconds. */
-const keyStatesMaxDefault = 1_000_000
+const statesPerKeyMaxDefault = 1_000_000
 
 export function checkHistory(
   operations: readonly Operation[],
-  keyStatesMax = keyStatesMaxDefault,
+  statesPerKeyMax = statesPerKeyMaxDefault,
 ): Verdict {
   let undecided: Verdict | undefined
   for (const [, ofKey] of Map.groupBy(operations, ({ key }) => key)) {
-    const verdict = new KeySearch(ofKey, keyStatesMax).run()
+    const verdict = new KeySearch(ofKey, statesPerKeyMax).run()
     if (verdict.kind === 'broken') return verdict
     if (verdict.kind === 'undecided') undecided = verdict
   }
@@ -182,9 +182,9 @@ class KeySearch {
   #states = new KeyStates(this.#pending)
   #statesLeft: number
 
-  constructor(operations: readonly Operation[], keyStatesMax: number) {
+  constructor(operations: readonly Operation[], statesPerKeyMax: number) {
     this.#key = operations[0]?.key ?? ''
-    this.#statesLeft = keyStatesMax
+    this.#statesLeft = statesPerKeyMax
     const valueIds = new Map<string | null, ValueId>([[null, noValue]])
     const addValue = (value: string | null): void => {
       if (!valueIds.has(value)) valueIds.set(value, valueIds.size + 1)

@@ -10,7 +10,7 @@ import { describeError, JangadaError } from '../../src/base/errors.ts'
 import { buildBinary, withRack } from '../bench/rack.ts'
 import { type FaultName, faultNames } from './faults.ts'
 import { checkHistory } from './linearizable.ts'
-import { lineOf, type Operation, parseHistory, textOf } from './operation.ts'
+import { formatOperation, type Operation, parseHistory, formatHistory } from './operation.ts'
 import { hostCount, type Run, runHistory } from './run.ts'
 
 const usage = `npm run history -- --seconds N --faults ${faultNames.join(',')} --out FILE [--clients N] [--seed N]
@@ -66,7 +66,7 @@ function checkAndPrint(operations: readonly Operation[]): boolean {
   const { operation, possibleValues } = verdict
   const line = operations.indexOf(operation) + 1
   say(`NOT linearizable (checked in ${seconds} s). No order explains line ${line}:`)
-  say(lineOf(operation))
+  say(formatOperation(operation))
   say(`possible values: ${possibleValues.map((value) => value ?? 'nothing').join(', ')}`)
   return false
 }
@@ -96,7 +96,7 @@ async function main(args: readonly string[]): Promise<boolean> {
   }
   await buildBinary()
   const run = await withRack({ hosts: hostCount }, (rack) => runHistory(rack, runOptions))
-  await writeFile(out, textOf(run.operations))
+  await writeFile(out, formatHistory(run.operations))
   printRun(run)
   const isLinearizable = checkAndPrint(run.operations)
   const hasEnough = run.operations.length >= operationsMin && run.leaders.size >= leadersMin

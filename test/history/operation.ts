@@ -25,11 +25,19 @@ export interface Operation {
 }
 
 /** The fields always have the same order. */
-export const lineOf = ({ client, op, key, value, expected, ok, start, end }: Operation): string =>
-  JSON.stringify({ client, op, key, value, expected, ok, start, end })
+export const formatOperation = ({
+  client,
+  op,
+  key,
+  value,
+  expected,
+  ok,
+  start,
+  end,
+}: Operation): string => JSON.stringify({ client, op, key, value, expected, ok, start, end })
 
-export const textOf = (operations: readonly Operation[]): string =>
-  operations.map((operation) => `${lineOf(operation)}\n`).join('')
+export const formatHistory = (operations: readonly Operation[]): string =>
+  operations.map((operation) => `${formatOperation(operation)}\n`).join('')
 
 /**
  * Throws `JGD_USAGE` with the line number when a line is invalid or a client has two operations at

@@ -15,7 +15,7 @@ import { defaultRackName, defaultStateDir } from '../../src/tools/rack/names.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { debianPrograms } from '../bench/debian-programs.ts'
 import { buildFleetctl } from '../docs/fleetctl.ts'
-import { completeInlineCommands, inlineStory } from '../docs/inline-story.ts'
+import { runnableInlineCommands, inlineStory } from '../docs/inline-story.ts'
 import { longStories } from '../docs/long-stories.ts'
 import { repository } from '../docs/pages.ts'
 import { blank } from '../docs/situation-stories.ts'
@@ -119,7 +119,7 @@ async function loadTest(t: Test): Promise<void> {
 
 async function inline(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 4, cluster: {} })
-  const story = inlineStory(await completeInlineCommands())
+  const story = inlineStory(await runnableInlineCommands())
   await tellAll(t, [story], rack, shortCommandMsMax)
 
   // A host lacks this unit, and does not reach Debian's packages.

@@ -25,7 +25,7 @@ export function restartInOwnMountNamespace(file: string): void {
 }
 
 /** Mounting needs root. Without it these tests are skipped with this reason. */
-export const cannotMount: string | false =
+export const mountSkipReason: string | false =
   process.getuid?.() === 0 ? false : 'mounting a file system needs root'
 
 export function run(command: string, ...args: readonly string[]): string {

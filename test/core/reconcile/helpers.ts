@@ -48,7 +48,7 @@ export class TestMachine {
   reported: ReadonlyMap<UnitName, ReportedState> = new Map()
   #desired = new Map<string, DesiredUnit>()
   #ids = 0
-  last: ReconcileResult | undefined
+  lastResult: ReconcileResult | undefined
 
   place(name: string, options: PlacementOptions = {}): void {
     this.#desired.set(name, {
@@ -79,7 +79,7 @@ export class TestMachine {
   restartAgent(reported = true): void {
     const { bootId } = this
     this.reported = new Map(
-      [...(reported ? (this.last?.unitStates ?? []) : [])].flatMap(([name, unitState]) => {
+      [...(reported ? (this.lastResult?.unitStates ?? []) : [])].flatMap(([name, unitState]) => {
         const { generation, hash } = this.#desired.get(name) ?? {}
         if (generation === undefined || hash === undefined) return []
         return [[name, { ...unitState, generation, hash, bootId }] as const]
@@ -105,7 +105,7 @@ export class TestMachine {
   }
 
   reconcile(): readonly Action[] {
-    this.last = reconcile({
+    this.lastResult = reconcile({
       clusterId,
       bootId: this.bootId,
       nowMs: this.nowMs,
@@ -117,8 +117,8 @@ export class TestMachine {
       reported: this.reported,
       work: this.work,
     })
-    this.history = this.last.history
-    return this.last.actions
+    this.history = this.lastResult.history
+    return this.lastResult.actions
   }
 
   /** Tags an exited container with the engine instance that reports the exit. */
@@ -215,12 +215,12 @@ export class TestMachine {
 
   /** The state of a unit, such as `active/running`. */
   state(unit: string): string | undefined {
-    const unitState = this.last?.unitStates.get(unit as UnitName)
+    const unitState = this.lastResult?.unitStates.get(unit as UnitName)
     return unitState && `${unitState.active}/${unitState.sub}`
   }
 
   message(unit: string): string | undefined {
-    return this.last?.unitStates.get(unit as UnitName)?.message
+    return this.lastResult?.unitStates.get(unit as UnitName)?.message
   }
 }
 

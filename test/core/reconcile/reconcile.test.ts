@@ -23,7 +23,9 @@ t.test('a placed unit is started once and reported as running', async (t) => {
   machine.run('web.service', {})
   t.same(machine.reconcile(), [])
   t.equal(machine.state('web.service'), 'active/running')
-  t.match(machine.last?.unitStates.get('web.service' as UnitName), { image: 'busybox:jangada' })
+  t.match(machine.lastResult?.unitStates.get('web.service' as UnitName), {
+    image: 'busybox:jangada',
+  })
 })
 
 t.test('a new agent adopts running containers', async (t) => {
@@ -36,7 +38,10 @@ t.test('a new agent adopts running containers', async (t) => {
     'the container is from an older placement with the same hash, so it keeps running',
   )
   t.equal(machine.state('web.service'), 'active/running')
-  t.match(machine.last?.unitStates.get('web.service' as UnitName), { containerId: id, restarts: 3 })
+  t.match(machine.lastResult?.unitStates.get('web.service' as UnitName), {
+    containerId: id,
+    restarts: 3,
+  })
   t.equal(machine.history.get('web.service' as UnitName)?.generation, 9)
 })
 
@@ -70,12 +75,12 @@ t.test('an outdated container keeps running while the new image is missing', asy
   machine.recordPull('web.service', 'no such image')
   t.same(machine.reconcile(), [])
   t.match(machine.message('web.service'), /old container.*no such image/)
-  t.equal(machine.last?.nextReconcileMs, machine.nowMs + 1000)
+  t.equal(machine.lastResult?.nextReconcileMs, machine.nowMs + 1000)
   machine.nowMs += 1000
   t.match(machine.reconcile(), [{ kind: 'pull-images' }])
   machine.recordPull('web.service', 'no such image')
   t.same(machine.reconcile(), [])
-  t.equal(machine.last?.nextReconcileMs, machine.nowMs + 2000, 'the retries back off')
+  t.equal(machine.lastResult?.nextReconcileMs, machine.nowMs + 2000, 'the retries back off')
   t.equal(machine.idOf('web.service'), old)
   machine.exit(old, 1)
   t.same(
@@ -113,7 +118,7 @@ t.test('containers of another cluster, or of none, are left alone and reported',
     { ...(container as NonNullable<typeof container>), id: 'odd', labels: { a: 'b' } },
   ]
   t.same(machine.reconcile(), [])
-  t.same(machine.last?.foreignContainerIds, [id, 'odd'])
+  t.same(machine.lastResult?.foreignContainerIds, [id, 'odd'])
 })
 
 t.test('while the engine is down, states are unknown, and nothing is done or lost', async (t) => {
@@ -148,7 +153,7 @@ t.test('a loaded unit is not started; a stopped unit starts again when launched'
 t.test('a leaving unit is released only after it is completely removed', async (t) => {
   const machine = new TestMachine()
   const isReleased = (): boolean =>
-    machine.last?.unitStates.get('db.service' as UnitName)?.released === true
+    machine.lastResult?.unitStates.get('db.service' as UnitName)?.released === true
   machine.place('db.service')
   machine.settle()
   machine.place('db.service', { desired: 'loaded', isLeaving: true })
@@ -192,7 +197,7 @@ t.test(
     const machine = new TestMachine()
     machine.placeWith('web.service', { kind: 'refused', load: 'error', message: 'line 3: no' })
     t.same(machine.reconcile(), [])
-    t.match(machine.last?.unitStates.get('web.service' as UnitName), {
+    t.match(machine.lastResult?.unitStates.get('web.service' as UnitName), {
       load: 'error',
       active: 'inactive',
       message: 'line 3: no',
@@ -200,7 +205,7 @@ t.test(
     machine.run('web.service', {})
     t.same(machine.reconcile(), [])
     t.equal(machine.state('web.service'), 'active/running')
-    t.match(machine.last?.unitStates.get('web.service' as UnitName), {
+    t.match(machine.lastResult?.unitStates.get('web.service' as UnitName), {
       load: 'error',
       message: 'it keeps running, but could not start again: line 3: no',
     })
@@ -221,7 +226,7 @@ t.test('a container is kept if a hung engine starts it late', async (t) => {
   // The engine answers neither the start nor the removal, and the agent gives up.
   machine.containers = [{ ...container!, state: 'running' }]
   t.same(machine.reconcile(), [])
-  t.equal(machine.last?.unitStates.get('web.service' as UnitName)?.containerId, container!.id)
+  t.equal(machine.lastResult?.unitStates.get('web.service' as UnitName)?.containerId, container!.id)
 })
 
 t.test('of two running containers, the newest is kept', async (t) => {

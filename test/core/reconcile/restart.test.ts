@@ -124,24 +124,24 @@ t.test('a unit that fails repeatedly is restarted indefinitely, with backoff', a
     t.same(machine.reconcile(), [], 'not immediately')
     t.equal(machine.state('web.service'), 'activating/auto-restart')
     t.match(machine.message('web.service'), /exit code 1/)
-    const atMs = machine.last?.nextReconcileMs ?? Infinity
+    const atMs = machine.lastResult?.nextReconcileMs ?? Infinity
     pauses.push(atMs - machine.nowMs)
     machine.nowMs = atMs - 1
     t.same(machine.reconcile(), [], 'not a millisecond early')
     machine.nowMs = atMs
     // The container exits before any reconciliation sees it running.
     t.same(summarize(machine.reconcile()), ['start web.service'])
-    machine.carryOut(machine.last?.actions[0] as never)
+    machine.carryOut(machine.lastResult?.actions[0] as never)
   }
   t.same(pauses.slice(0, 5), [100, 200, 400, 800, 1600])
   t.equal(pauses.at(-1), 60_000)
   t.same(machine.settle(), [])
-  t.equal(machine.last?.unitStates.get('web.service' as UnitName)?.restarts, 12)
+  t.equal(machine.lastResult?.unitStates.get('web.service' as UnitName)?.restarts, 12)
   machine.nowMs += 10_000
   machine.exit(machine.idOf('web.service'), 1)
   machine.reconcile()
   t.equal(
-    (machine.last?.nextReconcileMs ?? 0) - machine.nowMs,
+    (machine.lastResult?.nextReconcileMs ?? 0) - machine.nowMs,
     100,
     'a steady run resets the delay',
   )
@@ -151,9 +151,9 @@ t.test('a crash loop is reported; a long run or a clean end resets the count', a
   const machine = new TestMachine()
   machine.place('web.service', { rules: { restart: 'always' } })
   const crashLoop = (): string | undefined =>
-    machine.last?.unitStates.get('web.service' as UnitName)?.crashLoop
+    machine.lastResult?.unitStates.get('web.service' as UnitName)?.crashLoop
   const runAndExit = (exitCode: number, afterMs: number): void => {
-    machine.nowMs = Math.max(machine.nowMs, machine.last?.nextReconcileMs ?? 0)
+    machine.nowMs = Math.max(machine.nowMs, machine.lastResult?.nextReconcileMs ?? 0)
     machine.settle()
     machine.nowMs += afterMs
     machine.exit(machine.idOf('web.service'), exitCode)
@@ -220,7 +220,7 @@ for (const next of [
     machine.nowMs += 60_000
     t.same(machine.settle(), [])
     const isFinal = (unit: string): boolean =>
-      machine.last?.unitStates.get(unit as UnitName)?.final === true
+      machine.lastResult?.unitStates.get(unit as UnitName)?.final === true
     t.ok(isFinal('job.service'))
     t.equal(machine.state('web.service'), 'active/running')
   })
@@ -246,7 +246,7 @@ t.test('an exit caused by an engine restart does not count as a failure', async 
     machine.restartEngine()
     t.same(summarize(machine.settle()), ['start web.service'], 'immediately')
   }
-  t.equal(machine.last?.unitStates.get('web.service' as UnitName)?.restarts, 0)
+  t.equal(machine.lastResult?.unitStates.get('web.service' as UnitName)?.restarts, 0)
 })
 
 t.test('active (exited) outlives the container and the agent, until the next boot', async (t) => {

@@ -55,7 +55,7 @@ t.test('the next instances are replaced when the new ones have run for the delay
   service.deploy('b')
   t.equal(service.files, 'bbaa')
   t.match(service.message('web@3.service'), /keeps running until web@1.service is ready/)
-  t.equal(service.last?.nextReconcileMs, service.nowMs + delayMs)
+  t.equal(service.lastResult?.nextReconcileMs, service.nowMs + delayMs)
   service.wait()
   t.equal(service.files, 'bbbb')
 })

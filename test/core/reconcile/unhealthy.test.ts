@@ -11,21 +11,21 @@ function startWeb(rules: Partial<UnitRules> = {}, machine = new TestMachine()) {
     const health = { status, output: 'no response' }
     machine.containers = machine.containers.map((each) => ({ ...each, health }))
   }
-  /** Returns the kinds of the actions that follow these results of the health check. Waits for a restart. */
-  const check = (...results: readonly Health[]): readonly string[] =>
+  /** Applies each health result, advances the clock past any restart delay, and returns the action kinds. */
+  const applyHealth = (...results: readonly Health[]): readonly string[] =>
     results.flatMap((status) => {
       setHealth(status)
       const actions = machine.settle()
-      machine.nowMs = machine.last?.nextReconcileMs ?? machine.nowMs
+      machine.nowMs = machine.lastResult?.nextReconcileMs ?? machine.nowMs
       return [...actions, ...machine.settle()].map(({ kind }) => kind)
     })
-  const state = () => machine.last?.unitStates.get('web.service' as UnitName)
-  return { machine, setHealth, check, state }
+  const state = () => machine.lastResult?.unitStates.get('web.service' as UnitName)
+  return { machine, setHealth, applyHealth, state }
 }
 
 t.test('a container that was healthy is replaced, and that counts as a restart', async (t) => {
-  const { machine, setHealth, check, state } = startWeb()
-  t.same(check('starting', 'healthy'), [])
+  const { machine, setHealth, applyHealth, state } = startWeb()
+  t.same(applyHealth('starting', 'healthy'), [])
   setHealth('unhealthy')
   machine.reconcile()
   t.has(state(), {
@@ -33,65 +33,68 @@ t.test('a container that was healthy is replaced, and that counts as a restart',
     health: 'unhealthy',
     message: 'its health check fails: "no response"',
   })
-  t.same(check('unhealthy'), ['remove', 'start'])
+  t.same(applyHealth('unhealthy'), ['remove', 'start'])
   t.has(state(), { active: 'active', restarts: 1 })
 })
 
 t.test('a replacement that never becomes healthy keeps running', async (t) => {
-  const { check } = startWeb()
-  t.same(check('healthy', 'unhealthy'), ['remove', 'start'])
-  t.same(check('starting', 'unhealthy', 'unhealthy'), [])
+  const { applyHealth } = startWeb()
+  t.same(applyHealth('healthy', 'unhealthy'), ['remove', 'start'])
+  t.same(applyHealth('starting', 'unhealthy', 'unhealthy'), [])
 })
 
-t.test('the backoff grows when each replacement fails soon after its start', async (t) => {
-  const { machine, check } = startWeb({ restartDelayMs: 1000 })
-  const pauses = [1, 2, 3].map(() => {
+t.test('the restart delay grows when each replacement fails soon after its start', async (t) => {
+  const { machine, applyHealth } = startWeb({ restartDelayMs: 1000 })
+  const delaysMs = [1, 2, 3].map(() => {
     const beforeMs = machine.nowMs
-    check('healthy', 'unhealthy')
+    applyHealth('healthy', 'unhealthy')
     return machine.nowMs - beforeMs
   })
-  t.same(pauses, [1000, 2000, 4000])
+  t.same(delaysMs, [1000, 2000, 4000])
 })
 
-t.test('a crash loop is reported even if the stop takes longer than the pause', async (t) => {
-  const { machine, setHealth, check, state } = startWeb({
-    startLimit: { burst: 1, resetAfterMs: 60_000 },
-  })
-  check('healthy')
-  setHealth('unhealthy')
-  const [removal] = machine.reconcile()
-  machine.nowMs += 2000
-  machine.carryOut(removal!)
-  t.same(machine.reconcile(), [])
-  t.has(state(), { sub: 'auto-restart', crashLoop: 'run' })
-})
+t.test(
+  'a crash loop is reported even if stopping takes longer than the restart delay',
+  async (t) => {
+    const { machine, setHealth, applyHealth, state } = startWeb({
+      startLimit: { burst: 1, resetAfterMs: 60_000 },
+    })
+    applyHealth('healthy')
+    setHealth('unhealthy')
+    const [removal] = machine.reconcile()
+    machine.nowMs += 2000
+    machine.carryOut(removal!)
+    t.same(machine.reconcile(), [])
+    t.has(state(), { sub: 'auto-restart', crashLoop: 'run' })
+  },
+)
 
 t.test('the replacement does not wait for a dependency again', async (t) => {
   const machine = new TestMachine()
   machine.place('db.service')
   machine.settle()
-  const { check } = startWeb(
+  const { applyHealth } = startWeb(
     { startConditions: [{ unit: 'db.service', kind: 'healthy' }] },
     machine,
   )
-  t.same(check('healthy'), ['start'])
-  t.same(check('healthy', 'unhealthy'), ['remove', 'start'], 'the database is unhealthy too')
+  t.same(applyHealth('healthy'), ['start'])
+  t.same(applyHealth('healthy', 'unhealthy'), ['remove', 'start'], 'the database is unhealthy too')
 })
 
 t.test(
-  'a new agent replaces the container, even if the previous agent had begun to do so',
+  'an unhealthy container is still replaced if the agent restarts before or during the replacement',
   async (t) => {
-    for (const last of ['healthy', 'unhealthy'] as const) {
-      const { machine, setHealth, check } = startWeb()
-      check('healthy')
-      setHealth(last)
+    for (const healthBeforeRestart of ['healthy', 'unhealthy'] as const) {
+      const { machine, setHealth, applyHealth } = startWeb()
+      applyHealth('healthy')
+      setHealth(healthBeforeRestart)
       machine.reconcile()
       machine.restartAgent()
-      t.same(check('unhealthy'), ['remove', 'start'])
+      t.same(applyHealth('unhealthy'), ['remove', 'start'])
     }
   },
 )
 
 t.test('without RestartUnhealthy=, an unhealthy container keeps running', async (t) => {
-  t.same(startWeb({ restartsUnhealthy: false }).check('healthy', 'unhealthy'), [])
+  t.same(startWeb({ restartsUnhealthy: false }).applyHealth('healthy', 'unhealthy'), [])
 })

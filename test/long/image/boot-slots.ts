@@ -1,6 +1,6 @@
 /**
- * Cuts the power of a virtual machine at random moments while it stores new versions in the boot slots of its
- * disk. Each time, the machine must then start from this disk, with all files intact.
+ * Cuts the power of a virtual machine at random moments while it writes new OS versions to the A/B boot slots
+ * of its disk. Each time, the machine must then start from this disk, with all files intact.
  *
  *     npm run test:long -- boot-slots [--cuts 20] [--seed N]      (as root)
  */
@@ -26,13 +26,13 @@ const { values: options } = parseArgs({
 })
 const cuts = Number(options.cuts)
 const random = new SeededRandom(Number(options.seed))
-const startMsMax = 300_000
+const vmTimeoutMs = 300_000
 
 /** Kernel modules for the disk, its file system, and the host's files, which the machine reads over 9p. */
 const modules = ['virtio_pci', 'virtio_blk', 'crc32c_generic', 'ext4', '9pnet_virtio', '9p']
 
 /** The init script of the machine. It stores versions, or checks the version that GRUB has started. */
-const firstProcess = `#!/bin/busybox sh
+const initScript = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 export PATH=/bin
 mount -t devtmpfs devtmpfs /dev
@@ -85,7 +85,7 @@ async function prepareFiles(directory: string): Promise<void> {
   for (const file of files) copyFileSync(file, path.join(tree, 'modules', path.basename(file)))
   const order = [...files].map((file) => `${path.basename(file)}\n`).join('')
   writeFileSync(path.join(tree, 'modules/order'), order)
-  writeFileSync(path.join(tree, 'init'), firstProcess)
+  writeFileSync(path.join(tree, 'init'), initScript)
   chmodSync(path.join(tree, 'init'), 0o755)
   const pack = 'cd "$1" && find . | cpio -o -H newc --quiet -R 0:0 | gzip -1 >"$2"'
   run('sh', '-c', pack, 'pack', tree, path.join(directory, 'initrd.img'))
@@ -98,14 +98,14 @@ interface Machine {
   readonly lines: AsyncIterator<string>
 }
 
-function startMachine(disk: string, more: readonly string[]): Machine {
+function startMachine(disk: string, extraQemuArguments: readonly string[]): Machine {
   const args = [
     ...['-accel', 'tcg,thread=multi', '-machine', 'pc', '-m', '1024', '-smp', '2'],
     ...['-nodefaults', '-no-reboot', '-display', 'none', '-serial', 'stdio'],
-    ...['-drive', `file=${disk},format=raw,if=virtio`, ...more],
+    ...['-drive', `file=${disk},format=raw,if=virtio`, ...extraQemuArguments],
   ]
   const process = spawn('qemu-system-x86_64', args, { stdio: ['ignore', 'pipe', 'inherit'] })
-  const timeout = setTimeout(() => process.kill('SIGKILL'), startMsMax)
+  const timeout = setTimeout(() => process.kill('SIGKILL'), vmTimeoutMs)
   async function* testLines() {
     const console: string[] = []
     for await (const line of createInterface({ input: process.stdout })) {
@@ -127,23 +127,26 @@ interface Progress {
 }
 
 /** The longest time that storing a version has taken so far. It bounds the random delay before a power cut. */
-let storeMsMax = 5000
+let longestWriteMs = 5000
 
 async function storeUntilPowerCut(
   directory: string,
   disk: string,
-  from: number,
+  firstVersion: number,
 ): Promise<Progress> {
   const program = path.join(import.meta.dirname, '../machines/slot-writer.ts')
-  const words = [`node=${process.execPath}`, `program=${program}`, `files=${directory}`]
+  const kernelArguments = [`node=${process.execPath}`, `program=${program}`, `files=${directory}`]
   const machine = startMachine(disk, [
     ...['-kernel', path.join(directory, 'vmlinuz'), '-initrd', path.join(directory, 'initrd.img')],
-    ...['-append', `console=ttyS0 quiet panic=-1 first=${from} ${words.join(' ')}`],
+    ...[
+      '-append',
+      `console=ttyS0 quiet panic=-1 first=${firstVersion} ${kernelArguments.join(' ')}`,
+    ],
     ...['-virtfs', 'local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap'],
   ])
-  const progress: Progress = { stored: from - 1, phase: '' }
+  const progress: Progress = { stored: firstVersion - 1, phase: '' }
   // The first version must be complete, because an empty disk cannot boot.
-  const isFirst = from === 1
+  const isFirst = firstVersion === 1
   let cut: Promise<void> | undefined
   let startedMs = performance.now()
   for (
@@ -155,11 +158,11 @@ async function storeUntilPowerCut(
     const stored = /^stored (\d+)$/.exec(line.value)?.[1]
     if (stored !== undefined) {
       progress.stored = Number(stored)
-      storeMsMax = Math.max(storeMsMax, performance.now() - startedMs)
+      longestWriteMs = Math.max(longestWriteMs, performance.now() - startedMs)
     }
     if (line.value.startsWith('storing')) startedMs = performance.now()
     if (cut === undefined && (!isFirst || stored !== undefined)) {
-      cut = pause(random.fraction() * 1.5 * storeMsMax).then(() => {
+      cut = pause(random.fraction() * 1.5 * longestWriteMs).then(() => {
         machine.process.kill('SIGKILL')
       })
     }
@@ -187,16 +190,16 @@ try {
   mkdirSync(content)
   createBootDisk({ file: disk, megabytes: 1500, content })
   const phases = new Map<string, number>()
-  let next = 1
+  let nextVersion = 1
   for (let cut = 1; cut <= cuts; cut += 1) {
-    const { stored, phase } = await storeUntilPowerCut(directory, disk, next)
+    const { stored, phase } = await storeUntilPowerCut(directory, disk, nextVersion)
     const { version, slot } = await startFromDisk(disk)
     if (version < stored || version > stored + 1)
       throw new Error(`cut ${cut}: version ${stored} was stored, but ${version} started`)
     const kind = phase.replace(/ \d+$/, '')
     phases.set(kind, (phases.get(kind) ?? 0) + 1)
     console.log(`power cut ${cut} after "${phase}": version ${version} starts from slot ${slot}`)
-    next = Math.max(version, stored) + 1
+    nextVersion = Math.max(version, stored) + 1
   }
   const summary = [...phases].map(([phase, count]) => `${count} after "${phase}"`).join(', ')
   console.log(`${cuts} power cuts (${summary}), and the machine started each time`)

@@ -38,7 +38,7 @@ t.test('an identity is stored completely, and only root can read its key', async
   const { directory, disk } = openDirectory(t)
   t.equal(await readIdentity(disk), undefined)
   const key = await loadOrCreateKey(disk, crypto)
-  t.equal(await readIdentity(disk), undefined, 'a key alone is not a membership')
+  t.equal(await readIdentity(disk), undefined, 'a key without a certificate is not an identity')
   t.same(await loadOrCreateKey(disk, crypto), key, 'a second call returns the same key')
   const files = filesWith(key.privateKeyPem)
   await writeIdentity(disk, files)

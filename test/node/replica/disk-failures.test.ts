@@ -10,7 +10,7 @@ import t from 'tap'
 import type * as Tap from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import {
-  cannotMount,
+  mountSkipReason,
   restartInOwnMountNamespace,
   LoopDisk,
   type LoopDiskOptions,
@@ -18,8 +18,8 @@ import {
 import type { SingleMemberOptions } from '../../support/single-member-program.ts'
 import { MemberProcess } from '../../support/member-process.ts'
 
-if (cannotMount === false) restartInOwnMountNamespace(import.meta.filename)
-const skip = cannotMount
+if (mountSkipReason === false) restartInOwnMountNamespace(import.meta.filename)
+const skip = mountSkipReason
 t.setTimeout(600_000)
 
 const clients = 8

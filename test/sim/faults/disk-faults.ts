@@ -1,6 +1,6 @@
 /**
- * Faults of disks. When durable data is lost or changed, the machine may lose its member, so these faults
- * affect only as many members as the cluster can lose (`MemberRiskLimit`). A power loss, which also loses or
+ * Faults of disks. Losing or corrupting durable data can cost a machine its Raft membership, so these faults
+ * affect only as many members as the quorum tolerates (`MemberRiskLimit`). A power loss, which also loses or
  * tears unsynced writes, is in `machine-faults.ts`.
  */
 import { chooseDamage, type Damage } from '../ports/disk/disk-damage.ts'
@@ -37,10 +37,10 @@ export const diskFaults = {
     machine.losePower()
     machine.cloneDisk(original, { copyUuid: false })
     restorePowerLater(tools, machine)
-    tools.endLater(20 * secondMs, () => rejoinAsNewMachine(tools, machine))
+    tools.healWithin(20 * secondMs, () => rejoinAsNewMachine(tools, machine))
     return true
   },
-  /** The next sync of any file fails. If the file belongs to the log, the machine loses its member. */
+  /** The next sync of any file fails. If the file belongs to the log, the machine loses its Raft membership. */
   'failed sync': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (machine.process === undefined || !tools.memberRiskLimit.canLose(machine)) return false
     tools.log(machine, 'a sync of its disk will fail')
@@ -59,7 +59,7 @@ export const diskFaults = {
     tools.log(machine, 'its disk is slow')
     // The probability that a sync takes much longer.
     machine.disk.faults.stalledSync = 0.1 + 0.5 * tools.random.fraction()
-    tools.endLater(4 * secondMs, () => {
+    tools.healWithin(4 * secondMs, () => {
       machine.disk.faults.stalledSync = 0
     })
     return true
@@ -71,7 +71,7 @@ export const diskFaults = {
     const free = tools.random.integer(0, freeBytesMax)
     tools.log(machine, `its disk has ${free} free bytes`)
     disk.capacityBytes = disk.usedBytes + free
-    tools.endLater(6 * secondMs, () => {
+    tools.healWithin(6 * secondMs, () => {
       tools.log(machine, 'its disk has free space again')
       disk.capacityBytes = Infinity
     })
@@ -85,7 +85,7 @@ export const diskFaults = {
     const free = tools.random.integer(0, freeInodesMax)
     tools.log(machine, `its disk has ${free} inodes left`)
     disk.capacityInodes = disk.usedInodes + free
-    tools.endLater(6 * secondMs, () => {
+    tools.healWithin(6 * secondMs, () => {
       tools.log(machine, 'its disk has inodes again')
       disk.capacityInodes = Infinity
     })

@@ -13,7 +13,7 @@ export const machineFaults = {
     if (machine.process === undefined) return false
     tools.log(machine, 'its process is killed')
     machine.crash()
-    tools.endLater(5 * secondMs, () => machine.startIfStopped())
+    tools.healWithin(5 * secondMs, () => machine.startIfStopped())
     return true
   },
   'power loss': (tools: FaultTools, machine: SimulatedMachine): boolean => {
@@ -27,14 +27,14 @@ export const machineFaults = {
     if (machine.process === undefined || machine.isPaused) return false
     tools.log(machine, 'its process is paused')
     machine.pause()
-    tools.endLater(4 * secondMs, () => machine.resume())
+    tools.healWithin(4 * secondMs, () => machine.resume())
     return true
   },
   'engine down': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower) return false
     tools.log(machine, 'its container engine goes down')
     machine.engine.crash()
-    tools.endLater(6 * secondMs, () => {
+    tools.healWithin(6 * secondMs, () => {
       if (machine.hasPower) machine.engine.restart()
     })
     return true
@@ -45,7 +45,7 @@ export const machineFaults = {
     const what = tools.random.pick(['changes', 'always'] as const)
     tools.log(machine, `its container engine hangs (${what})`)
     machine.engine.hang(what)
-    tools.endLater(30 * secondMs, () => {
+    tools.healWithin(30 * secondMs, () => {
       tools.log(machine, 'its container engine continues')
       machine.engine.resume()
     })
@@ -56,7 +56,7 @@ export const machineFaults = {
     const { imageStore } = machine.engine
     tools.log(machine, 'its engine has no inodes left')
     imageStore.otherInodes = imageStore.totalInodes
-    tools.endLater(20 * secondMs, () => {
+    tools.healWithin(20 * secondMs, () => {
       imageStore.otherInodes = 0
     })
     return true
@@ -67,7 +67,7 @@ export const machineFaults = {
     tools.log(machine, 'its pulls stall')
     engine.publish(pulledImage)
     engine.stallPulls(pulledImage)
-    tools.endLater(20 * secondMs, () => {
+    tools.healWithin(20 * secondMs, () => {
       tools.log(machine, 'its pulls continue')
       engine.resumePulls()
     })
@@ -101,7 +101,7 @@ export const machineFaults = {
       restorePowerLater(tools, machine)
     }
     machine.stepWallClock(byMs)
-    tools.endLater(20 * secondMs, () => {
+    tools.healWithin(20 * secondMs, () => {
       tools.log(machine, 'its clock is corrected')
       machine.stepWallClock(-byMs)
     })
@@ -111,13 +111,13 @@ export const machineFaults = {
     const rate = 1 + (2 * tools.random.fraction() - 1) * driftMax
     tools.log(machine, `its clock runs at ${rate.toFixed(4)}`)
     machine.setClockRate(rate)
-    tools.endLater(20 * secondMs, () => machine.setClockRate(machine.spec.clockRate))
+    tools.healWithin(20 * secondMs, () => machine.setClockRate(machine.spec.clockRate))
     return true
   },
 } as const
 
 export function restorePowerLater(tools: FaultTools, machine: SimulatedMachine): void {
-  tools.endLater(8 * secondMs, () => {
+  tools.healWithin(8 * secondMs, () => {
     if (machine.hasPower) return
     tools.log(machine, 'has power again')
     machine.restorePower()

@@ -79,7 +79,7 @@ function cutPaths(tools: FaultTools, isBothWays: boolean): boolean {
     }
   }
   for (const [from, to] of paths) network.cut(from, to)
-  tools.endLater(8 * secondMs, () => {
+  tools.healWithin(8 * secondMs, () => {
     tools.logNetwork(`healed: ${names(side)} and ${names(other)}`)
     network.healPaths(paths)
   })
@@ -94,7 +94,7 @@ function degradePaths(tools: FaultTools, quality: Partial<PathQuality>): boolean
   const degraded = paths.filter(() => tools.random.chance(0.5))
   tools.logNetwork(`${degraded.length} paths have ${JSON.stringify(quality)}`)
   for (const [from, to] of degraded) network.setQuality(from, to, quality)
-  tools.endLater(6 * secondMs, () => {
+  tools.healWithin(6 * secondMs, () => {
     tools.logNetwork(`these paths are normal again: ${Object.keys(quality).join(', ')}`)
     for (const [from, to] of degraded) network.restoreQuality(from, to, Object.keys(quality))
   })

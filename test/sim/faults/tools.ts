@@ -33,7 +33,7 @@ export class FaultTools {
   /**
    * Calls `end` after 50 ms plus a random time of up to `msMax`, unless `healAll` has run by then.
    */
-  endLater(msMax: number, end: () => void): void {
+  healWithin(msMax: number, end: () => void): void {
     this.cluster.time.after(50 + this.random.fraction() ** 2 * msMax, () => {
       if (!this.isStopped) end()
     })

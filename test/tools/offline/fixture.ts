@@ -64,7 +64,7 @@ export async function put(store: MemberStore, entries: Readonly<Record<string, s
   return store.transact({ compare: [], then, otherwise: [] })
 }
 
-export async function textOf(store: MemberStore, key: string): Promise<string | undefined> {
+export async function readText(store: MemberStore, key: string): Promise<string | undefined> {
   const { items } = await store.range({ key }, 'linearizable')
   return items[0] === undefined ? undefined : Buffer.from(items[0].value).toString()
 }
@@ -85,7 +85,7 @@ export function digestsOf(directory: string): readonly string[] {
  * Creates the state directory of voter 1 in a cluster that has lost voters 2 and 3. The last entry of
  * its log, which puts `app/b`, came from voter 2 while it was the leader. It is not known to be committed.
  */
-export async function createSurvivor(directory: string): Promise<string> {
+export async function createLastSurvivingVoter(directory: string): Promise<string> {
   const { clusterId: cluster } = await newCluster(directory)
   const { store, stop } = await startMember(directory, cluster)
   const lostMemberRecord = (id: number) =>
@@ -112,7 +112,7 @@ export async function createSurvivor(directory: string): Promise<string> {
   }
   const { wal, restored } = await Wal.open(disk, identity, { onFailure })
   const last = restored.entries.at(-1)?.index ?? 0
-  const write = { kind: 'put', key: 'app/b', value: utf8('perhaps') } as const
+  const write = { kind: 'put', key: 'app/b', value: utf8('maybe-uncommitted') } as const
   const transaction = { compare: [], then: [write], otherwise: [] }
   const data = encodeCommand({ kind: 'transaction', transaction })
   const inTerm = term(restored.hardState.term + 3)

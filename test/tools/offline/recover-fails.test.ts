@@ -4,19 +4,19 @@ import { mkdirSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
 import { recover } from '../../../src/tools/offline/recover.ts'
-import { cannotMount, LoopDisk, restartInOwnMountNamespace } from '../../support/loop-disk.ts'
-import { digestsOf, startMember, createSurvivor, textOf } from './fixture.ts'
+import { mountSkipReason, LoopDisk, restartInOwnMountNamespace } from '../../support/loop-disk.ts'
+import { digestsOf, startMember, createLastSurvivingVoter, readText } from './fixture.ts'
 
-if (cannotMount === false) restartInOwnMountNamespace(import.meta.filename)
+if (mountSkipReason === false) restartInOwnMountNamespace(import.meta.filename)
 
 const program = path.join(import.meta.dirname, '../../../src/main.ts')
 
-t.test('a recovery without enough space changes nothing', { skip: cannotMount }, async (t) => {
+t.test('a recovery without enough space changes nothing', { skip: mountSkipReason }, async (t) => {
   const disk = new LoopDisk({ megabytes: 128 })
   t.teardown(() => disk.remove())
   const directory = path.join(disk.directory, 'state')
   mkdirSync(directory)
-  const cluster = await createSurvivor(directory)
+  const clusterId = await createLastSurvivingVoter(directory)
   const before = digestsOf(directory)
   const makeRoom = disk.fill()
   // Uses a separate process, as in production, so that its open files are closed when it exits.
@@ -34,8 +34,8 @@ t.test('a recovery without enough space changes nothing', { skip: cannotMount },
   )
   makeRoom()
   await recover(directory)
-  const { store, stop } = await startMember(directory, cluster)
-  // The last entry of the survivor's log. Perhaps it was never committed.
-  t.equal(await textOf(store, 'app/b'), 'perhaps')
+  const { store, stop } = await startMember(directory, clusterId)
+  // Recovery keeps the last log entry, even if it was never committed.
+  t.equal(await readText(store, 'app/b'), 'maybe-uncommitted')
   await stop()
 })

@@ -5,13 +5,13 @@
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
 import { planRecovery, recover } from '../../../src/tools/offline/recover.ts'
-import { put, startMember, createSurvivor, textOf } from './fixture.ts'
+import { put, startMember, createLastSurvivingVoter, readText } from './fixture.ts'
 
 const { signal } = new AbortController()
 
 t.test('new revisions are above those that the lost majority may have used', async (t) => {
   const directory = t.testdir()
-  const cluster = await createSurvivor(directory)
+  const cluster = await createLastSurvivingVoter(directory)
   const { kept } = await planRecovery(directory)
   // The lost voters may have used many revisions that this voter never saw: here, 100,000.
   const lastLostRevision = kept.revision + 100_000
@@ -46,8 +46,8 @@ t.test('new revisions are above those that the lost majority may have used', asy
     second.store.member.store.revision > secondKept.revision + 100_000,
     'this holds for every recovery',
   )
-  // `createSurvivor` has written `app/b` to the log, but not committed it.
-  t.equal(await textOf(second.store, 'app/b'), 'perhaps')
-  t.equal(await textOf(second.store, 'app/new'), 'placed again')
+  // `createLastSurvivingVoter` has written `app/b` to the log, but not committed it.
+  t.equal(await readText(second.store, 'app/b'), 'maybe-uncommitted')
+  t.equal(await readText(second.store, 'app/new'), 'placed again')
   await second.stop()
 })

@@ -4,11 +4,11 @@ import path from 'node:path'
 import t from 'tap'
 import { directoryDisk } from '../../../src/platform/files/disk.ts'
 import { planRecovery, recover } from '../../../src/tools/offline/recover.ts'
-import { digestsOf, put, startMember, createSurvivor, textOf } from './fixture.ts'
+import { digestsOf, put, startMember, createLastSurvivingVoter, readText } from './fixture.ts'
 
 t.test('the preview shows what is kept and lost, and changes nothing', async (t) => {
   const directory = t.testdir()
-  const cluster = await createSurvivor(directory)
+  const cluster = await createLastSurvivingVoter(directory)
   const before = digestsOf(directory)
   const plan = await planRecovery(directory)
   t.same(digestsOf(directory), before, 'the plan changes nothing')
@@ -29,10 +29,10 @@ t.test('the preview shows what is kept and lost, and changes nothing', async (t)
     reached.lastIndex >= plan.newMember && reached.term > 1000,
     'indexes and terms that others may have used are not used again',
   )
-  t.equal(await textOf(store, 'app/a'), 'agreed')
+  t.equal(await readText(store, 'app/a'), 'agreed')
   t.equal(
-    await textOf(store, 'app/b'),
-    'perhaps',
+    await readText(store, 'app/b'),
+    'maybe-uncommitted',
     'an entry that may have been acknowledged is kept',
   )
   t.same(
@@ -49,7 +49,7 @@ t.test('the preview shows what is kept and lost, and changes nothing', async (t)
 t.test('a directory that cannot be recovered gets an error with the next step', async (t) => {
   const directory = t.testdir()
   await t.rejects(planRecovery(directory), { code: 'JGD_NOT_INITIALIZED', hint: /--state-dir/ })
-  const cluster = await createSurvivor(directory)
+  const cluster = await createLastSurvivingVoter(directory)
   const disk = directoryDisk(directory)
   await disk.rename('wal', 'wal.aside-1')
   // The leader had begun to create a new member on this machine, and that was interrupted.
@@ -58,7 +58,7 @@ t.test('a directory that cannot be recovered gets an error with the next step', 
   await t.rejects(planRecovery(directory), { code: 'JGD_NOT_FOUND', hint: /wal\.aside-1.*--log/ })
   await recover(directory, 'wal.aside-1')
   const { store, stop } = await startMember(directory, cluster)
-  t.equal(await textOf(store, 'app/b'), 'perhaps')
+  t.equal(await readText(store, 'app/b'), 'maybe-uncommitted')
   await stop()
   await t.rejects(recover(directory, 'wal.aside-1'), { code: 'JGD_CONFLICT', hint: /--log/ })
   t.ok(

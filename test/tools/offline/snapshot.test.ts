@@ -20,7 +20,7 @@ import { SnapshotSaver } from '../../../src/node/replica/store/snapshot-save.ts'
 import { planRestore } from '../../../src/tools/offline/restore.ts'
 import { saveSnapshot } from '../../../src/tools/offline/save.ts'
 import { verifySnapshot } from '../../../src/tools/offline/snapshot-file.ts'
-import { clock, digestsOf, machineIn, newCluster, put, startMember, textOf } from './fixture.ts'
+import { clock, digestsOf, machineIn, newCluster, put, startMember, readText } from './fixture.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 const neverAborted = new AbortController().signal
@@ -165,9 +165,9 @@ t.test('a restored snapshot is a new cluster with the same state', async (t) => 
   const restoredCluster = await initCluster({ ...machineIn(at('new')), voters, admission }, makeLog)
   t.not(restoredCluster.clusterId, old.clusterId)
   const restored = await startMember(at('new'), restoredCluster.clusterId)
-  t.equal(await textOf(restored.store, 'app/0'), 'x'.repeat(5000))
-  t.equal(await textOf(restored.store, 'app/last'), '39')
-  t.equal(await textOf(restored.store, 'app/new'), undefined)
+  t.equal(await readText(restored.store, 'app/0'), 'x'.repeat(5000))
+  t.equal(await readText(restored.store, 'app/last'), '39')
+  t.equal(await readText(restored.store, 'app/new'), undefined)
   t.ok(
     restored.store.member.store.revision > report.revision,
     'revisions continue after those of the snapshot',
