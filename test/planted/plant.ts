@@ -1,6 +1,6 @@
 /**
  * Checks that the tests catch known bugs. Each patch in this directory plants a bug known from another system in the
- * code that a test loads (`runner.ts`). The test named in the patch header must then fail, with the symptom in its
+ * code that a test loads (`runner.ts`). The test named in the patch header must then fail, with the expected failure in its
  * output.
  *
  * The header has these lines, before the first `--- a/…`:
@@ -8,7 +8,7 @@
  *     Bug: the number at the beginning of the patch's file name, a dot, and a description of the bug
  *     Source: where the bug was found first
  *     Test: the file, a colon, and the title of the test
- *     Failure: a regular expression that the test's output must match
+ *     Failure: a regular expression that matches the failing assertion in the test's output
  *     Note: optional; how the bug here differs from the original
  */
 import { type ChildProcess, execFile, fork } from 'node:child_process'
@@ -30,7 +30,7 @@ export interface Plant {
   /** The path of the test file, relative to the repository. */
   readonly file: string
   readonly test: string
-  readonly symptom: RegExp
+  readonly failure: RegExp
   readonly patch: string
 }
 
@@ -52,8 +52,8 @@ export function parsePlant(name: string, patch: string): Plant {
   if (number === undefined) throw new Error(`${name}: its bug has no number`)
   const [, file = '', test] = /^(\S+\.test\.ts): (.+)$/.exec(field('Test')) ?? []
   if (test === undefined) throw new Error(`${name}: "Test" is a file, a colon and a name`)
-  const symptom = new RegExp(field('Failure'))
-  return { name, number: Number(number), bug, source: field('Source'), file, test, symptom, patch }
+  const failure = new RegExp(field('Failure'))
+  return { name, number: Number(number), bug, source: field('Source'), file, test, failure, patch }
 }
 
 export async function readPlants(): Promise<readonly Plant[]> {
@@ -175,7 +175,7 @@ export function failuresIn(output: string): string {
 
 /** Runs the test of a bug while the bug is planted. */
 export async function runWithBug(runner: BugRunner, plant: Plant): Promise<Verdict> {
-  const { name, file, test, symptom } = plant
+  const { name, file, test, failure } = plant
   const patched = await applyPatch(plant.patch)
   if (patched.kind === 'outdated') {
     return missedVerdict(
@@ -189,6 +189,6 @@ export async function runWithBug(runner: BugRunner, plant: Plant): Promise<Verdi
   const result = resultOf(output, test)
   if (result === undefined) return missedVerdict(`${file} has not run the test "${test}"`, output)
   if (result === 'ok') return missedVerdict('the test passes although the bug is present', output)
-  if (symptom.test(failuresIn(output))) return { kind: 'caught' }
-  return missedVerdict(`the test fails, but no failure matches ${String(symptom)}`, output)
+  if (failure.test(failuresIn(output))) return { kind: 'caught' }
+  return missedVerdict(`the test fails, but no failure matches ${String(failure)}`, output)
 }

@@ -49,7 +49,7 @@ async function runAll(): Promise<ReadonlyMap<Plant, Verdict>> {
   return verdicts
 }
 
-t.test('with each bug, its test fails with the expected symptom', async (t) => {
+t.test('with each bug, its test fails in the expected way', async (t) => {
   const verdicts = await runAll()
   for (const plant of plants) {
     const verdict = verdicts.get(plant)
@@ -89,10 +89,10 @@ t.test('a bug that no test catches is reported, and so is an outdated patch', as
   t.match(await why(parsePlant('deadly', deadly)), 'has not run the test')
 })
 
-t.test('a failure without the expected symptom does not count', async (t) => {
+t.test('a different failure than the expected one does not count', async (t) => {
   const [plant] = all
   if (plant === undefined) return
-  const verdict = await runWithBug(runner, { ...plant, symptom: /a text that no test prints/ })
+  const verdict = await runWithBug(runner, { ...plant, failure: /a text that no test prints/ })
   t.match(verdict, { kind: 'missed', why: /no failure matches/ })
 })
 

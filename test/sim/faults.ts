@@ -41,8 +41,8 @@ export class Faults {
     timeline.addLine('faults', 'all faults end')
     network.healAll()
     for (const machine of machines) {
-      machine.disk.faults.stalledSync = 0
-      machine.disk.faults.failedSync = 0
+      machine.disk.faultProbabilities.stalledSync = 0
+      machine.disk.faultProbabilities.failedSync = 0
       machine.disk.capacityBytes = Infinity
       machine.disk.capacityInodes = Infinity
       machine.setClockRate(machine.spec.clockRate)

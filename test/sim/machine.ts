@@ -22,7 +22,7 @@ import type { MachineFacts } from '../../src/node/enrol/messages.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
 import type { Crypto } from '../../src/ports/crypto.ts'
 import type { Disk } from '../../src/ports/files/disk.ts'
-import type { HostMemory, KernelTable } from '../../src/ports/host/host.ts'
+import type { HostMemory, KernelResource } from '../../src/ports/host/host.ts'
 import { SimulatedClock, wallMsAtZero } from './ports/clock.ts'
 import { SimulatedDisk } from './ports/disk/disk.ts'
 import { SimulatedEngine } from './ports/engine/engine.ts'
@@ -117,7 +117,7 @@ export class SimulatedMachine {
     availableBytes: 3 * 2 ** 30,
     stalledPercent: 0,
   }
-  kernelTables: readonly KernelTable[] = []
+  kernelResources: readonly KernelResource[] = []
   foreignDhcpServer: ForeignServer | undefined
   /** The machine's mount points; undefined when the kernel does not report them. */
   mountPoints: readonly string[] | undefined
@@ -268,7 +268,7 @@ export class SimulatedMachine {
         mountPoints: async () => this.mountPoints,
         detectFileSystemFailure: async () =>
           this.engine.imageStore.isReadOnly ? 'EROFS' : undefined,
-        kernelTables: async () => this.kernelTables,
+        kernelResources: async () => this.kernelResources,
         hasEngineFirewallRules: async () => this.hasEngineRules,
       },
       containersWithProcesses: (ids) => {

@@ -32,7 +32,7 @@ export class MemberRiskLimit {
   }
 
   /** Records that a fault may destroy this machine's member. */
-  recordLoss(machine: SimulatedMachine): void {
+  markAtRisk(machine: SimulatedMachine): void {
     const id = this.#lastMembers.get(machine)
     if (id !== undefined) this.#lost.add(id)
   }
@@ -55,7 +55,7 @@ export class MemberRiskLimit {
   get #isDiskFailing(): boolean {
     return this.#cluster.machines.some(
       ({ disk }) =>
-        disk.faults.failedSync > 0 ||
+        disk.faultProbabilities.failedSync > 0 ||
         disk.capacityBytes < Infinity ||
         disk.capacityInodes < Infinity,
     )

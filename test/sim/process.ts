@@ -87,7 +87,11 @@ export interface ProcessOptions {
   /** The functions of the host that check its resources. */
   readonly resourceChecks: Pick<
     Host,
-    'memory' | 'mountPoints' | 'detectFileSystemFailure' | 'kernelTables' | 'hasEngineFirewallRules'
+    | 'memory'
+    | 'mountPoints'
+    | 'detectFileSystemFailure'
+    | 'kernelResources'
+    | 'hasEngineFirewallRules'
   >
   readonly containersWithProcesses: (ids: readonly string[]) => ReadonlySet<string>
   /** The feature level of this process's binary. An older binary has a lower level. */

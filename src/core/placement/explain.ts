@@ -121,7 +121,7 @@ function reasonsFor(
     const isHere = each.units.has(unit.name)
     const obstacle =
       explainedObstacle(unit, each, cluster) ??
-      (isHere ? engineReady.obstacle(unit, each, cluster) : oldCopy)
+      (isHere ? engineReady.findObstacle(unit, each, cluster) : oldCopy)
     if (unit.isJobInstance === true && unit.endedOn !== undefined) {
       const verdict = isHere ? 'placed' : 'refused'
       return { machine, verdict, obstacle, text: staysForResultText, units }

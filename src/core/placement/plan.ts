@@ -265,7 +265,7 @@ class PlanBuilder {
     // remaining units.
     for (const isCausedByOthers of [false, true]) {
       yield* forEachYielding(placedUnits, ({ unit, state }) => {
-        const obstacle = state.units.has(unit.name) ? this.#obstacle(unit, state) : undefined
+        const obstacle = state.units.has(unit.name) ? this.#findObstacle(unit, state) : undefined
         if (obstacle === undefined || isCausedByNeighbours(obstacle) !== isCausedByOthers) return
         this.#unplace(unit, state.machine.id, { kind: 'obstacle', obstacle })
       })
@@ -276,7 +276,7 @@ class PlanBuilder {
   #isBroken(state: MachineState): boolean {
     if (state.machine.status === 'lost') return false
     for (const unit of state.units.values()) {
-      if (this.#obstacle(unit, state) !== undefined) return true
+      if (this.#findObstacle(unit, state) !== undefined) return true
     }
     return false
   }
@@ -314,7 +314,7 @@ class PlanBuilder {
     let hasPlaced = false
     yield* this.#obstacleCache.visitForGlobal(unit, (state) => {
       if (state.units.has(unit.name)) return undefined
-      const obstacle = this.#obstacle(unit, state)
+      const obstacle = this.#findObstacle(unit, state)
       if (obstacle !== undefined) return obstacle.kind
       this.#place(unit, state)
       hasPlaced = true
@@ -452,7 +452,7 @@ class PlanBuilder {
     if (hasFailedBefore && (yield* this.#obstacleCache.isKnownToFitNowhere(unit))) return undefined
     // The unit may still be on a machine that drains. It needs another machine.
     const accepts = (state: MachineState): boolean =>
-      !state.units.has(unit.name) && this.#obstacle(unit, state) === undefined
+      !state.units.has(unit.name) && this.#findObstacle(unit, state) === undefined
     let refused = 0
     const found = bestMachineFor(unit, this.#cluster, (state) => {
       if (refused >= refusalsBeforeFullCheck) return false
@@ -492,7 +492,7 @@ class PlanBuilder {
     return found === 'waits' ? undefined : found
   }
 
-  #obstacle(unit: SchedulerUnit, state: MachineState): ReturnType<typeof obstacleOf> {
+  #findObstacle(unit: SchedulerUnit, state: MachineState): ReturnType<typeof obstacleOf> {
     return obstacleOf(unit, state, this.#cluster)
   }
 

@@ -108,7 +108,7 @@ export function describeRanking(
     ...(failures === 0
       ? []
       : [`it failed here ${failures === 1 ? 'once' : `${failures} times`} recently`]),
-    ...lastChoiceConditionsOf(state.machine),
+    ...lastResortConditionsOf(state.machine),
     ...spread,
     ...(unit.rules.prefer.length === 0 ? [] : [`the weight of its preferences is ${weight}`]),
     ...reservedShare,
@@ -122,9 +122,9 @@ export function describeRanking(
  * wait until an operator has solved the problem.
  */
 export const compareConditions = (a: SchedulerMachine, b: SchedulerMachine): number =>
-  Number(a.lastChoiceConditions !== undefined) - Number(b.lastChoiceConditions !== undefined)
+  Number(a.lastResortConditions !== undefined) - Number(b.lastResortConditions !== undefined)
 
-/** The conditions that make the machine the last choice, such as `DiskPressure`. */
-export const lastChoiceConditionsOf = ({
-  lastChoiceConditions = [],
-}: SchedulerMachine): readonly string[] => lastChoiceConditions
+/** The conditions that make the machine the last resort, such as `DiskPressure`. */
+export const lastResortConditionsOf = ({
+  lastResortConditions = [],
+}: SchedulerMachine): readonly string[] => lastResortConditions

@@ -138,9 +138,9 @@ function groupingsOf(unit: SchedulerUnit, cluster: SchedulerState): Grouping[] {
     groupings.push((among) => byFailures(cluster, crashes.failedOn, among))
   }
   // Machines with a condition such as `DiskPressure` are chosen only when no other machine may run the unit.
-  const { lastChoices } = cluster.machineTable
-  if (lastChoices !== undefined) {
-    groupings.push((among) => [among.without(lastChoices), among.and(lastChoices)])
+  const { lastResortMachines } = cluster.machineTable
+  if (lastResortMachines !== undefined) {
+    groupings.push((among) => [among.without(lastResortMachines), among.and(lastResortMachines)])
   }
   for (const label of rules.spread) {
     groupings.push((among) => byInstanceCount(unit, cluster, label, among))

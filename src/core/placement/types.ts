@@ -30,10 +30,10 @@ export interface SchedulerMachine {
   /** The container engine cannot write to its disk; see `constraints/readonly-filesystem.ts`. */
   readonly diskReadOnly?: true
   /**
-   * The conditions that make the machine the last choice, such as `DiskPressure`; see `compareConditions` in
+   * The conditions that make the machine the last resort, such as `DiskPressure`; see `compareConditions` in
    * `ranking.ts`. Never empty.
    */
-  readonly lastChoiceConditions?: readonly ConditionType[]
+  readonly lastResortConditions?: readonly ConditionType[]
 }
 
 /** Returns the machine as it would be after waking. Assumes that a boot clears any fault of its engine or disk. */

@@ -272,7 +272,7 @@ function violationsAt(
   const violations: Violation[] = []
   for (const [rule, constraint] of allConstraints) {
     if (constraint.enforced === 'atPlacement' && !isNew) continue
-    const detail = constraint.violation(unit, contents)
+    const detail = constraint.findViolation(unit, contents)
     if (detail === undefined) continue
     violations.push({ unit: unit.name, machine: contents.machine.id, rule, detail })
   }

@@ -111,19 +111,19 @@ export function toSchedulerMachine(
 
 function conditionsOf({
   conditions = [],
-}: MachineRecord): Pick<SchedulerMachine, 'engineDown' | 'diskReadOnly' | 'lastChoiceConditions'> {
+}: MachineRecord): Pick<SchedulerMachine, 'engineDown' | 'diskReadOnly' | 'lastResortConditions'> {
   // Only problems are recorded: a record with `EngineReady` means that the engine is not ready.
   const hasProblem = (type: ConditionType): boolean => conditions.some((each) => each.type === type)
-  const lastChoiceConditions = lastChoiceConditionTypes.filter(hasProblem)
+  const lastResortConditions = lastResortConditionTypes.filter(hasProblem)
   return {
     ...(hasProblem('EngineReady') && { engineDown: true }),
     ...(hasProblem('ReadonlyFilesystem') && { diskReadOnly: true }),
-    ...(lastChoiceConditions.length > 0 && { lastChoiceConditions }),
+    ...(lastResortConditions.length > 0 && { lastResortConditions }),
   }
 }
 
 /** With one of these conditions, a machine gets only units that no other machine may run. */
-const lastChoiceConditionTypes = [
+const lastResortConditionTypes = [
   'DiskPressure',
   'InodePressure',
   'MemoryPressure',

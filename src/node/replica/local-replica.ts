@@ -20,7 +20,7 @@ import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
 import { internalError, leavesLogIntact, makesLogUnusable } from '../wal/errors.ts'
 import type { WalIdentity } from '../wal/identity.ts'
-import { identityOf, type OpenedWal, Wal, type WalOptions } from '../wal/wal.ts'
+import { readLogIdentity, type OpenedWal, Wal, type WalOptions } from '../wal/wal.ts'
 import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { HandshakeResult } from '../wire/handshake.ts'
@@ -132,7 +132,7 @@ export class LocalReplica {
     const { disk, log, clusterId } = this.#options
     let shouldRetry = false
     try {
-      const identity = await identityOf(disk, walDirectory)
+      const identity = await readLogIdentity(disk, walDirectory)
       if (identity === undefined) return false
       if (identity.clusterId !== clusterId) {
         throw new JangadaError(

@@ -85,7 +85,7 @@ const noSnapshot: SnapshotRef = { index: toIndex(0), term: toTerm(0), config: no
  * starts on a directory without a log is a new member. Rejects with JGD_WAL_DAMAGED (there is a log, but no
  * identity), JGD_WAL_VERSION or a disk error.
  */
-export async function identityOf(
+export async function readLogIdentity(
   disk: Disk,
   directory = defaultDirectory,
 ): Promise<WalIdentity | undefined> {
@@ -110,13 +110,13 @@ export class Wal {
 
   /**
    * Creates the log of a new member. Rejects with JGD_WAL_FOREIGN when the directory has a log
-   * already, or with an error of `identityOf`. A crash during the creation leaves a directory that
+   * already, or with an error of `readLogIdentity`. A crash during the creation leaves a directory that
    * counts as empty.
    */
   static async create(disk: Disk, identity: WalIdentity, options: WalOptions): Promise<OpenedWal> {
     const directory = options.directory ?? defaultDirectory
     const paths = walPaths(directory)
-    if ((await identityOf(disk, directory)) !== undefined) {
+    if ((await readLogIdentity(disk, directory)) !== undefined) {
       throw foreignLogError(paths.identity, 'a new member needs an empty directory')
     }
     await withDiskErrorCodes(async () => {

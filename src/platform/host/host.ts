@@ -10,7 +10,7 @@ import type { Host, HostFacts } from '../../ports/host/host.ts'
 import { containersWithProcesses } from '../engine/container-processes.ts'
 import { hasEngineFirewallRules } from '../engine/firewall.ts'
 import {
-  readKernelTables,
+  readKernelResources,
   readMountPoints,
   reserveLocalPorts,
   detectFileSystemFailure,
@@ -31,7 +31,7 @@ export function systemHost(options: HostOptions = {}): Host {
     usage: () => readMachineUsage('/'),
     mountPoints: () => readMountPoints('/'),
     detectFileSystemFailure,
-    kernelTables: () => readKernelTables('/'),
+    kernelResources: () => readKernelResources('/'),
     hasEngineFirewallRules: () => hasEngineFirewallRules('/'),
     reservePorts: async (ports) => reserveLocalPorts('/', ports),
     containersWithProcesses,

@@ -1,11 +1,11 @@
 /**
  * Reads the resources, apart from memory, that a machine can lose or run out of: mounts, a writable disk and
- * kernel tables. Reserves the ports of units and of Jangada, so that no outgoing connection takes them.
+ * kernel resources. Reserves the ports of units and of Jangada, so that no outgoing connection takes them.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { access, constants, mkdir, readdir, readFile, rmdir, stat, statfs } from 'node:fs/promises'
 import path from 'node:path'
-import type { KernelTable } from '../../ports/host/host.ts'
+import type { KernelResource } from '../../ports/host/host.ts'
 import type { DiskSpace } from '../../ports/engine/images.ts'
 
 /** Types of file systems that are left out: those in memory, and those that are mounted for containers. */
@@ -67,13 +67,13 @@ export async function detectFileSystemFailure(
 }
 
 /**
- * The use and the limits of kernel tables. Tables that the kernel does not have are left out. `root` is `/`,
+ * The use and the limits of kernel resources. Resources that the kernel does not have are left out. `root` is `/`,
  * or a directory with a `proc` in it. Rejects if this process cannot open another file.
  */
-export async function readKernelTables(root: string): Promise<readonly KernelTable[]> {
+export async function readKernelResources(root: string): Promise<readonly KernelResource[]> {
   const read = (name: string): Promise<string> =>
     readFile(path.join(root, 'proc', name), 'utf8').catch((error: unknown) => {
-      // A process at its limit can read no table. Leaving them out would end the conditions when they matter most.
+      // A process at its limit cannot read these values. Leaving them out would end the conditions when they matter most.
       if (['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
       return ''
     })
@@ -90,14 +90,14 @@ export async function readKernelTables(root: string): Promise<readonly KernelTab
   // Only the machine's own network namespace has this file.
   const [, , socketPagesMax = 0] = await numbers('sys/net/ipv4/tcp_mem')
   const descriptorsMax = Number(/^Max open files +(\d+)/m.exec(await read('self/limits'))?.[1] ?? 0)
-  const tables: KernelTable[] = [
+  const resources: KernelResource[] = [
     { kind: 'processes', used: tasks, max: Math.min(pids, threads) },
     { kind: 'open-files', used: files, max: filesMax },
     { kind: 'conntrack', used: connections, max: connectionsMax },
     { kind: 'tcp-memory', used: socketPages, max: socketPagesMax },
     { kind: 'process-fds', used: await countDescriptors(root), max: descriptorsMax },
   ]
-  return tables.filter(({ max }) => max > 0 && max !== Infinity)
+  return resources.filter(({ max }) => max > 0 && max !== Infinity)
 }
 
 const countDescriptors = async (root: string): Promise<number> =>

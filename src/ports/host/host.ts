@@ -20,8 +20,8 @@ export interface Host {
    * time.
    */
   detectFileSystemFailure(directory: string, shouldTestWrite: boolean): Promise<string | undefined>
-  /** The kernel tables that a machine can run out of, with their usage. */
-  kernelTables(): Promise<readonly KernelTable[]>
+  /** The kernel resources that a machine can run out of, with their usage. */
+  kernelResources(): Promise<readonly KernelResource[]>
   /**
    * Whether the container engine's firewall rules are in place. Undefined if the engine creates no rules, or
    * where this cannot be determined.
@@ -43,7 +43,7 @@ export interface Host {
   exit(code: number, reason: string): never
 }
 
-export interface KernelTable {
+export interface KernelResource {
   /** `tcp-memory`: the memory of all TCP sockets, in pages. `process-fds`: the file descriptors of this process. */
   readonly kind: 'processes' | 'open-files' | 'conntrack' | 'tcp-memory' | 'process-fds'
   readonly used: number

@@ -11,7 +11,7 @@ import {
 import { walDirectory } from '../../node/replica/log/directory.ts'
 import { foreignLogError } from '../../node/wal/errors.ts'
 import type { WalIdentity } from '../../node/wal/identity.ts'
-import { identityOf, Wal } from '../../node/wal/wal.ts'
+import { readLogIdentity, Wal } from '../../node/wal/wal.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import { keysUnder } from './snapshot-file.ts'
 
@@ -77,7 +77,7 @@ export async function createLog(
 
 async function replaceLog(disk: Disk, asideDirectory: string | undefined): Promise<void> {
   if (asideDirectory === undefined) {
-    if ((await identityOf(disk, walDirectory)) !== undefined) {
+    if ((await readLogIdentity(disk, walDirectory)) !== undefined) {
       throw foreignLogError(walDirectory, 'a log exists already')
     }
     // An interrupted creation of a log leaves a directory without a log.

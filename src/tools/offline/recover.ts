@@ -17,7 +17,7 @@ import type { Operation } from '../../core/store/types.ts'
 import { putEvent } from '../../node/cluster-state/events.ts'
 import { readIdentity } from '../../node/enrol/identity-files.ts'
 import { asidePrefix, nameAside, walDirectory } from '../../node/replica/log/directory.ts'
-import { identityOf, Wal } from '../../node/wal/wal.ts'
+import { readLogIdentity, Wal } from '../../node/wal/wal.ts'
 import { systemClock } from '../../platform/clock.ts'
 import { directoryDisk } from '../../platform/files/disk.ts'
 import { kernelEntropy } from '../../platform/crypto/entropy.ts'
@@ -131,7 +131,7 @@ async function loadLog(stateDirectory: string, logDirectory = walDirectory): Pro
   await requireNotInUse(await realpath(stateDirectory))
   if (logDirectory !== walDirectory) await requireNoMember(stateDisk)
   const disk = copyOnWriteDisk(stateDisk)
-  const walIdentity = await identityOf(disk, logDirectory)
+  const walIdentity = await readLogIdentity(disk, logDirectory)
   if (walIdentity === undefined) throw await noLogError(stateDisk, logDirectory)
   const options = { directory: logDirectory, entriesBeforeSnapshot: 0, onFailure: () => undefined }
   const { wal, restored } = await Wal.open(disk, walIdentity, options)
@@ -233,7 +233,7 @@ async function requireNotInUse(stateDirectory: string): Promise<void> {
  * Refuses to recover from a set-aside log if the machine has a member, because the member's log is newer.
  */
 async function requireNoMember(disk: Disk): Promise<void> {
-  if ((await identityOf(disk, walDirectory)) === undefined) return
+  if ((await readLogIdentity(disk, walDirectory)) === undefined) return
   throw new JangadaError('JGD_CONFLICT', 'this machine has a member, but --log names another log', {
     hint: 'omit --log to recover from the member, or move its directory "wal" away first',
   })

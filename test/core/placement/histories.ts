@@ -52,7 +52,7 @@ export const machineArbitrary: fc.Arbitrary<SchedulerMachine> = fc
     ...machine(n, { zone, ...disk }, status, drain),
     ...(engineDown && { engineDown }),
     ...(diskReadOnly && { diskReadOnly }),
-    ...(hasPressure && { lastChoiceConditions: ['DiskPressure' as const] }),
+    ...(hasPressure && { lastResortConditions: ['DiskPressure' as const] }),
     capacity: { memoryBytes: memoryGib * gib, nanoCpus: 2e9 },
   }))
 

@@ -91,7 +91,7 @@ t.test('Strategy=pack: the fullest machine with room is chosen, others stay empt
   t.end()
 })
 
-t.test('a machine on which the unit failed recently is the last choice', async (t) => {
+t.test('a machine on which the unit failed recently is the last resort', async (t) => {
   const crashed = {
     ...unit('a.service', { spread: ['zone'] }),
     crashes: {
@@ -161,7 +161,7 @@ t.test('a unit that is leaving a zone does not count towards the spread there', 
 })
 
 t.test('a machine short of disk space or memory is chosen last, not refused', async (t) => {
-  const full = { ...machine(1), lastChoiceConditions: ['DiskPressure'] as const }
+  const full = { ...machine(1), lastResortConditions: ['DiskPressure'] as const }
   const busy = [unit('x.service'), unit('y.service')]
   const placements = busy.map(({ name }) => ({ unit: name, machine: id(2) }))
   const plain = unit('a.service')

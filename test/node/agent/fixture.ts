@@ -164,7 +164,7 @@ export class AgentFixture {
       },
       mountPoints: () => Promise.resolve(this.mountPoints),
       detectFileSystemFailure: () => this.#engineDisk(undefined),
-      kernelTables: () => Promise.resolve([]),
+      kernelResources: () => Promise.resolve([]),
       hasEngineFirewallRules: () => Promise.resolve(undefined),
       reservePorts: async (ports) => {
         this.reservedPorts.push(...ports)

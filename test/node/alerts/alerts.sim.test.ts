@@ -92,7 +92,7 @@ async function causeProblems(
   await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
   await causeProblemsOfJobs(cluster)
   sick.engine.imageStore.otherInodes = 920_000
-  sick.kernelTables = [{ kind: 'process-fds', used: 1000, max: 1024 }]
+  sick.kernelResources = [{ kind: 'process-fds', used: 1000, max: 1024 }]
   sick.foreignDhcpServer = { server: '10.0.0.99', subnet: '10.0.0.0/24' }
   sick.stepWallClock(60_000)
   const lifetime = { createdMs: lost.wallMs - 360 * dayMs, expiresMs: lost.wallMs + 5 * dayMs }
@@ -114,7 +114,7 @@ async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine):
   await request(cluster, 'POST', '/v1/schedules/hung/pause')
   await request(cluster, 'DELETE', '/v1/users/alice')
   sick.engine.imageStore.otherInodes = 0
-  sick.kernelTables = []
+  sick.kernelResources = []
   sick.foreignDhcpServer = undefined
   sick.stepWallClock(-60_000)
 }

@@ -145,9 +145,9 @@ t.test('a failing disk does not delay requests, and the log continues afterwards
   const { clock } = manualClock()
   const log = new AuditLog({ disk: disk.mount(), clock, log: silentLog })
   await log.record({ ...change, revision: 1 })
-  disk.faults.failedWrite = 1
+  disk.faultProbabilities.failedWrite = 1
   await log.record({ ...change, revision: 2 })
-  disk.faults.failedWrite = 0
+  disk.faultProbabilities.failedWrite = 0
   await log.record({ ...change, revision: 3 })
   const revisions = (await log.read(all)).map(({ revision }) => revision)
   t.same(revisions, [1, 3])

@@ -151,12 +151,12 @@ t.test('a failed sync is not repeated, even if the second would succeed', async 
     syncs += 1
     // Only the first sync fails. A second one would succeed, because the kernel has dropped the unwritten
     // pages and has nothing left to write.
-    disk.faults.failedSync = syncs === 1 ? 1 : 0
+    disk.faultProbabilities.failedSync = syncs === 1 ? 1 : 0
   })
   const { wal } = await Wal.create(mount, identity, options())
   syncs = 0
   const errorCode = await codeOf(wal.append({ entries: [entry(1)] }))
-  disk.faults.failedSync = 0
+  disk.faultProbabilities.failedSync = 0
   disk.losePower()
   const { restored } = await open(disk.mount())
   const isThere = restored.entries.length === 1

@@ -206,8 +206,8 @@ t.test(
       string,
       readonly [code: string, injectFault: (disk: SimulatedDisk) => void]
     > = {
-      'failed write': ['JGD_DISK_FAILED', (disk) => (disk.faults.failedWrite = 1)],
-      'failed sync': ['JGD_DISK_FAILED', (disk) => (disk.faults.failedSync = 1)],
+      'failed write': ['JGD_DISK_FAILED', (disk) => (disk.faultProbabilities.failedWrite = 1)],
+      'failed sync': ['JGD_DISK_FAILED', (disk) => (disk.faultProbabilities.failedSync = 1)],
       'full disk': ['JGD_DISK_FULL', (disk) => (disk.capacityBytes = 0)],
     }
     for (const [name, [code, injectFault]] of Object.entries(faults)) {
@@ -223,8 +223,8 @@ t.test(
         wal.append({ entries: [entry(3)] }),
       ]
       for (const append of pending) t.equal(await codeOf(append), code, name)
-      disk.faults.failedWrite = 0
-      disk.faults.failedSync = 0
+      disk.faultProbabilities.failedWrite = 0
+      disk.faultProbabilities.failedSync = 0
       disk.capacityBytes = Infinity
       t.equal(await codeOf(wal.append({ entries: [entry(4)] })), code, 'the log stays failed')
       t.equal(await codeOf(wal.writeSnapshot(snapshotAt(1), [])), code)
@@ -307,7 +307,7 @@ t.test('after a failed sync of a snapshot, the log rejects every call', async (t
     options({ onFailure: () => (reported += 1) }),
   )
   await wal.append({ entries: [entry(1)] })
-  disk.faults.failedSync = 1
+  disk.faultProbabilities.failedSync = 1
   t.equal(await codeOf(wal.writeSnapshot(snapshotAt(1), [utf8('x')])), 'JGD_DISK_FAILED')
   t.equal(await codeOf(wal.append({ entries: [entry(2)] })), 'JGD_DISK_FAILED')
   t.equal(reported, 1)
@@ -337,9 +337,9 @@ t.test('reading a snapshot from a failing disk rejects with a disk error', async
   const { wal } = await Wal.create(disk.mount(), identity, options())
   await wal.append({ entries: entries(1, 3) })
   await wal.writeSnapshot(snapshotAt(2), [utf8('x')])
-  disk.faults.failedRead = 1
+  disk.faultProbabilities.failedRead = 1
   t.equal(await codeOf(textOf(wal, 2)), 'JGD_DISK_FAILED')
-  disk.faults.failedRead = 0
+  disk.faultProbabilities.failedRead = 0
   t.equal(await textOf(wal, 2), 'x')
   await wal.close()
 })

@@ -5,7 +5,7 @@
 import t from 'tap'
 import { index } from '../../../src/base/ids.ts'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { identityOf, Wal } from '../../../src/node/wal/wal.ts'
+import { readLogIdentity, Wal } from '../../../src/node/wal/wal.ts'
 import type { Disk } from '../../../src/ports/files/disk.ts'
 import {
   codeOf,
@@ -27,7 +27,7 @@ t.test(
   'a new member starts empty, and recovers everything that was reported as durable',
   async (t) => {
     const disk = newDisk()
-    t.equal(await identityOf(disk.mount()), undefined, 'an empty directory is a new member')
+    t.equal(await readLogIdentity(disk.mount()), undefined, 'an empty directory is a new member')
     const { wal, restored } = await Wal.create(disk.mount(), identity, options())
     t.same(restored, {
       hardState: { term: 0, vote: 0, commit: 0 },
@@ -43,7 +43,7 @@ t.test(
     await wal.append({ entries: [config], hardState: newHardState(2, 7, 3) })
 
     disk.losePower()
-    t.same(await identityOf(disk.mount()), identity)
+    t.same(await readLogIdentity(disk.mount()), identity)
     const reopened = await open(disk.mount())
     t.same(reopened.restored.entries, [...entries(1, 3, 2), config])
     t.same(reopened.restored.hardState, newHardState(2, 7, 3))
@@ -268,9 +268,9 @@ t.test('a log directory is opened only by its own member', async (t) => {
 
   const mount = disk.mount()
   await mount.remove('wal/identity')
-  t.equal(await identityOf(mount), undefined, 'an interrupted creation counts as empty')
+  t.equal(await readLogIdentity(mount), undefined, 'an interrupted creation counts as empty')
   await Wal.create(mount, other, options())
-  t.same(await identityOf(mount), other)
+  t.same(await readLogIdentity(mount), other)
 })
 
 t.test('a log whose identity file is gone is damaged, not new', async (t) => {
@@ -280,7 +280,7 @@ t.test('a log whose identity file is gone is damaged, not new', async (t) => {
   await wal.close()
   const mount = disk.mount()
   await mount.remove('wal/identity')
-  t.equal(await codeOf(identityOf(mount)), 'JGD_WAL_DAMAGED')
+  t.equal(await codeOf(readLogIdentity(mount)), 'JGD_WAL_DAMAGED')
   t.equal(await codeOf(Wal.create(mount, identity, options())), 'JGD_WAL_DAMAGED')
 })
 

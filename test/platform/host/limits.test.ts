@@ -3,7 +3,7 @@ import path from 'node:path'
 import t from 'tap'
 import { createsIptablesRules } from '../../../src/platform/engine/firewall.ts'
 import {
-  readKernelTables,
+  readKernelResources,
   readMountPoints,
   reserveLocalPorts,
   detectFileSystemFailure,
@@ -28,21 +28,21 @@ t.test('the mounts of process 1 are read, except non-persistent file systems', a
   )
 })
 
-t.test('the fill levels of the kernel tables are read', async (t) => {
+t.test('the usage and the limits of kernel resources are read', async (t) => {
   const netfilter = { nf_conntrack_count: '60000\n', nf_conntrack_max: '65536\n' }
   const kernel = { pid_max: '4194304\n', 'threads-max': '31000\n' }
   const sys = { kernel, fs: { 'file-nr': '1472\t0\t9000\n' }, net: { netfilter } }
   const loadavg = '0.20 0.18 0.12 1/800 11206\n'
-  t.same(await readKernelTables(t.testdir({ proc: { loadavg, sys } })), [
+  t.same(await readKernelResources(t.testdir({ proc: { loadavg, sys } })), [
     { kind: 'processes', used: 800, max: 31_000 },
     { kind: 'open-files', used: 1472, max: 9000 },
     { kind: 'conntrack', used: 60_000, max: 65_536 },
   ])
-  const tables = await systemHost().kernelTables()
-  t.ok(tables.some(({ kind, used, max }) => kind === 'processes' && used > 0 && used < max))
+  const resources = await systemHost().kernelResources()
+  t.ok(resources.some(({ kind, used, max }) => kind === 'processes' && used > 0 && used < max))
 })
 
-t.test('the memory of sockets and the descriptors of this process are tables too', async (t) => {
+t.test('the memory of sockets and the descriptors of this process are resources too', async (t) => {
   const net = {
     sockstat: 'sockets: used 9\nTCP: inuse 5 orphan 0 tw 2 alloc 6 mem 180\nUDP: inuse 1 mem 4\n',
   }
@@ -51,12 +51,12 @@ t.test('the memory of sockets and the descriptors of this process are tables too
     fd: { 0: '', 1: '' },
   }
   const sys = { net: { ipv4: { tcp_mem: '100\t150\t200\n' } } }
-  t.same(await readKernelTables(t.testdir({ proc: { net, self, sys } })), [
+  t.same(await readKernelResources(t.testdir({ proc: { net, self, sys } })), [
     { kind: 'tcp-memory', used: 180, max: 200 },
     { kind: 'process-fds', used: 2, max: 1024 },
   ])
-  const tables = await systemHost().kernelTables()
-  t.ok(tables.some(({ kind, used, max }) => kind === 'process-fds' && used > 2 && used < max))
+  const resources = await systemHost().kernelResources()
+  t.ok(resources.some(({ kind, used, max }) => kind === 'process-fds' && used > 2 && used < max))
 })
 
 t.test('neither a writable directory nor a missing directory is a fault', async (t) => {

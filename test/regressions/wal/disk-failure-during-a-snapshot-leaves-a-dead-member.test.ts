@@ -41,9 +41,9 @@ t.test('a member exits immediately when its disk fails while it receives a snaps
 
   const { starts, disk } = follower
   const { failedSyncs } = disk.counts
-  disk.faults.failedSync = 1
+  disk.faultProbabilities.failedSync = 1
   t.ok(await cluster.runUntil(() => disk.counts.failedSyncs > failedSyncs, limitMs), 'a sync fails')
-  disk.faults.failedSync = 0
+  disk.faultProbabilities.failedSync = 0
   const isRestarted = (): boolean => follower.starts > starts
   t.ok(await cluster.runUntil(isRestarted, restartMsMax), 'the process ends and starts again')
   const isReplaced = (): boolean => {

@@ -17,7 +17,7 @@ export const diskFaults = {
   'lost disk': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower || !tools.memberRiskLimit.canLose(machine)) return false
     tools.log(machine, 'loses power, and its disk')
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     machine.losePower()
     machine.replaceDisk()
     restorePowerLater(tools, machine)
@@ -33,7 +33,7 @@ export const diskFaults = {
     if (original === undefined || !machine.hasPower || !tools.memberRiskLimit.canLose(machine))
       return false
     tools.log(machine, `loses power, and gets a copy of the disk of ${original.name}`)
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     machine.losePower()
     machine.cloneDisk(original, { copyUuid: false })
     restorePowerLater(tools, machine)
@@ -44,29 +44,28 @@ export const diskFaults = {
   'failed sync': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (machine.process === undefined || !tools.memberRiskLimit.canLose(machine)) return false
     tools.log(machine, 'a sync of its disk will fail')
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     const { disk } = machine
-    disk.faults.failedSync = 1
+    disk.faultProbabilities.failedSync = 1
     const { failedSyncs } = disk.counts
     const check = (): void => {
-      if (disk.counts.failedSyncs > failedSyncs) disk.faults.failedSync = 0
-      else if (disk.faults.failedSync > 0) tools.cluster.time.after(2, check)
+      if (disk.counts.failedSyncs > failedSyncs) disk.faultProbabilities.failedSync = 0
+      else if (disk.faultProbabilities.failedSync > 0) tools.cluster.time.after(2, check)
     }
     check()
     return true
   },
   'slow disk': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     tools.log(machine, 'its disk is slow')
-    // The probability that a sync takes much longer.
-    machine.disk.faults.stalledSync = 0.1 + 0.5 * tools.random.fraction()
+    machine.disk.faultProbabilities.stalledSync = 0.1 + 0.5 * tools.random.fraction()
     tools.healWithin(4 * secondMs, () => {
-      machine.disk.faults.stalledSync = 0
+      machine.disk.faultProbabilities.stalledSync = 0
     })
     return true
   },
   'full disk': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower || !tools.memberRiskLimit.canLose(machine)) return false
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     const { disk } = machine
     const free = tools.random.integer(0, freeBytesMax)
     tools.log(machine, `its disk has ${free} free bytes`)
@@ -80,7 +79,7 @@ export const diskFaults = {
   /** Existing files can still grow, but new files cannot be created. */
   'no inodes': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower || !tools.memberRiskLimit.canLose(machine)) return false
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     const { disk } = machine
     const free = tools.random.integer(0, freeInodesMax)
     tools.log(machine, `its disk has ${free} inodes left`)
@@ -112,7 +111,7 @@ export function rejoinAsNewMachine(tools: FaultTools, machine: SimulatedMachine)
  */
 function damageDisk(tools: FaultTools, machine: SimulatedMachine, kind: Damage['kind']): boolean {
   if (!machine.hasPower || !tools.memberRiskLimit.canLose(machine)) return false
-  tools.memberRiskLimit.recordLoss(machine)
+  tools.memberRiskLimit.markAtRisk(machine)
   machine.losePower()
   restorePowerLater(tools, machine)
   const damage = chooseDamage(machine.disk, tools.random, kind)

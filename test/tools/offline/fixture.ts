@@ -12,7 +12,7 @@ import { defaultPorts } from '../../../src/daemon/config.ts'
 import { initCluster } from '../../../src/daemon/membership.ts'
 import type { MemberStore } from '../../../src/node/replica/store/member-store.ts'
 import { LocalReplica } from '../../../src/node/replica/local-replica.ts'
-import { identityOf, Wal } from '../../../src/node/wal/wal.ts'
+import { readLogIdentity, Wal } from '../../../src/node/wal/wal.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { directoryDisk } from '../../../src/platform/files/disk.ts'
 import { kernelEntropy } from '../../../src/platform/crypto/entropy.ts'
@@ -105,7 +105,7 @@ export async function createLastSurvivingVoter(directory: string): Promise<strin
   await put(store, { 'app/a': 'agreed' })
   await stop()
   const disk = directoryDisk(directory)
-  const identity = await identityOf(disk)
+  const identity = await readLogIdentity(disk)
   if (identity === undefined) throw new Error('the log has no identity')
   const onFailure = (error: Error): void => {
     throw error

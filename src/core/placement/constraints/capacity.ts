@@ -45,7 +45,7 @@ export const capacity: Constraint<CapacityObstacle> = {
     memoryBytes: 'not enough memory',
     nanoCpus: 'not enough processors',
   },
-  obstacle(unit, state, cluster) {
+  findObstacle(unit, state, cluster) {
     if (reservesNothing(unit.needs)) return undefined
     return capacityObstacle(unit, state, replacedBy(unit, state, cluster))
   },
@@ -88,7 +88,7 @@ export const capacity: Constraint<CapacityObstacle> = {
     obstacle.kind === 'port'
       ? obstacle.stopping
       : obstacle.free + obstacle.stopping >= obstacle.wanted,
-  violation({ name, needs }, { machine, units, leaving }) {
+  findViolation({ name, needs }, { machine, units, leaving }) {
     const presentUnits = [...units, ...leaving]
     for (const resource of amounts) {
       const reserved = presentUnits.reduce((sum, other) => sum + other.needs[resource], 0)

@@ -19,7 +19,7 @@ interface ConflictObstacle {
 export const conflicts: Constraint<ConflictObstacle> = {
   enforced: 'always',
   titles: { conflict: 'Conflicts' },
-  obstacle(unit, state, cluster) {
+  findObstacle(unit, state, cluster) {
     const conflict = unit.rules.conflicts.length === 0 ? undefined : ownConflict(unit, state)
     if (conflict !== undefined) return conflict
     const found = findUnitThatRejects(unit.name, state, cluster, ({ rules }) =>
@@ -33,7 +33,7 @@ export const conflicts: Constraint<ConflictObstacle> = {
     return `Conflicts: ${other} is on this machine (${declaredBy} has Conflicts=${pattern})`
   },
   remedy: ({ with: other }) => `add a machine, or unload ${other}`,
-  violation(unit, { units }) {
+  findViolation(unit, { units }) {
     if (unit.rules.conflicts.length === 0) return undefined
     for (const other of units) {
       if (other.name === unit.name) continue

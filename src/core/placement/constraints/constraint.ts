@@ -31,7 +31,7 @@ export interface Constraint<O extends { readonly kind: string }> {
    * The result may depend only on the unit and on what is on this machine: `index/obstacle-cache.ts` reuses
    * the result until the unit or the machine changes.
    */
-  obstacle(unit: SchedulerUnit, state: MachineState, cluster: SchedulerView): O | undefined
+  findObstacle(unit: SchedulerUnit, state: MachineState, cluster: SchedulerView): O | undefined
 
   /**
    * Only for rules between the units of one machine: the name patterns of the units that this unit may exclude from
@@ -63,7 +63,7 @@ export interface Constraint<O extends { readonly kind: string }> {
   isTemporary?(obstacle: O): boolean
 
   /** Returns how the unit violates the rule on this machine, or undefined. It must use only its arguments. */
-  violation(unit: SchedulerUnit, contents: MachineContents): string | undefined
+  findViolation(unit: SchedulerUnit, contents: MachineContents): string | undefined
 }
 
 export interface DescribeContext {

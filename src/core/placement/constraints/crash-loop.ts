@@ -11,7 +11,7 @@ import type { Constraint } from './constraint.ts'
 export const crashLoop: Constraint<{ readonly kind: 'crashPause' | 'startLimitHit' }> = {
   enforced: 'atPlacement',
   titles: { crashPause: 'crash loop', startLimitHit: 'start limit hit' },
-  obstacle({ crashes }) {
+  findObstacle({ crashes }) {
     if (crashes === undefined || crashes.hold === 'none') return undefined
     return { kind: crashes.hold === 'pause' ? 'crashPause' : 'startLimitHit' }
   },
@@ -24,7 +24,7 @@ export const crashLoop: Constraint<{ readonly kind: 'crashPause' | 'startLimitHi
       ? `jangada logs ${unit} shows why it failed, and jangada start ${unit} tries again`
       : undefined,
   isTemporary: ({ kind }) => kind === 'crashPause',
-  violation: ({ crashes }) =>
+  findViolation: ({ crashes }) =>
     crashes === undefined || crashes.hold === 'none' ? undefined : 'it is in a crash loop',
 }
 

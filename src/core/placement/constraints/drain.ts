@@ -8,10 +8,10 @@ import type { Constraint } from './constraint.ts'
 export const drain: Constraint<{ readonly kind: 'draining' }> = {
   enforced: 'atPlacement',
   titles: { draining: 'being drained' },
-  obstacle: (_, { machine }) => (machine.drain === 'none' ? undefined : { kind: 'draining' }),
+  findObstacle: (_, { machine }) => (machine.drain === 'none' ? undefined : { kind: 'draining' }),
   describe: () => 'the machine is being drained',
   remedy: (_, { machine }) => `jangada undrain ${machine}`,
-  violation: (_, { machine }) =>
+  findViolation: (_, { machine }) =>
     machine.drain === 'none' ? undefined : 'the machine is being drained',
 }
 

@@ -8,9 +8,10 @@ import type { Constraint } from './constraint.ts'
 export const engineReady: Constraint<{ readonly kind: 'engineDown' }> = {
   enforced: 'atPlacement',
   titles: { engineDown: 'container engine down' },
-  obstacle: (_, { machine }) => (machine.engineDown === true ? { kind: 'engineDown' } : undefined),
+  findObstacle: (_, { machine }) =>
+    machine.engineDown === true ? { kind: 'engineDown' } : undefined,
   describe: () => 'the container engine of the machine does not answer',
   remedy: (_, { machine }) => `on ${machine}: systemctl restart docker`,
-  violation: (_, { machine }) =>
+  findViolation: (_, { machine }) =>
     machine.engineDown === true ? 'the container engine does not answer' : undefined,
 }

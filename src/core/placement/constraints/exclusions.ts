@@ -12,7 +12,7 @@ type ExclusionObstacle =
 export const exclusions: Constraint<ExclusionObstacle> = {
   enforced: 'always',
   titles: { excludedMachine: 'ExcludeMachineID', excludedMetadata: 'ExcludeMetadata' },
-  obstacle({ rules }, { machine }) {
+  findObstacle({ rules }, { machine }) {
     for (const id of rules.excludedMachineIds) {
       if (matchesMachineId(id, machine.id)) return { kind: 'excludedMachine' }
     }
@@ -30,7 +30,7 @@ export const exclusions: Constraint<ExclusionObstacle> = {
     obstacle.kind === 'excludedMachine'
       ? 'add a machine, or change ExcludeMachineID= in the unit file'
       : `add a machine without the label ${obstacle.key}=${obstacle.value}`,
-  violation({ rules }, { machine }) {
+  findViolation({ rules }, { machine }) {
     if (rules.excludedMachineIds.some((id) => machine.id.startsWith(id)))
       return 'it excludes this machine'
     const labels = new Map(Object.entries(machine.metadata))

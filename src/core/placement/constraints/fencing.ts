@@ -32,7 +32,7 @@ export const fencing: Constraint<FencingObstacle> = {
   },
   remedy: ({ kind }) => (kind === 'noFencer' ? 'jangada upgrade' : undefined),
   isTemporary: ({ kind }) => kind === 'oldCopy',
-  violation: ({ rules }, { machine }) =>
+  findViolation: ({ rules }, { machine }) =>
     rules.fencing === 'stop' && machine.cannotFence === true
       ? 'that machine has no fencer'
       : undefined,

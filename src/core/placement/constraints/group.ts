@@ -46,7 +46,7 @@ export function groupConstraint(
       groupMember: 'refuses another unit of the group',
       groupCapacity: 'not enough capacity for the group',
     },
-    obstacle(unit, state, cluster) {
+    findObstacle(unit, state, cluster) {
       const { group } = unit.rules
       if (group === undefined) return undefined
       const homes = cluster.groups.homesOf(group)
@@ -76,7 +76,7 @@ export function groupConstraint(
     isTemporary: (obstacle) =>
       obstacle.kind !== 'groupElsewhere' &&
       ruleOf(obstacle.cause).isTemporary?.(obstacle.cause) === true,
-    violation(_, { machine, group }) {
+    findViolation(_, { machine, group }) {
       if (group === undefined || group.homes.has(machine.id)) return undefined
       if (group.homes.size > 0) return 'its group is on another machine'
       return group.volumeElsewhere && `${group.volumeElsewhere} of its group is on another machine`
@@ -94,7 +94,7 @@ export function wholeGroupObstacle(
   const { group } = unit.rules
   if (group === undefined) return undefined
   for (const member of cluster.groups.unloadedWithVolumes(group)) {
-    const cause = volumes.obstacle(member, state, cluster)
+    const cause = volumes.findObstacle(member, state, cluster)
     if (cause !== undefined) return { kind: 'groupMember', member: member.name, cause }
   }
   const others = cluster.groups
@@ -103,7 +103,7 @@ export function wholeGroupObstacle(
   if (others.length === 0) return undefined
   for (const member of others) {
     for (const rule of memberRules) {
-      const cause = rule.obstacle(member, state, cluster)
+      const cause = rule.findObstacle(member, state, cluster)
       if (cause !== undefined) return { kind: 'groupMember', member: member.name, cause }
     }
   }

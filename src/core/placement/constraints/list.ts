@@ -116,7 +116,7 @@ function firstObstacle(
   cluster: SchedulerView,
 ): Obstacle | undefined {
   for (const constraint of checked) {
-    const obstacle = constraint.obstacle(unit, state, cluster)
+    const obstacle = constraint.findObstacle(unit, state, cluster)
     if (obstacle !== undefined) return obstacle
   }
   return undefined
@@ -137,7 +137,7 @@ export function obstacleAfterChange(
     const obstacle =
       constraint.conflictPatterns === undefined
         ? constraint.obstacleAfterChange?.(unit, state, cluster, before)
-        : constraint.obstacle(unit, state, cluster)
+        : constraint.findObstacle(unit, state, cluster)
     if (obstacle !== undefined) return obstacle
   }
   return undefined

@@ -5,7 +5,7 @@ import type { Constraint } from './constraint.ts'
 export const machineId: Constraint<{ readonly kind: 'otherMachine'; readonly wanted: string }> = {
   enforced: 'always',
   titles: { otherMachine: 'MachineID' },
-  obstacle({ rules: { machineId: wanted } }, { machine }) {
+  findObstacle({ rules: { machineId: wanted } }, { machine }) {
     const isAllowed = wanted === undefined || matchesMachineId(wanted, machine.id)
     return isAllowed ? undefined : { kind: 'otherMachine', wanted }
   },
@@ -17,7 +17,7 @@ export const machineId: Constraint<{ readonly kind: 'otherMachine'; readonly wan
     return `MachineID requires ${wanted}${more}`
   },
   remedy: () => 'change MachineID= in the unit file ("jangada machines" lists the ids)',
-  violation({ rules }, { machine }) {
+  findViolation({ rules }, { machine }) {
     const { machineId: wanted } = rules
     return wanted === undefined || matchesMachineId(wanted, machine.id)
       ? undefined

@@ -12,7 +12,8 @@ type LostObstacle =
 export const machineLost: Constraint<LostObstacle> = {
   enforced: 'always',
   titles: { machineLost: 'lost', rateLimited: 'rate limit for replacements' },
-  obstacle: (_, { machine }) => (machine.status === 'lost' ? { kind: 'machineLost' } : undefined),
+  findObstacle: (_, { machine }) =>
+    machine.status === 'lost' ? { kind: 'machineLost' } : undefined,
   describe: ({ kind }) =>
     kind === 'machineLost'
       ? 'the machine is lost'
@@ -20,5 +21,6 @@ export const machineLost: Constraint<LostObstacle> = {
   remedy: ({ kind }, { machine }) =>
     kind === 'machineLost' ? `start ${machine} again` : undefined,
   isTemporary: ({ kind }) => kind === 'rateLimited',
-  violation: (_, { machine }) => (machine.status === 'ready' ? undefined : 'the machine is lost'),
+  findViolation: (_, { machine }) =>
+    machine.status === 'ready' ? undefined : 'the machine is lost',
 }

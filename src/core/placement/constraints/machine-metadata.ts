@@ -13,7 +13,7 @@ interface MetadataObstacle {
 export const machineMetadata: Constraint<MetadataObstacle> = {
   enforced: 'always',
   titles: { metadata: 'MachineMetadata' },
-  obstacle({ rules }, { machine: { metadata } }) {
+  findObstacle({ rules }, { machine: { metadata } }) {
     for (const [key, wanted] of Object.entries(rules.metadata)) {
       const has = Object.hasOwn(metadata, key) ? metadata[key] : undefined
       if (has === undefined || !wanted.includes(has)) return { kind: 'metadata', key, wanted, has }
@@ -33,7 +33,7 @@ export const machineMetadata: Constraint<MetadataObstacle> = {
     // For a restricted label, use the machine's id: a machine chooses its own name, and could pose as another machine.
     return `jangada metadata ${isRestrictedLabel(key) ? machineId.slice(0, 8) : machine} ${label}`
   },
-  violation({ rules }, { machine }) {
+  findViolation({ rules }, { machine }) {
     const labels = new Map(Object.entries(machine.metadata))
     const broken = Object.entries(rules.metadata).find(
       ([key, wanted]) => !wanted.some((value) => labels.get(key) === value),

@@ -17,7 +17,7 @@ interface PeerObstacle {
 export const machineOf: Constraint<PeerObstacle> = {
   enforced: 'always',
   titles: { peerElsewhere: 'MachineOf' },
-  obstacle({ rules }, { machine }, cluster) {
+  findObstacle({ rules }, { machine }, cluster) {
     for (const peer of rules.machineOf) {
       const machineIds = cluster.machinesOf(peer)
       if (machineIds.has(machine.id)) continue
@@ -37,7 +37,7 @@ export const machineOf: Constraint<PeerObstacle> = {
       : `MachineOf forms a cycle, so none of these units can be placed first: ${cycle.join(' follows ')}`
   },
   remedy: ({ peer, where }) => (where === undefined ? `jangada start ${peer}` : undefined),
-  violation({ rules }, { units }) {
+  findViolation({ rules }, { units }) {
     const missing = rules.machineOf.find((peer) => !units.some(({ name }) => name === peer))
     return missing && `${missing} is not on that machine`
   },

@@ -23,7 +23,7 @@ interface MaxPerMachineObstacle {
 export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
   enforced: 'always',
   titles: { maxPerMachine: 'MaxPerMachine' },
-  obstacle(unit, state, cluster) {
+  findObstacle(unit, state, cluster) {
     const ownLimit = unit.rules.maxPerMachine
     // Another instance may set the limit: `patterns` are the `conflictPatterns` of all units.
     const mayBeLimited =
@@ -49,7 +49,7 @@ export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
     return `MaxPerMachine=${max}${whose}: the machine has ${instances} of ${template.replace(/@$/, '@.service')}`
   },
   remedy: () => 'add a machine, or increase MaxPerMachine= in the unit file',
-  violation({ name, rules, endedOn }, { units }) {
+  findViolation({ name, rules, endedOn }, { units }) {
     const max = rules.maxPerMachine
     const template = /^[^@]*@/.exec(name)?.[0]
     if (max === undefined || template === undefined || endedOn !== undefined) return undefined

@@ -14,10 +14,10 @@ const texts = {
 export const power: Constraint<{ readonly kind: keyof typeof texts }> = {
   enforced: 'atPlacement',
   titles: { switchingOff: 'being switched off', machineOff: 'off', machineWaking: 'being woken' },
-  obstacle: (_, { machine }) =>
+  findObstacle: (_, { machine }) =>
     machine.power === 'switchingOff' ? { kind: 'switchingOff' } : undefined,
   describe: ({ kind }) => texts[kind],
   isTemporary: () => true,
-  violation: (_, { machine }) =>
+  findViolation: (_, { machine }) =>
     machine.power === 'switchingOff' ? texts.switchingOff : undefined,
 }

@@ -7,10 +7,10 @@ import type { Constraint } from './constraint.ts'
 export const readonlyFilesystem: Constraint<{ readonly kind: 'diskReadOnly' }> = {
   enforced: 'atPlacement',
   titles: { diskReadOnly: 'read-only disk' },
-  obstacle: (_, { machine }) =>
+  findObstacle: (_, { machine }) =>
     machine.diskReadOnly === true ? { kind: 'diskReadOnly' } : undefined,
   describe: () => 'the disk of the container engine is read-only',
   remedy: (_, { machine }) => `repair or replace the disk of ${machine}`,
-  violation: (_, { machine }) =>
+  findViolation: (_, { machine }) =>
     machine.diskReadOnly === true ? 'the disk of the container engine is read-only' : undefined,
 }

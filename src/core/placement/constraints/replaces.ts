@@ -21,7 +21,7 @@ interface ReplacedObstacle {
 export const replaces: Constraint<ReplacedObstacle> = {
   enforced: 'always',
   titles: { replaced: 'Replaces' },
-  obstacle({ name }, state, cluster) {
+  findObstacle({ name }, state, cluster) {
     const found = findUnitThatRejects(name, state, cluster, (other) =>
       cluster.replacesRelation.pattern(other.name, name),
     )
@@ -30,7 +30,7 @@ export const replaces: Constraint<ReplacedObstacle> = {
   conflictPatterns: ({ rules }) => rules.replaces,
   describe: ({ by, pattern }) => `Replaces: ${by} replaces it there (pattern ${pattern})`,
   remedy: ({ by }) => `add a machine, or unload ${by}`,
-  violation({ name, rules }, { units, replacesRelation }) {
+  findViolation({ name, rules }, { units, replacesRelation }) {
     if (rules.replaces.length === 0) return undefined
     const other = units.find((each) => replacesRelation.pattern(name, each.name) !== undefined)
     return other && `${other.name} is still there`

@@ -5,12 +5,12 @@ export const systemd: Constraint<{ readonly kind: 'noSystemd' }> = {
   // A machine that has run the unit keeps it: its agent may only have started before D-Bus.
   enforced: 'atPlacement',
   titles: { noSystemd: 'no systemd' },
-  obstacle: ({ rules }, { machine }) =>
+  findObstacle: ({ rules }, { machine }) =>
     rules.needsSystemd === true && machine.hasSystemd !== true ? { kind: 'noSystemd' } : undefined,
-  obstacleAfterChange: (unit, state, cluster) => systemd.obstacle(unit, state, cluster),
+  obstacleAfterChange: (unit, state, cluster) => systemd.findObstacle(unit, state, cluster),
   describe: () => 'a host unit needs systemd and its D-Bus, and the machine has not reported them',
   remedy: (_, { machine }) =>
     `on ${machine}: boot with systemd, install dbus, and restart an up-to-date jangada`,
-  violation: ({ rules }, { machine }) =>
+  findViolation: ({ rules }, { machine }) =>
     rules.needsSystemd === true && machine.hasSystemd !== true ? 'it needs systemd' : undefined,
 }

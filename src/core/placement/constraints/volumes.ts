@@ -17,11 +17,11 @@ interface VolumeObstacle {
 export const volumes: Constraint<VolumeObstacle> = {
   enforced: 'atPlacement',
   titles: { volume: 'volume on another machine' },
-  obstacle: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 0),
+  findObstacle: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 0),
   // The unit is already placed on this machine, so discount its own reference to each volume in its new file.
   obstacleAfterChange: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 1),
   describe: ({ volume, where }, { nameOf }) => `its volume ${volume} is on ${nameOf(where)}`,
-  violation({ needs, rules }, { isVolumeElsewhere }) {
+  findViolation({ needs, rules }, { isVolumeElsewhere }) {
     const volume = rules.global ? undefined : needs.volumes?.find(isVolumeElsewhere)
     return volume && `${volume} is on another machine`
   },

@@ -65,7 +65,7 @@ export class MachineTable {
   }
 
   /**
-   * The machines with a condition that makes them the last choice; undefined if there are none. The caller must
+   * The machines with a condition that makes them the last resort; undefined if there are none. The caller must
    * not change the set.
    */
   get lastResortMachines(): BitSet | undefined {
@@ -178,10 +178,10 @@ export class MachineTable {
 
   #updateReservations(state: MachineState): void {
     const { position, reserved, machine } = state
-    const isLastChoice = machine.lastChoiceConditions !== undefined
-    if (isLastChoice !== this.#lastResortMachines.has(position)) {
-      this.#lastResortMachines[isLastChoice ? 'add' : 'delete'](position)
-      this.#lastResortCount += isLastChoice ? 1 : -1
+    const isLastResort = machine.lastResortConditions !== undefined
+    if (isLastResort !== this.#lastResortMachines.has(position)) {
+      this.#lastResortMachines[isLastResort ? 'add' : 'delete'](position)
+      this.#lastResortCount += isLastResort ? 1 : -1
     }
     this.#shares[position] = machine.status === 'ready' ? reservedShareOf(state) : -1
     this.#memoryLeft[position] = machine.capacity.memoryBytes - reserved.memoryBytes

@@ -22,9 +22,9 @@ import {
   foreignServerCondition,
 } from '../../../core/conditions/foreign-dhcp-server.ts'
 import {
-  updateKernelTables,
-  initialKernelTablesState,
-} from '../../../core/conditions/kernel-tables.ts'
+  updateKernelResources,
+  initialKernelResourcesState,
+} from '../../../core/conditions/kernel-resources.ts'
 import {
   updateMemoryPressure,
   initialMemoryState,
@@ -60,7 +60,7 @@ export interface MachineConditionsOptions {
   readonly containers: Pick<Containers, 'probeEngine'>
   readonly host: Pick<
     Host,
-    'memory' | 'detectFileSystemFailure' | 'kernelTables' | 'hasEngineFirewallRules'
+    'memory' | 'detectFileSystemFailure' | 'kernelResources' | 'hasEngineFirewallRules'
   >
   readonly clock: Clock
   readonly log: Log
@@ -89,7 +89,7 @@ export class MachineConditions {
   #engineDiskPressure = initialDiskState
   readonly #diskFillingUp = { engine: initialFillingState, state: initialFillingState }
   #memory = initialMemoryState
-  #kernelTables = initialKernelTablesState
+  #kernelResources = initialKernelResourcesState
   #firewallRules = initialFirewallState
   #readOnlyFilesystemCondition: ActiveCondition | undefined
   #mountsCondition: ActiveCondition | undefined
@@ -178,9 +178,9 @@ export class MachineConditions {
           this.#memory = updateMemoryPressure(this.#memory, memory, nowMs, name)
       },
       async () => {
-        this.#kernelTables = updateKernelTables(
-          this.#kernelTables,
-          await host.kernelTables(),
+        this.#kernelResources = updateKernelResources(
+          this.#kernelResources,
+          await host.kernelResources(),
           nowMs,
           name,
         )
@@ -295,7 +295,7 @@ export class MachineConditions {
         ? this.#engineDiskPressure.conditions
         : [filling]),
       this.#memory.condition,
-      ...this.#kernelTables.conditions,
+      ...this.#kernelResources.conditions,
       this.#firewallRules.condition,
       this.#nameServersCondition,
       foreignServer && foreignServerCondition(foreignServer, name),

@@ -209,7 +209,7 @@ t.test('no image is removed while pulled-images.json is unreadable', async (t) =
 
 t.test('images are removed even if pulled-images.json cannot be written', async (t) => {
   const fixture = new FillingDiskFixture()
-  fixture.disk.faults.failedWrite = 1
+  fixture.disk.faultProbabilities.failedWrite = 1
   await fixture.runEach(1, 9)
   await fixture.time.runFor(laterMs)
   t.equal(fixture.images.length, 7)

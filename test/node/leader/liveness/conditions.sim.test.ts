@@ -165,7 +165,7 @@ t.test('machines without firewall rules or conntrack space get new units last', 
   const cluster = await startCluster(3)
   const [withoutRules, withoutConnections, healthy] = cluster.machines
   withoutRules!.hasEngineRules = false
-  withoutConnections!.kernelTables = [{ kind: 'conntrack', used: 65_536, max: 65_536 }]
+  withoutConnections!.kernelResources = [{ kind: 'conntrack', used: 65_536, max: 65_536 }]
   t.ok(await waitForConditions(cluster, withoutRules!, ['NetworkUnavailable=true']))
   t.ok(await waitForConditions(cluster, withoutConnections!, ['ConntrackPressure=true']))
   const names = [1, 2, 3].map((number) => `job-${number}.service`)
@@ -173,7 +173,7 @@ t.test('machines without firewall rules or conntrack space get new units last', 
   await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   t.same(new Set(names.flatMap((name) => machinesRunning(cluster, name))), new Set([healthy!.name]))
   withoutRules!.hasEngineRules = true
-  withoutConnections!.kernelTables = []
+  withoutConnections!.kernelResources = []
   t.ok(await waitForConditions(cluster, withoutRules!, []))
   t.ok(await waitForConditions(cluster, withoutConnections!, []))
 })

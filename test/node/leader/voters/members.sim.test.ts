@@ -207,7 +207,7 @@ t.test(
       return describeQuorum(named, []).summary
     }
     t.equal(await quorumText(), '3 voters, can lose 1')
-    slowFollower.disk.faults.stalledSync = 1
+    slowFollower.disk.faultProbabilities.stalledSync = 1
     // Each sync stalls for a random time, so the follower alternately falls behind and catches up.
     let text = ''
     for (let at = 0; at < 200 && !text.includes('behind'); at += 1) {
@@ -217,7 +217,7 @@ t.test(
     }
     t.match(text, new RegExp(`3 voters, .*${slowFollower.name} is \\d\\.\\d s behind`))
     const id = memberIdOf(slowFollower)
-    slowFollower.disk.faults.stalledSync = 0
+    slowFollower.disk.faultProbabilities.stalledSync = 0
     slowFollower.losePower()
     await cluster.runFor(2500)
     t.match(
@@ -282,8 +282,8 @@ t.test('no write fails while a demoted leader waits for a slow successor', async
     for (const to of [first, other]) if (from !== to) cluster.network.cut(from.host, to.host)
   }
   const acceptTransfers = [first, other].map(ignoreTransfers)
-  first.disk.faults.stalledSync = 1
-  other.disk.faults.stalledSync = 1
+  first.disk.faultProbabilities.stalledSync = 1
+  other.disk.faultProbabilities.stalledSync = 1
   await write(cluster, putVotingRecord(oldLeader, 'worker'))
   let acceptedWrites = 0
   for (let at = 0; at < 40; at += 1) {
@@ -291,8 +291,8 @@ t.test('no write fails while a demoted leader waits for a slow successor', async
       acceptedWrites += 1
   }
   t.equal(acceptedWrites, 40)
-  first.disk.faults.stalledSync = 0
-  other.disk.faults.stalledSync = 0
+  first.disk.faultProbabilities.stalledSync = 0
+  other.disk.faultProbabilities.stalledSync = 0
   cluster.network.healAll()
   for (const accept of acceptTransfers) accept()
   const isDemoted = (): boolean =>

@@ -121,9 +121,9 @@ t.test('a sync after a failed sync succeeds, although the data may be lost', asy
     await disk.syncDirectory('')
     const file = await disk.open('a', { create: false })
     await file.write(0, utf8('new'))
-    medium.faults.failedSync = 1
+    medium.faultProbabilities.failedSync = 1
     await t.rejects(file.sync(), { name: 'DiskError', reason: 'EIO' })
-    medium.faults.failedSync = 0
+    medium.faultProbabilities.failedSync = 0
     t.equal(fromUtf8(await file.read(0, 3)), 'new', 'it is still in the page cache')
     await file.sync()
     medium.losePower()

@@ -49,7 +49,12 @@ const syncMsMax = 2
 const stallMsMax = 800
 
 export class SimulatedDisk {
-  readonly faults: DiskFaults = { failedSync: 0, failedWrite: 0, failedRead: 0, stalledSync: 0 }
+  readonly faultProbabilities: DiskFaults = {
+    failedSync: 0,
+    failedWrite: 0,
+    failedRead: 0,
+    stalledSync: 0,
+  }
   readonly counts: DiskFaultCounts = {
     powerLosses: 0,
     keptWrites: 0,
@@ -188,7 +193,7 @@ export class SimulatedDisk {
   }
 
   drawFault(fault: keyof DiskFaults): boolean {
-    return this.faults[fault] > 0 && this.#random.chance(this.faults[fault])
+    return this.faultProbabilities[fault] > 0 && this.#random.chance(this.faultProbabilities[fault])
   }
 
   /** Waits as long as a call takes. Never resolves if the process has ended. */
