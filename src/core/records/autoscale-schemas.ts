@@ -10,13 +10,13 @@ export const instancesMax = 1000
 /** As in Kubernetes. */
 export const downWindowMsMax = 3_600_000
 
-/** The stored permissions of a request's sender. The leader uses them when it later acts on the sender's behalf. */
-export const senderPermissionsSchema = Type.Object({
+/** The stored permissions of a request's caller. The leader uses them when it later acts on the caller's behalf. */
+export const callerPermissionsSchema = Type.Object({
   isPrivileged: Type.Boolean(),
   mayUseHostUnits: Type.Boolean(),
   limits: jobPermissionsSchema.properties.limits,
 })
-export type SenderPermissions = Type.Static<typeof senderPermissionsSchema>
+export type CallerPermissions = Type.Static<typeof callerPermissionsSchema>
 
 /** The lower bound keeps the quotients of the formula finite. */
 const positive = Type.Number({ minimum: 0.001, maximum: 2 ** 53 })
@@ -56,7 +56,7 @@ export const autoscalerSchema = Type.Object({
   url: Type.Optional(urlMetricSchema),
   /** Present with `url`: the whole URL, encrypted for the CA's key, in base64. */
   sealed: Type.Optional(Type.String({ maxLength: 65_536 })),
-  permissions: senderPermissionsSchema,
+  permissions: callerPermissionsSchema,
   changedMs: timeMs,
 })
 export type AutoscalerRecord = Type.Static<typeof autoscalerSchema>

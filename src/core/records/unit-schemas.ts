@@ -1,6 +1,6 @@
 /** The records of units, and of their placements, volumes, states and crashes. */
 import * as Type from 'typebox'
-import { senderPermissionsSchema } from './autoscale-schemas.ts'
+import { callerPermissionsSchema } from './autoscale-schemas.ts'
 import { count, hexId, text, timeMs, version } from './fields.ts'
 import { containerAddressesSchema } from './service-schemas.ts'
 
@@ -30,15 +30,15 @@ export const unitSchema = Type.Object({
    */
   acceptedLevel: Type.Optional(count),
   /**
-   * The sender of the file was allowed to submit host units. A container unit then runs as a host unit on a machine
+   * The caller of the file was allowed to submit host units. A container unit then runs as a host unit on a machine
    * where a timer, path or socket activates it.
    */
   mayRunOnHost: Type.Optional(Type.Literal(true)),
   /**
-   * The permissions of the file's sender, unless the sender had all permissions. Instances and jobs that are made from the file
+   * The permissions of the file's caller, unless the caller had all permissions. Instances and jobs that are made from the file
    * stay within them. An instance does not have this field.
    */
-  submitter: Type.Optional(senderPermissionsSchema),
+  submitter: Type.Optional(callerPermissionsSchema),
   /**
    * The final state, and the machine where the unit ended. Deleted when `desired` changes. Never present for
    * a global unit, because it ends on each machine separately.

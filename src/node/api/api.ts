@@ -157,7 +157,7 @@ export function createApi(nodeContext: ApiContext): Api {
 }
 
 /**
- * Checks the sender of each request against recent records, and repeats the check while a long request runs.
+ * Checks the caller of each request against recent records, and repeats the check while a long request runs.
  */
 export function checkedAccess(
   context: ApiContext,
@@ -166,7 +166,7 @@ export function checkedAccess(
   return {
     authorize: async (client, permissions) => {
       const { bearer, user, peer } = client
-      // On a restricted worker, the voter that answers the request checks its sender.
+      // On a restricted worker, the voter that answers the request checks its caller.
       const isCheckedHere = permissions.access !== 'open' && context.apiForwarder?.() === undefined
       if (isCheckedHere && (bearer ?? user ?? peer) !== undefined) await copy.refresh(upToDateMs)
       return authorize(context, client, permissions)

@@ -46,7 +46,7 @@ export const recordingRevisions = (store: StoreAccess): StoreAccess => ({
   view: () => store.view(),
 })
 
-/** The sender of the audited request that is being handled, as the author of its events. */
+/** The caller of the audited request that is being handled, as the author of its events. */
 export function currentAuthor(machineName: string): Author | undefined {
   const caller = currentWrites.getStore()?.caller
   if (caller?.kind === 'root') return { kind: 'root', name: machineName }
@@ -132,7 +132,7 @@ export const auditOutcome = (
   request: ApiRequest,
   result: 'ok' | ErrorCode,
 ): Promise<void> =>
-  context.audit.record({ ...entryOf(context, request, result), ...senderOf(request) })
+  context.audit.record({ ...entryOf(context, request, result), ...callerFieldsOf(request) })
 
 function noteUse(audit: ApiContext['audit'], caller: Caller): void {
   if (caller.kind === 'token' || caller.kind === 'user') audit.noteUse(caller.id)
@@ -147,7 +147,7 @@ async function record(
   const { unit } = request
   const entry: AuditEntry = {
     ...entryOf(context, request, result),
-    ...senderOf(request),
+    ...callerFieldsOf(request),
     ...(unit !== undefined && { unit: cutText(unit, nameLengthMax) }),
     ...(revision !== undefined && { revision }),
   }
@@ -171,7 +171,7 @@ const entryOf = (
   result,
 })
 
-function senderOf({ caller, url, body }: AuditedRequest): Pick<AuditEntry, 'caller' | 'id'> {
+function callerFieldsOf({ caller, url, body }: AuditedRequest): Pick<AuditEntry, 'caller' | 'id'> {
   switch (caller.kind) {
     case 'token':
     case 'user':
@@ -206,7 +206,7 @@ function claimedIdentity({ bearer, user }: ApiClient): Pick<AuditEntry, 'caller'
   return id === undefined ? { caller: 'anonymous' } : { caller: 'token', id }
 }
 
-/** Records a request whose sender could not prove who it is, or has too few permissions. */
+/** Records a request whose caller could not prove who it is, or has too few permissions. */
 export function recordRefusal(context: AuditContext, request: FailedRequest, error: unknown): void {
   const result = resultOf(error)
   const { client } = request

@@ -14,7 +14,7 @@ import type { ApiContext } from './context.ts'
 import type { ApiClient, Caller, ClientPermissions, RoutePermissions } from './route.ts'
 
 /**
- * Resolves with the verified sender. Rejects with JGD_UNAUTHENTICATED, JGD_FORBIDDEN, JGD_TOKEN_INVALID,
+ * Resolves with the verified caller. Rejects with JGD_UNAUTHENTICATED, JGD_FORBIDDEN, JGD_TOKEN_INVALID,
  * JGD_TOKEN_EXPIRED, JGD_CERTIFICATE_EXPIRED, JGD_KEY_UNKNOWN or JGD_WRONG_CLUSTER.
  *
  * Requests on the socket come from root, and may do everything. There are two exceptions: a request with a

@@ -50,7 +50,7 @@ export interface ApiContext {
   readonly clock: Clock
   readonly entropy: Entropy
   readonly log: Log
-  /** The sender of the current request, whom `putEvent` records as the author. `createApi` sets this field. */
+  /** The caller of the current request, whom `putEvent` records as the author. `createApi` sets this field. */
   readonly author?: () => Author | undefined
   /** The audit log of this node. */
   readonly audit: AuditLog

@@ -46,7 +46,7 @@ export class OpenRequests {
     this.#options = options
   }
 
-  /** Wraps the routes so that their long requests end when the sender loses access. */
+  /** Wraps the routes so that their long requests end when the caller loses access. */
   guardGroup(group: RouteGroup): RouteGroup {
     const routes = group.routes.map((route) => ({
       ...route,
@@ -109,7 +109,7 @@ export class OpenRequests {
     return guarded
   }
 
-  /** Checks the sender repeatedly, until it disconnects or the returned function is called. */
+  /** Checks the caller repeatedly, until it disconnects or the returned function is called. */
   begin(request: OpenRequest): () => void {
     const entry = { request }
     this.#open.add(entry)

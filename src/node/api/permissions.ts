@@ -1,9 +1,9 @@
 /**
- * Each route requires a scope. This file has the other checks of a sender's permissions: whether the sender may
+ * Each route requires a scope. This file has the other checks of a caller's permissions: whether the caller may
  * submit privileged settings, and to which units and machines it is limited.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
-import type { SenderPermissions } from '../../core/records/autoscale-schemas.ts'
+import type { CallerPermissions } from '../../core/records/autoscale-schemas.ts'
 import type { JobRecord } from '../../core/records/job-schemas.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/machine-schemas.ts'
@@ -37,9 +37,9 @@ import type { PublicEvent } from './response-schemas.ts'
 import type { Caller } from './route.ts'
 
 export interface Permissions {
-  /** The sender may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
+  /** The caller may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
   readonly isPrivileged: boolean
-  /** The sender may submit host units. Invariant: only together with `isPrivileged`. */
+  /** The caller may submit host units. Invariant: only together with `isPrivileged`. */
   readonly mayUseHostUnits: boolean
   /** Undefined means all units and machines. */
   readonly limits: TokenLimits | undefined
@@ -74,14 +74,14 @@ export function storablePermissions({
   isPrivileged,
   mayUseHostUnits,
   limits,
-}: Permissions): SenderPermissions {
+}: Permissions): CallerPermissions {
   const copy = limits && {
-    limits: structuredClone(limits) as NonNullable<SenderPermissions['limits']>,
+    limits: structuredClone(limits) as NonNullable<CallerPermissions['limits']>,
   }
   return { isPrivileged, mayUseHostUnits, ...copy }
 }
 
-export const restorePermissions = (stored: SenderPermissions): Permissions => ({
+export const restorePermissions = (stored: CallerPermissions): Permissions => ({
   ...stored,
   limits: stored.limits,
   hasMonitorScope: false,
@@ -91,7 +91,7 @@ const forbiddenError = ({ message, hint }: LimitProblem, details?: unknown): Jan
   new JangadaError('JGD_FORBIDDEN', message, { hint, details })
 
 /**
- * Throws JGD_FORBIDDEN when the sender has no access to the unit. `record` is the unit's current record, if
+ * Throws JGD_FORBIDDEN when the caller has no access to the unit. `record` is the unit's current record, if
  * it exists.
  */
 export function requireAccess(permissions: Permissions, name: string, record?: UnitRecord): void {
@@ -132,7 +132,7 @@ function coversUnit(limits: TokenLimits, record: UnitRecord): boolean {
   return rules !== undefined && staysOnMachines(limits, rules)
 }
 
-/** Throws JGD_FORBIDDEN when the sender may not submit this unit file. `fileName` is used in messages. */
+/** Throws JGD_FORBIDDEN when the caller may not submit this unit file. `fileName` is used in messages. */
 export function authorizeSubmit(
   permissions: Permissions,
   { spec, options }: { readonly spec: UnitSpec; readonly options: ParsedFile['options'] },
@@ -147,7 +147,7 @@ export function authorizeSubmit(
  * `%i` and variables can give the unit settings that the check of the stored file did not see.
  */
 export function requireFileSubmitterMaySubmit(
-  submitter: SenderPermissions | undefined,
+  submitter: CallerPermissions | undefined,
   parsed: Parameters<typeof authorizeSubmit>[1],
   fileName: string,
 ): void {
@@ -222,7 +222,7 @@ function requireMaySubmitContainer(
 }
 
 /**
- * Throws JGD_FORBIDDEN when a command in the unit's container could do more than a unit that the sender may
+ * Throws JGD_FORBIDDEN when a command in the unit's container could do more than a unit that the caller may
  * submit. A command has the mounts, devices and namespaces of its container.
  */
 export function requireMayExec(permissions: Permissions, { name, file }: UnitRecord): void {
@@ -251,7 +251,7 @@ export function requireMayExec(permissions: Permissions, { name, file }: UnitRec
 const describeSetting = (fileName: string, { line, setting, effect }: PrivilegedSetting): string =>
   `${fileName}${line === 0 ? '' : `:${line}`}: ${setting} ${effect}`
 
-/** The records of the cluster as the sender of a request may see them. */
+/** The records of the cluster as the caller of a request may see them. */
 export interface VisibleRecords {
   /** Responses are built from these records. */
   readonly visible: ClusterRecords
@@ -260,7 +260,7 @@ export interface VisibleRecords {
   readonly isVisible: (unit: string) => boolean
   /** Replaces the names of other units in a text. */
   readonly redactOthers: (text: string) => string
-  /** Returns the events that the sender may see. */
+  /** Returns the events that the caller may see. */
   readonly visibleEvents: (events: readonly PublicEvent[]) => readonly PublicEvent[]
 }
 
@@ -329,7 +329,7 @@ export async function readUnitVisibility(
   return visibilityOf(limits, units)
 }
 
-/** The events that the sender may see, without the names of other units. */
+/** The events that the caller may see, without the names of other units. */
 export async function readVisibleEvents(
   store: RecordReader,
   permissions: Permissions,

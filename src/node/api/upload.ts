@@ -1,4 +1,4 @@
-/** Reads an upload so that its sender gets the error, even if the upload is refused in the middle. */
+/** Reads an upload so that its caller gets the error, even if the upload is refused in the middle. */
 import { isJangadaError } from '../../base/errors.ts'
 
 /**

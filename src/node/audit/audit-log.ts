@@ -2,7 +2,7 @@
  * The audit log of one node: who changed what through it, and who was refused. Each node keeps its own log, and
  * `jangada audit` queries all nodes. docs/decisions/audit-log.md explains why it is not in the store.
  *
- * Requests without a verified sender cannot displace other entries: they have a quota of their own, and
+ * Requests without a verified caller cannot displace other entries: they have a quota of their own, and
  * repeated requests are counted, not listed.
  */
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
@@ -25,7 +25,7 @@ const quotas = {
   changes: 12 * mebibyte,
   /** Programs write keys all the time, and must not displace what operators did. */
   keys: 8 * mebibyte,
-  /** A failure costs its sender nothing, so failures must not displace changes. */
+  /** A failure costs its caller nothing, so failures must not displace changes. */
   failures: 4 * mebibyte,
   refusals: 4 * mebibyte,
 } as const
@@ -93,7 +93,7 @@ export class AuditLog {
     return file.append(JSON.stringify(entry))
   }
 
-  /** Records a refusal, or a request without a verified sender. Repeated ones are only counted. */
+  /** Records a refusal, or a request without a verified caller. Repeated ones are only counted. */
   recordDeduplicated(entry: AuditEntry): void {
     if (this.#isClosed) return
     const key = [entry.address, entry.result, entry.id].join(' ')

@@ -150,7 +150,7 @@ function addRoute(
     onRequest: async (request: FastifyRequest) => {
       request.caller = await api.authorize(request.client, route)
     },
-    // Authorize again after the body, because the sender's access may have been revoked during a slow upload.
+    // Authorize again after the body, because the caller's access may have been revoked during a slow upload.
     preHandler: async (request: FastifyRequest) => {
       if (announcesBody(request.headers)) {
         request.caller = await api.authorize(request.client, route)

@@ -83,7 +83,7 @@ const writeRoutes = (context: ApiContext): Route[] => [
       operationId: 'setAutoscaler',
       summary: 'Creates an autoscaler, or replaces all its settings',
       description:
-        'The name is that of a template, or `PROJECT-SERVICE@.service`. The autoscaler acts with the permissions of the sender.',
+        'The name is that of a template, or `PROJECT-SERVICE@.service`. The autoscaler acts with the permissions of the caller.',
       body: settingsSchema,
       responses: { 200: autoscalerNameSchema },
     },
@@ -115,7 +115,7 @@ const writeRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-/** Throws unless `name` has the form `NAME@.service`, and the sender has access to all its instances. */
+/** Throws unless `name` has the form `NAME@.service`, and the caller has access to all its instances. */
 function requireTemplate({ limits }: Permissions, name: string): void {
   if (requireName(name).kind !== 'template' || !name.endsWith('.service')) {
     throw badRequest(
@@ -143,7 +143,7 @@ function requireValid(
     throw badRequest('CPU and memory cannot be measured without instances', 'use --min 1')
   }
   if (url === undefined) return
-  // A privileged unit may use the network of the leader's machine, so its sender can reach the same servers anyway.
+  // A privileged unit may use the network of the leader's machine, so its caller can reach the same servers anyway.
   if (!permissions.isPrivileged || permissions.limits !== undefined) {
     const message =
       "you may not use a URL, because the leader requests it from its own machine's network"

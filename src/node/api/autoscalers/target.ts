@@ -42,7 +42,7 @@ export interface ScaleTarget {
    * Why the autoscaler is paused, with the next step. Set only if an operator has stopped an instance or the service.
    */
   readonly whyPaused: string | undefined
-  /** Rejects with JGD_FORBIDDEN unless a sender with these permissions could create an instance. */
+  /** Rejects with JGD_FORBIDDEN unless a caller with these permissions could create an instance. */
   requireMayScale(permissions: Permissions): Promise<void>
   /** The decision's value lists the created or destroyed units. It writes no events. Rejects like `decideNew`. */
   decideCount(permissions: Permissions, count: number): Promise<Decision<readonly string[]>>
@@ -245,7 +245,7 @@ function serviceTarget(
   }
 }
 
-/** Rejects with JGD_FORBIDDEN if `name` is a service of a project, and the sender may not scale projects. */
+/** Rejects with JGD_FORBIDDEN if `name` is a service of a project, and the caller may not scale projects. */
 export async function requireProjectAccess(
   context: StoreContext,
   permissions: Permissions,

@@ -39,7 +39,7 @@ export const auditRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'readAuditLog',
-      summary: 'Lists the changes and the refused requests, with their senders',
+      summary: 'Lists the changes and the refused requests, with their callers',
       querystring: querySchema,
       responses: { 200: auditResponseSchema },
     },

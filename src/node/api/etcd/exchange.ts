@@ -42,7 +42,7 @@ export interface HttpRequest {
   readonly signal: AbortSignal
 }
 
-/** A request whose sender has the scope that the request needs. */
+/** A request whose caller has the scope that the request needs. */
 export interface AuthorizedRequest extends HttpRequest {
   /** `anonymous`: a process on a machine of the cluster, with the setting `etcd=local`. */
   readonly caller: Caller

@@ -24,7 +24,7 @@ export function requireJobAccess(
   throw new JangadaError('JGD_FORBIDDEN', message, { hint })
 }
 
-/** Throws JGD_FORBIDDEN if the job or schedule is privileged and the sender is not. */
+/** Throws JGD_FORBIDDEN if the job or schedule is privileged and the caller is not. */
 export function requireMayRerun(
   permissions: Permissions,
   kind: 'job' | 'schedule',

@@ -2,7 +2,7 @@
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { jobLimits, jobNamePattern, resultsPath } from '../../../base/units/jobs.ts'
-import type { SenderPermissions } from '../../../core/records/autoscale-schemas.ts'
+import type { CallerPermissions } from '../../../core/records/autoscale-schemas.ts'
 import type { JobPermissions, JobSpec } from '../../../core/records/job-schemas.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { jobSection, jobSectionRefusal } from '../../../core/units/sections/job-instance.ts'
@@ -42,19 +42,19 @@ export interface CheckedJob {
 }
 
 /**
- * Checks a job as if the sender submitted the instance of its first row, and stores the blobs of its file on two members.
+ * Checks a job as if the caller submitted the instance of its first row, and stores the blobs of its file on two members.
  * It writes no record, and does not check whether the name is free. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN,
  * JGD_FEATURE_LEVEL, JGD_TOO_LARGE, JGD_NOT_FOUND for a missing blob, and the errors of unit files.
  */
 export async function checkNewJob(
   context: ApiContext,
-  sender: Permissions,
+  callerPermissions: Permissions,
   name: string,
   job: NewJob,
   signal: AbortSignal,
 ): Promise<CheckedJob> {
   requireJobName(name)
-  requireJobAccess(sender, name)
+  requireJobAccess(callerPermissions, name)
   await readAndRequireFeature(context.store, 'jobs')
   const { file, fileName = `${name}.service`, table } = job
   const given: JobSpec = { file, ...(table && { table: tableOf(table) }), ...settingsOf(job) }
@@ -62,18 +62,18 @@ export async function checkNewJob(
   await requireBlocks(context, given)
   const firstRow = await new TableReader(blobsOf(context), given).read(1, signal)
   const parsed = parseSample(sampleInstance(name, given, firstRow), file, fileName)
-  authorizeSubmit(sender, parsed, fileName)
-  const submitter = await readSubmitter(context, sender, job)
+  authorizeSubmit(callerPermissions, parsed, fileName)
+  const submitter = await readSubmitter(context, callerPermissions, job)
   requireFileSubmitterMaySubmit(submitter, parsed, fileName)
   await requireFeaturesOf(context, parsed)
-  await requireSecretAccess(context, sender, parsed.spec)
+  await requireSecretAccess(context, callerPermissions, parsed.spec)
   if (submitter !== undefined)
     await requireSecretAccess(context, restorePermissions(submitter), parsed.spec)
   const { blobs, secrets } = parsed.spec
   for (const digest of blobs) await blobsOf(context).replicate(digest)
   return {
     spec: { ...given, ...(blobs.length > 0 && { blobs: [...blobs] }) },
-    permissions: ownerOf(sender, submitter, secrets),
+    permissions: ownerOf(callerPermissions, submitter, secrets),
     warnings: [...parsed.warnings, ...restartWarnings(parsed, fileName)],
   }
 }
@@ -109,32 +109,32 @@ const tableOf = (table: Table): Table =>
 /** The submitter of the unit from which the client has copied the file. Rejects with JGD_CONFLICT if it has changed. */
 async function readSubmitter(
   context: ApiContext,
-  sender: Permissions,
+  callerPermissions: Permissions,
   { file, fromUnit }: NewJob,
-): Promise<SenderPermissions | undefined> {
+): Promise<CallerPermissions | undefined> {
   if (fromUnit === undefined) return undefined
   const name = requireName(fromUnit)
   if (name.kind === 'instance') {
     throw badRequest(`${fromUnit} is an instance`, 'start the job from a template or from a file')
   }
-  const unit = (await findUnit(context, sender, name))?.value
+  const unit = (await findUnit(context, callerPermissions, name))?.value
   if (unit?.file === file) return unit.submitter
   throw new JangadaError('JGD_CONFLICT', `${fromUnit} has changed since it was read`, {
     hint: 'run the command again',
   })
 }
 
-/** The limits of the sender decide who sees the job. For a sender without limits, those of the submitter do. */
+/** The limits of the caller decide who sees the job. For a caller without limits, those of the submitter do. */
 function ownerOf(
-  sender: Permissions,
-  submitter: SenderPermissions | undefined,
+  callerPermissions: Permissions,
+  submitter: CallerPermissions | undefined,
   secrets: readonly string[],
 ): JobPermissions {
-  const limits = sender.limits ?? submitter?.limits
+  const limits = callerPermissions.limits ?? submitter?.limits
   return {
-    isPrivileged: sender.isPrivileged && submitter?.isPrivileged !== false,
+    isPrivileged: callerPermissions.isPrivileged && submitter?.isPrivileged !== false,
     ...(limits && { limits: limits as NonNullable<JobPermissions['limits']> }),
-    ...(sender.limits && submitter?.limits && { submitterLimits: submitter.limits }),
+    ...(callerPermissions.limits && submitter?.limits && { submitterLimits: submitter.limits }),
     ...(secrets.length > 0 && { secrets: [...secrets] }),
   }
 }

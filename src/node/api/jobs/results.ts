@@ -57,8 +57,8 @@ export function jobResultRoutes(context: ApiContext): Route[] {
       },
       handler: async ({ params, query, caller, client }, reply) => {
         const { status } = await findAccessibleJob(context, permissionsOf(caller), params.name)
-        const sender = 'id' in caller ? `${caller.kind} ${caller.id}` : ''
-        const reader = { sender, status: status.value, query, signal: client.disconnectSignal }
+        const callerId = 'id' in caller ? `${caller.kind} ${caller.id}` : ''
+        const reader = { callerId, status: status.value, query, signal: client.disconnectSignal }
         return reply.type('application/x-ndjson').stream(encode(linesOf(context, memory, reader)))
       },
     }),
@@ -90,23 +90,23 @@ const readersBytesMax = 256 * 2 ** 20
 
 /** Bounds the memory of the responses in progress. A client that does not read holds its share. */
 class ReadersMemory {
-  readonly #shares = new Set<{ readonly sender: string; readonly bytes: number }>()
+  readonly #shares = new Set<{ readonly callerId: string; readonly bytes: number }>()
 
   /** Returns a function that releases the share. Throws JGD_OVERLOADED. */
-  take(sender: string, { resultBytes, total }: JobStatusRecord): () => void {
+  take(callerId: string, { resultBytes, total }: JobStatusRecord): () => void {
     // A reader also has two numbers for each row, and a chunk.
     const bytes = Math.min(resultBytes, cacheBytesMax) + 8 * total + 4 * chunkLength
     let [all, own] = [bytes, bytes]
     for (const share of this.#shares) {
       all += share.bytes
-      if (share.sender === sender) own += share.bytes
+      if (share.callerId === callerId) own += share.bytes
     }
     if (all > readersBytesMax || own > readersBytesMax / 2) {
       throw new JangadaError('JGD_OVERLOADED', 'this node already sends many results', {
         hint: 'wait for the other downloads, or ask another node',
       })
     }
-    const share = { sender, bytes }
+    const share = { callerId, bytes }
     this.#shares.add(share)
     return () => void this.#shares.delete(share)
   }
@@ -114,7 +114,7 @@ class ReadersMemory {
 
 interface Reader {
   /** The token or user. Empty for root. */
-  readonly sender: string
+  readonly callerId: string
   readonly status: JobStatusRecord
   readonly query: ResultsQuery
   readonly signal: AbortSignal
@@ -124,11 +124,11 @@ interface Reader {
 async function* linesOf(
   context: ApiContext,
   memory: ReadersMemory,
-  { sender, status, query, signal }: Reader,
+  { callerId, status, query, signal }: Reader,
 ): AsyncGenerator<JobResultLine> {
   let release = (): void => undefined
   try {
-    release = memory.take(sender, status)
+    release = memory.take(callerId, status)
     const interruptions = new Uint16Array(status.total + 1)
     for (const { rows } of await readInterruptions(context, status.name)) {
       for (const row of rowsIn(rows)) interruptions[row] = (interruptions[row] ?? 0) + 1

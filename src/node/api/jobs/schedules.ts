@@ -54,8 +54,8 @@ export const scheduleRoutes = (context: ApiContext): Route[] => [
     url: '/v1/schedules/:name/resume',
     operationId: 'resumeSchedule',
     summary: 'Resumes a schedule with its next run',
-    decide: (found, sender) => {
-      requireMayRerun(sender, 'schedule', found.schedule.value)
+    decide: (found, callerPermissions) => {
+      requireMayRerun(callerPermissions, 'schedule', found.schedule.value)
       return decidePause(context, found, false)
     },
   }),
@@ -104,8 +104,8 @@ const putRoute = (context: ApiContext): Route =>
     },
     handler: async ({ params: { name }, body, caller, client }) => {
       const { store, clock } = context
-      const sender = permissionsOf(caller)
-      requireNameAndAccess(sender, name)
+      const callerPermissions = permissionsOf(caller)
+      requireNameAndAccess(callerPermissions, name)
       await readAndRequireFeature(store, 'schedules')
       const settings = settingsOf(body)
       const nextMs = (await parseCalendar(settings)).next(clock.wallMs())
@@ -114,13 +114,13 @@ const putRoute = (context: ApiContext): Route =>
       const firstJob = scheduledJobName(name, nextMs)
       const { warnings, ...job } = await checkNewJob(
         context,
-        sender,
+        callerPermissions,
         firstJob,
         given,
         client.disconnectSignal,
       )
       const schedule = await commitAndAwaitLocal(store, async () => {
-        const found = await readAccessibleSchedule(store, sender, name)
+        const found = await readAccessibleSchedule(store, callerPermissions, name)
         if (found !== undefined && body.replace !== true) throw nameTakenError(name)
         return decidePut(
           { ...context, store: timeSlicedReader(context) },
@@ -136,7 +136,10 @@ interface Change extends Pick<Route, 'method'> {
   readonly url: `/v1/schedules/:name${'' | '/pause' | '/resume'}`
   readonly operationId: string
   readonly summary: string
-  readonly decide: (found: FoundSchedule, sender: Permissions) => Decision<ScheduleRecord>
+  readonly decide: (
+    found: FoundSchedule,
+    callerPermissions: Permissions,
+  ) => Decision<ScheduleRecord>
 }
 
 const changeRoute = (
@@ -150,11 +153,11 @@ const changeRoute = (
     limitedTokens: 'filtered',
     schema: { ...schema, responses: { 200: scheduleChangeSchema } },
     handler: async ({ params: { name }, caller }) => {
-      const sender = permissionsOf(caller)
-      requireNameAndAccess(sender, name)
+      const callerPermissions = permissionsOf(caller)
+      requireNameAndAccess(callerPermissions, name)
       const schedule = await commitAndAwaitLocal(store, async () => {
-        const found = await readAccessibleSchedule(store, sender, name)
-        if (found !== undefined) return decide(found, sender)
+        const found = await readAccessibleSchedule(store, callerPermissions, name)
+        if (found !== undefined) return decide(found, callerPermissions)
         throw new JangadaError('JGD_NOT_FOUND', `the cluster has no schedule ${name}`, {
           hint: 'see "jangada job schedule ls"',
         })
@@ -163,24 +166,25 @@ const changeRoute = (
     },
   })
 
-function requireNameAndAccess(sender: Permissions, name: string): void {
+function requireNameAndAccess(callerPermissions: Permissions, name: string): void {
   if (!new RegExp(scheduleNamePattern).test(name)) {
     throw badRequest(
       `${JSON.stringify(name.slice(0, 256))} is not a name for a schedule`,
       'use up to 100 letters, digits, "_", "." and "-", and begin with a letter or a digit',
     )
   }
-  requireJobAccess(sender, allJobsOf(name))
+  requireJobAccess(callerPermissions, allJobsOf(name))
 }
 
-/** Rejects with JGD_FORBIDDEN if the schedule's jobs may run on machines that the sender's token does not cover. */
+/** Rejects with JGD_FORBIDDEN if the schedule's jobs may run on machines that the caller's token does not cover. */
 async function readAccessibleSchedule(
   store: RecordReader,
-  sender: Permissions,
+  callerPermissions: Permissions,
   name: string,
 ): Promise<FoundSchedule | undefined> {
   const found = await readSchedule(store, name)
-  if (found !== undefined) requireJobAccess(sender, allJobsOf(name), found.schedule.value)
+  if (found !== undefined)
+    requireJobAccess(callerPermissions, allJobsOf(name), found.schedule.value)
   return found
 }
 

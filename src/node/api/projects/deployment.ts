@@ -149,7 +149,7 @@ function newVersions(
   return services.flatMap(versionsOf).filter((each) => !old.has(versionIdOf(each)))
 }
 
-/** Checks the new files that no unit uses yet, so that their sender gets the error, not the user who scales them up. */
+/** Checks the new files that no unit uses yet, so that their caller gets the error, not the user who scales them up. */
 function requireMaySubmitUnusedFiles(
   permissions: Permissions,
   { project, services }: Deployment,
@@ -164,8 +164,8 @@ function requireMaySubmitUnusedFiles(
 }
 
 /**
- * The ids of those files of `services` that an unprivileged sender has submitted, now or in a kept revision. Clients
- * send stored files back when they scale or roll back, so the permissions of the current sender say nothing about these.
+ * The ids of those files of `services` that an unprivileged caller has submitted, now or in a kept revision. Clients
+ * send stored files back when they scale or roll back, so the permissions of the current caller say nothing about these.
  */
 function findUnprivilegedFiles(
   { isPrivileged }: Permissions,

@@ -132,7 +132,7 @@ async function answerStatus(
   return response
 }
 
-/** The status as the sender of a request may see it. */
+/** The status as the caller of a request may see it. */
 function renderStatusFor(
   text: StatusText,
   permissions: Permissions,

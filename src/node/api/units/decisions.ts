@@ -1,6 +1,6 @@
 /** Decides how a unit's record changes and which events are written, for Jangada's API and for fleet's. */
 import { JangadaError } from '../../../base/errors.ts'
-import type { SenderPermissions } from '../../../core/records/autoscale-schemas.ts'
+import type { CallerPermissions } from '../../../core/records/autoscale-schemas.ts'
 import { binaryFeatureLevel } from '../../../core/records/features.ts'
 import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -54,7 +54,7 @@ export function requireName(text: string): ParsedUnitName {
 }
 
 /**
- * Reads a unit before it is changed. Throws JGD_FORBIDDEN when the sender has no access to it, and JGD_CONFLICT for the
+ * Reads a unit before it is changed. Throws JGD_FORBIDDEN when the caller has no access to it, and JGD_CONFLICT for the
  * instance of a job.
  */
 export async function findUnit(
@@ -74,7 +74,7 @@ export async function findUnit(
 }
 
 /**
- * Throws JGD_UNIT_UNKNOWN when `name` has no template, and JGD_FORBIDDEN when the sender has no access to the
+ * Throws JGD_UNIT_UNKNOWN when `name` has no template, and JGD_FORBIDDEN when the caller has no access to the
  * template.
  */
 export async function readTemplate(
@@ -121,8 +121,8 @@ export interface UnitFileSource {
   readonly text: string
   /** The name of the file in reported problems. */
   readonly fileName: string
-  /** Set if the text comes from a record. `submitter` is undefined if the record's sender had all permissions. */
-  readonly record?: { readonly submitter: SenderPermissions | undefined }
+  /** Set if the text comes from a record. `submitter` is undefined if the record's caller had all permissions. */
+  readonly record?: { readonly submitter: CallerPermissions | undefined }
 }
 
 export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFileSource => ({
@@ -135,7 +135,7 @@ export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFil
 export const submitterOfCopy = (
   template: UnitRecord | undefined,
   hash: string,
-): SenderPermissions | undefined =>
+): CallerPermissions | undefined =>
   template?.submitter !== undefined && hasContent(template, hash) ? template.submitter : undefined
 
 /** Throws an error that lists every problem of the file. */
@@ -179,7 +179,7 @@ export function refusalOf(name: string, problems: readonly UnitProblem[]): Janga
 
 /**
  * Creates a unit or replaces its file: every new or changed unit file passes through this function. Rejects
- * with JGD_FORBIDDEN when the sender may not submit the file. An instance counts as a new file, because its
+ * with JGD_FORBIDDEN when the caller may not submit the file. An instance counts as a new file, because its
  * name can change the meaning of its template.
  *
  * Also rejects with JGD_FEATURE_LEVEL: a leader of an older release could not read the unit, and would stop
@@ -302,7 +302,7 @@ async function readSubmitterOfCopy(
   { store }: StoreContext,
   templateName: string | undefined,
   hash: string,
-): Promise<SenderPermissions | undefined> {
+): Promise<CallerPermissions | undefined> {
   if (templateName === undefined) return undefined
   return submitterOfCopy((await readLocalRecord(store, units, templateName))?.value, hash)
 }

@@ -84,7 +84,7 @@ t.test("a limited token's template gets no secret, even if an admin starts it", 
   t.equal(await start({ file: unitFile('--secret payroll5 busybox true') }), 'accepted')
 })
 
-t.test('a service gets privileged instances only if a privileged sender deployed it', async (t) => {
+t.test('a service gets privileged instances only if a privileged caller deployed it', async (t) => {
   const node = await makeNode()
   const name = 'shop-web@.service'
   const deploy = (ask: Node['ask'], basedOn: number, file: string) => {

@@ -238,7 +238,7 @@ t.test('a limited token reaches only jobs whose instances it covers', async (t) 
   }
 })
 
-t.test('only a privileged sender starts or reruns a privileged job', async (t) => {
+t.test('only a privileged caller starts or reruns a privileged job', async (t) => {
   const node = await makeJobsNode()
   const deploy = await tokenOf(node, { scope: 'deploy' })
   const table = (await upload(node, '["SOURCE"]\n["/etc"]', deploy)).value

@@ -96,7 +96,7 @@ t.test(
   },
 )
 
-t.test('each row stays within the limits of both the sender and the submitter', async (t) => {
+t.test('each row stays within the limits of both the caller and the submitter', async (t) => {
   const text = unitFile('-v web-%i:/data busybox')
   const { node } = await withTemplate({ units: ['web@*', 'web-1', 'web-i*'] }, text)
   const sender = await tokenOf(node, { scope: 'deploy', units: ['web*'] })
@@ -141,7 +141,7 @@ t.test('the unit of a global service keeps its submitter after a rollback', asyn
   })
 })
 
-t.test("an unprivileged sender cannot take over an administrator's file", async (t) => {
+t.test("an unprivileged caller cannot take over an administrator's file", async (t) => {
   const { token, deploy } = await withProject()
   const commented = { file: `# A comment\n${file}` }
   const copy = { ...commented, name: 'copy', replicas: 0 }
