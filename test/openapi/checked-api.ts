@@ -1,4 +1,4 @@
-/** A client that calls operations by their ids, and checks each request and each response against the API document. */
+/** A client that calls operations by their ids, and checks each request and each response against the OpenAPI document. */
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import type { JsonSchema } from '../../src/node/api/openapi/components.ts'
 import type { OpenApiDocument, Operation } from '../../src/node/api/openapi/document.ts'

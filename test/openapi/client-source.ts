@@ -1,4 +1,4 @@
-/** Generates the source of the CLI's client from the API document. */
+/** Generates the source of the CLI's client from the OpenAPI document. */
 import path from 'node:path'
 import { format, resolveConfig } from 'prettier'
 import { generateApi } from 'swagger-typescript-api'
@@ -7,7 +7,8 @@ import { makeNode } from '../node/api/fixture.ts'
 
 export const clientFile = path.join(import.meta.dirname, '../../src/tools/cli/generated/api.ts')
 
-const header = '/** `npm run generate` writes this file from the API document. Do not edit it. */\n'
+const header =
+  '/** `npm run generate` writes this file from the OpenAPI document. Do not edit it. */\n'
 
 /** The document that a node of this checkout serves. */
 export async function readDocument(): Promise<OpenApiDocument> {

@@ -1,4 +1,4 @@
-/** The API document, and the client that is generated from it. `test/node/api/api.rack.test.ts` checks real responses. */
+/** The OpenAPI document, and the client that is generated from it. `test/node/api/api.rack.test.ts` checks real responses. */
 import { readFileSync } from 'node:fs'
 import { Validator } from '@seriousme/openapi-schema-validator'
 import t from 'tap'

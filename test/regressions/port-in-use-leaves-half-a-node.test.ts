@@ -16,7 +16,7 @@ require('node:net').createServer().listen(7380, '0.0.0.0', () => {
 })
 `
 
-/** All processes in these namespaces end with their first process. */
+/** All processes in these namespaces end with their init process. */
 const namespaceOptions = ['--net', '--pid', '--fork', '--kill-child']
 
 /**

@@ -33,7 +33,7 @@ export const jobLimits = {
 
 /**
  * How long an upgrade, or `leave` without a deadline, waits for the instances on a machine. The wait needs a limit,
- * because an instance may run for ever. Nomad's drains have the same default.
+ * because an instance may run forever. Nomad's drains have the same default.
  */
 export const drainWaitsForJobsMs = 3_600_000
 

@@ -1,6 +1,6 @@
 /**
  * Decides which `docker.sock` a service of a spread project gets. The engine's socket shows one machine. The cluster's
- * socket shows all of them, but is read-only. A `:ro` mount is no hint, because `:ro` does not restrict a socket.
+ * socket shows all of them, but is read-only. A `:ro` mount proves nothing, because `:ro` does not restrict a socket.
  */
 import { builtInNetworks, declaredName } from './declarations.ts'
 import type { ServiceContext } from './plan.ts'

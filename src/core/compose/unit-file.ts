@@ -87,7 +87,7 @@ function unitSection(project: ProjectPlan, service: ServicePlan): string[] {
   return [
     `Description=${descriptionOf(project.name, service)}`,
     ...[...bound].map((other) => `BindsTo=${project.name}-${other}@1.service`),
-    // Docker restarts a container for ever, and many services rely on that while their database starts.
+    // Docker restarts a container forever, and many services rely on that while their database starts.
     attemptsMax === undefined
       ? 'StartLimitIntervalSec=0'
       : `StartLimitBurst=${Math.min(attemptsMax + 1, 1000)}`,

@@ -1,4 +1,4 @@
-/** `ForeignDhcpServer`: a DHCP server outside the cluster answers on a subnet where this node gave the addresses. */
+/** `ForeignDhcpServer`: a DHCP server outside the cluster answers on a subnet where this node assigned the addresses. */
 import type { ActiveCondition } from './active-condition.ts'
 
 export interface ForeignServer {
@@ -16,6 +16,6 @@ export const foreignServerCondition = (
   type: 'ForeignDhcpServer',
   reason: 'OtherServerAnswers',
   message:
-    `the DHCP server ${server} answers on ${subnet}, where ${name} gave the addresses, so machines may get wrong ` +
+    `the DHCP server ${server} answers on ${subnet}, where ${name} assigned the addresses, so machines may get wrong ` +
     `addresses or fail to boot. Next: switch that server off, or leave the addresses to it: jangada subnets set ${subnet} dhcp=proxy`,
 })

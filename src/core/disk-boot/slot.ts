@@ -21,7 +21,7 @@ export const slotFiles = {
   kernel: 'vmlinuz',
   initramfs: 'initrd.img',
   /**
-   * The archive. GRUB loads it as a second initramfs. So the first process finds both files in memory, and
+   * The archive. GRUB loads it as a second initramfs. So the init process finds both files in memory, and
    * the initramfs needs no drivers for disks.
    */
   archive: 'local.img',

@@ -63,7 +63,7 @@ interface PendingKill extends FencedContainer {
 
 /** All times are on one monotonic clock of the machine. */
 export class FencerState {
-  /** `-Infinity` at the start: the deadline of an earlier fencer is not known. */
+  /** `-Infinity` at startup: the deadline of an earlier fencer is not known. */
   #deadlineMs = -Infinity
   readonly #guarded = new Map<string, GuardedContainer>()
   readonly #fenced = new Map<string, PendingKill>()

@@ -14,7 +14,7 @@
  *
  * After an operator has shortened the lease time, the longer lease counts until the client has renewed it.
  *
- * Admitted machines and reservations keep their addresses for ever.
+ * Admitted machines and reservations keep their addresses forever.
  */
 import type { BindingRecord } from '../records/boot-schemas.ts'
 

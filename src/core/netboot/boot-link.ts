@@ -12,12 +12,12 @@ interface LinkWithAddress {
 export interface BootOrigin {
   /** The boot node that gave this machine its boot files; undefined if the machine started from its disk. */
   readonly server: Ipv4 | undefined
-  /** The MAC address of the card that booted, in lower case with colons. */
+  /** The MAC address of the network card that booted, in lower case with colons. */
   readonly mac: string | undefined
 }
 
 /**
- * Returns the link whose subnet contains the boot node. That link may be a VLAN or a bond, so the card that booted is
+ * Returns the link whose subnet contains the boot node. That link may be a VLAN or a bond, so the network card that booted is
  * only the fallback. Without either, there is no boot link: this machine must not serve DHCP on an arbitrary network.
  */
 export function findBootLink<L extends LinkWithAddress>(

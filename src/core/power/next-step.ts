@@ -47,7 +47,7 @@ export function nextShutdownStep(
   }
 }
 
-/** A card ignores the packet while its machine is still shutting down, and packets can be lost. */
+/** A network card ignores the packet while its machine is still shutting down, and packets can be lost. */
 export const resendMs = 5000
 
 export interface WakeAttempt {

@@ -38,7 +38,7 @@ export interface HostUnitRules {
   readonly required: readonly string[]
   /** The unit that this timer, path, socket or automount starts. */
   readonly activates: string | undefined
-  /** The unit is meant to be active all the time: it is no service, or has `Restart=always`. */
+  /** The unit is meant to be active all the time: it is not a service, or has `Restart=always`. */
   readonly staysActive: boolean
   /** `Restart=` restarts the unit after an exit code other than 0. */
   readonly restartsOnFailure: boolean

@@ -22,7 +22,7 @@ export const subnetSchema = Type.Object({
   leaseSeconds: Type.Optional(Type.Integer({ minimum: 60 })),
   /** The addresses of the DHCP relays of this subnet. Boot nodes ignore packets from other relays. */
   relays: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 8 })),
-  /** Whether boot nodes give addresses on this subnet. See `SubnetSettings`. */
+  /** Whether boot nodes assign addresses on this subnet. See `SubnetSettings`. */
   dhcp: Type.Optional(
     Type.Union([Type.Literal('auto'), Type.Literal('full'), Type.Literal('proxy')]),
   ),
@@ -96,7 +96,7 @@ export const bindingSchema = Type.Object({
   leaseSeconds: Type.Optional(Type.Integer({ minimum: 60 })),
   /** The client got the address while it booted over the network. */
   boots: Type.Optional(Type.Literal(true)),
-  /** An operator has reserved the address for this card. */
+  /** An operator has reserved the address for this network card. */
   reserved: Type.Optional(Type.Literal(true)),
   /** When the client declined the address, because another host uses it. A declined binding has no `by-machine` key. */
   declinedMs: Type.Optional(timeMs),

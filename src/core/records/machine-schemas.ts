@@ -64,7 +64,7 @@ export const statusWhenHealthy = {
   SocketPressure: false,
   /** The process of Jangada has nearly as many files and sockets open as it may. */
   FileDescriptorPressure: false,
-  /** Another DHCP server answers on a subnet where this machine gave the addresses. */
+  /** Another DHCP server answers on a subnet where this machine assigned the addresses. */
   ForeignDhcpServer: false,
   /** Containers have no network, because the engine's firewall rules are gone. */
   NetworkUnavailable: false,

@@ -6,7 +6,7 @@ import { type ApiScope, includesScope } from './token-check.ts'
 export interface UserFacts {
   /** The name in the certificate. It is only a claim until `record` lists the key. */
   readonly name: string
-  /** The hash of the key that the client has proven to hold. */
+  /** The hash of the public key. The client has proved that it holds the private key. */
   readonly keyHash: string
   /** Undefined when there is no user with this name. */
   readonly record: UserRecord | undefined

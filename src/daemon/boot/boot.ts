@@ -153,7 +153,7 @@ const dhcpEvents = (
     const message =
       mode === 'proxy'
         ? `${other} answers on ${link}, so this machine leaves the addresses to it`
-        : `${other} no longer answers on ${link}, so this machine gives addresses itself`
+        : `${other} no longer answers on ${link}, so this machine assigns addresses itself`
     writeEvent(options, { kind: 'boot.dhcp-mode', severity: 'info', message })
   },
   onForeignServer: ({ link, server }) => {
@@ -164,8 +164,8 @@ const dhcpEvents = (
   onProbeFailure: ({ link, subnet, mode, error }) => {
     const effect =
       mode === 'proxy'
-        ? `gives no addresses there. If there is no other DHCP server: jangada subnets set ${formatSubnet(subnet)} dhcp=full`
-        : 'continues to give addresses there'
+        ? `assigns no addresses there. If there is no other DHCP server: jangada subnets set ${formatSubnet(subnet)} dhcp=full`
+        : 'continues to assign addresses there'
     const cause = describeError(error)
     const message = `this machine cannot look for other DHCP servers on ${link} (${cause}), and ${effect}`
     const code = isJangadaError(error) ? error.code : 'JGD_INTERNAL'

@@ -10,7 +10,7 @@ import type { Metrics } from '../../ports/metrics.ts'
  * - `engine`: the engine reported a change
  * - `work`: one of the agent's own actions made progress
  * - `fence`: the fencing state changed
- * - `clock`: the time for a unit's next step has come, such as a restart after a pause; or the containers
+ * - `clock`: the time for a unit's next step has come, such as the end of a restart delay; or the containers
  *   were checked again, which happens every ten seconds
  */
 export type ReconcileCause = 'placements' | 'engine' | 'work' | 'fence' | 'clock'

@@ -218,11 +218,13 @@ const leaseRowSchema = namedSchema('LeaseRow', 'An address that DHCP has given o
     ['leased', 'expired', 'declined'],
     '`expired`: another machine may get the address. `declined`: another host uses it.',
   ),
-  isReserved: boolean('An operator has reserved the address for this card.'),
-  isAdmitted: boolean('The card belongs to an admitted machine.'),
-  machineId: nullable(string('The machine that asked to join with this card; null for others.')),
+  isReserved: boolean('An operator has reserved the address for this network card.'),
+  isAdmitted: boolean('The network card belongs to an admitted machine.'),
+  machineId: nullable(
+    string('The machine that asked to join with this network card; null for others.'),
+  ),
   machineName: nullable(machineNameField),
-  boundMs: time('When the card got the address.'),
+  boundMs: time('When the network card got the address.'),
   seenMs: nullable(time('The last recorded use; null if the address was never used.')),
 })
 export type LeaseRow = Shape<typeof leaseRowSchema>

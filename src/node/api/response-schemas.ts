@@ -1,6 +1,6 @@
 /**
  * The API's responses about the cluster, its machines and its units. Each schema is the one source of a type for the
- * handlers, and of a component in the API document.
+ * handlers, and of a component in the OpenAPI document.
  */
 import * as Type from 'typebox'
 import { authorKinds } from '../../base/author.ts'

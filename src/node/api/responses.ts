@@ -1,5 +1,5 @@
 /**
- * Describes the responses of a route for the API document. A JSON response is a typebox schema. The functions of
+ * Describes the responses of a route for the OpenAPI document. A JSON response is a typebox schema. The functions of
  * this file describe all other responses. Nothing checks or changes a response at run time: the compiler checks the
  * handler, and a test checks the responses of a running node.
  *

@@ -135,7 +135,7 @@ export interface RouteSchema<
   Body extends TSchema = TSchema,
   RouteResponses extends Responses = Responses,
 > {
-  /** The name of the operation in the API document and in generated clients, such as `listUnits`. It never changes. */
+  /** The name of the operation in the OpenAPI document and in generated clients, such as `listUnits`. It never changes. */
   readonly operationId: string
   /** One line for the OpenAPI document. */
   readonly summary: string

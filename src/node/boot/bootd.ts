@@ -33,7 +33,7 @@ export interface BootdOptions {
   readonly relayedSubnets: () => readonly RelayedSubnet[]
   /**
    * Resolves when `bindings`, `cluster` and the settings of the subnets have been read. No link opens until then.
-   * Otherwise the node could give addresses to the clients of another DHCP server, or mistake known machines for new
+   * Otherwise the node could assign addresses to the clients of another DHCP server, or mistake known machines for new
    * ones.
    */
   readonly recordsListed: Promise<unknown>

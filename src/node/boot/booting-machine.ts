@@ -21,13 +21,13 @@ export function idsOfBootingMachine(
   const withCard = admissions.filter(
     ({ macs, admittedHardware }) => macs.includes(mac) || admittedHardware?.macs.includes(mac),
   )
-  // A machine that is not admitted may have reported the card of another one.
+  // A machine that is not admitted may have reported the network card of another one.
   const admitted = withCard.filter(isApproved)
   const knownId =
     derivedIds.find((id) => hasId(admitted, id)) ??
     admissionsByMac(admitted).get(mac)?.machineId ??
     derivedIds.find((id) => hasId(withCard, id))
-  // Some manufacturers give one UUID to many machines, so an admission without this card is another machine's.
+  // Some manufacturers give one UUID to many machines, so an admission without this network card is another machine's.
   return knownId === undefined ? derivedIds.filter((id) => !hasId(admissions, id)) : [knownId]
 }
 

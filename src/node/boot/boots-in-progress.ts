@@ -75,7 +75,7 @@ export class BootsInProgress {
     const shared = { store, clock, log, signal }
     const known = new RecordView(admissions, () => undefined)
     const enrolments = newValues(admissions, enrolmentOf, ({ value }) => {
-      // A machine that is not admitted runs no containers, and may have reported the card of another one.
+      // A machine that is not admitted runs no containers, and may have reported the network card of another one.
       const others = isApproved(value) ? [] : known.values.filter(isApproved)
       this.#end(value.macs.filter((mac) => !others.some(({ macs }) => macs.includes(mac))))
     })

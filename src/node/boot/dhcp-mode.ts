@@ -37,7 +37,7 @@ export type OnModeChange = (change: {
 }) => void
 
 /**
- * Called when a client has chosen another DHCP server although this node gives addresses. An operator must remove
+ * Called when a client has chosen another DHCP server although this node assigns addresses. An operator must remove
  * one of the two servers, or change the setting `dhcp` of the subnet.
  */
 export type OnForeignServer = (foreign: {
@@ -88,12 +88,12 @@ export class DhcpModeDetector {
     return dhcp === 'auto' ? this.#otherServer.mode : dhcp
   }
 
-  /** The other DHCP server that gives the addresses, while there is one. */
+  /** The other DHCP server that assigns the addresses, while there is one. */
   get otherServer(): Ipv4 | undefined {
     return this.#otherServer.server
   }
 
-  /** The other server, if it has appeared after this node gave the addresses, and no operator has accepted it. */
+  /** The other server, if it has appeared after this node assigned the addresses, and no operator has accepted it. */
   get unexpectedServer(): Ipv4 | undefined {
     return this.#hasServedAlone && this.#options.link.settings().dhcp === 'auto'
       ? this.otherServer

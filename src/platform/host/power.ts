@@ -15,7 +15,7 @@ export const systemPower = (): Power => ({
     if (!(await hasProgram('ethtool'))) return 'ethtool is not installed there'
     const cards = await cardsBelow('/sys/class/net', link)
     const problems = await Promise.all(cards.map(enableOnCard))
-    // A broadcast reaches every card of a bond or bridge, so one is enough.
+    // A broadcast reaches every network card of a bond or bridge, so one is enough.
     return problems.includes(undefined) ? undefined : problems[0]
   },
   powerOff: async () => {

@@ -1,5 +1,5 @@
 /**
- * The API client of the commands. Its methods are generated from the API document, and this file sends their
+ * The API client of the commands. Its methods are generated from the OpenAPI document, and this file sends their
  * requests. Error responses become a `JangadaError`.
  */
 import { type ErrorBody, JangadaError } from '../../base/errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Downloads the firmware files that some cards need. Debian ships them separately from its free packages. The initramfs
+ * Downloads the firmware files that some network cards need. Debian ships them separately from its free packages. The initramfs
  * gets the files that its drivers request, and the root image gets the others.
  */
 import path from 'node:path'

@@ -92,7 +92,7 @@ async function besideSwitch(rack: Rack, argv: readonly string[]): Promise<readon
   return withCgroups(cgroupDirs(layout, cgroupName(rack.spec.name, switchName)), argv)
 }
 
-/** Gives addresses to the clients, for programs that need one. */
+/** Assigns addresses to the clients, for programs that need one. */
 export const addClientAddresses = (
   { clientsPid }: BootLan,
   addresses: readonly string[],

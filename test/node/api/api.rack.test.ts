@@ -1,5 +1,5 @@
 /**
- * Calls every operation of the API document on two hosts with real engines. `api.call` rejects when a response has a
+ * Calls every operation of the OpenAPI document on two hosts with real engines. `api.call` rejects when a response has a
  * status, a media type or a field that the served document does not declare. The last test fails when an operation
  * has no successful call. The tests share the cluster and run in order.
  */

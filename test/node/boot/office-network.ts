@@ -1,4 +1,4 @@
-/** A link on which dnsmasq gives the addresses, and virtual machines that boot there. */
+/** A link on which dnsmasq assigns the addresses, and virtual machines that boot there. */
 import { execFileSync, spawn } from 'node:child_process'
 import path from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'

@@ -366,7 +366,7 @@ t.test('an address is not reassigned until its last possible lease has ended', a
   readBindings(t, cluster)
 })
 
-t.test('an admitted machine keeps its address for ever', async (t) => {
+t.test('an admitted machine keeps its address forever', async (t) => {
   const cluster = localStore()
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [mac])

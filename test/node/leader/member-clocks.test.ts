@@ -2,7 +2,7 @@ import t from 'tap'
 import { MemberClocks } from '../../../src/node/leader/member-clocks.ts'
 import type { RelayedHeartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
 
-t.test('a new leader waits until most members agree on the time, but not for ever', async (t) => {
+t.test('a new leader waits until most members agree on the time, but not forever', async (t) => {
   let nowMs = 0
   const clock = { monotonicMs: () => nowMs, wallMs: () => 900_000 + nowMs }
   const clocks = new MemberClocks(

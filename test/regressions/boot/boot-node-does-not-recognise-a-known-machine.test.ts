@@ -1,6 +1,6 @@
 /**
  * The bug: a boot node derived a machine's id from the UUID and the MAC address in its request. But iPXE sends the
- * UUID in a different byte order than Linux, and an id may come from a different NIC. So the boot node did not
+ * UUID in a different byte order than Linux, and an id may come from a different network card. So the boot node did not
  * recognise some known machines. They got the default profile and no fallback to their disks, so they waited
  * forever for a boot node with a quorum.
  */
@@ -42,7 +42,7 @@ const approvedAdmission = (hardware: Pick<AdmissionRecord, 'uuid' | 'macs'>): Ad
 const putAdmission = (record: AdmissionRecord) => keyspace.admissions.put(record, record.machineId)
 
 /**
- * Returns the profile and the boot drive count for a request from the test's NIC. `known` is the admission record
+ * Returns the profile and the boot drive count for a request from the test's network card. `known` is the admission record
  * of a machine with a disk and a label.
  */
 async function decide(
@@ -88,10 +88,10 @@ t.test('a boot node knows the disk and the labels of a booting machine', async (
   t.same(await decide(t, '', known), recognised, 'firmware that sends no UUID')
   t.same(await decide(t, otherUuids[0]!, known), recognised, 'a new mainboard')
   const withoutUuid = approvedAdmission({ uuid: '', macs: [lowerMac, mac] })
-  t.same(await decide(t, '', withoutUuid), recognised, 'an id from a different NIC')
+  t.same(await decide(t, '', withoutUuid), recognised, 'an id from a different network card')
 })
 
-t.test('a boot node does not confuse machines that share a UUID or a NIC', async (t) => {
+t.test('a boot node does not confuse machines that share a UUID or a network card', async (t) => {
   const unknown = { drives: 0, profile: 'default' }
   t.same(await decide(t, uuid, approvedAdmission({ uuid, macs: [lowerMac] })), unknown)
   const known = approvedAdmission({ uuid, macs: [mac] })

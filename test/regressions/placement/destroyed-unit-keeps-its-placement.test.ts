@@ -1,7 +1,7 @@
 /**
  * A unit with `Fencing=stop` was destroyed just after it was placed. The leader ordered the agent to stop the
  * unit, and waited for the report that it had stopped. But the leader dropped this report, because the store
- * had no unit of this name any more. The placement stayed for ever, and a new unit of the same name was never
+ * had no unit of this name any more. The placement stayed forever, and a new unit of the same name was never
  * started.
  */
 import t from 'tap'

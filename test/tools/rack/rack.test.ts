@@ -257,7 +257,7 @@ await t.test('a power cut kills all processes, and peers receive no FIN or RST',
 await t.test(
   'a peer notices a killed process immediately if the network is not cut first',
   async () => {
-    // The old connection would stay for ever: its peer is gone, and no data is sent on it.
+    // The old connection would stay forever: its peer is gone, and no data is sent on it.
     await rack.stopService('n1', 'client', { signal: 'KILL' })
     await waitUntil('the old connection is gone', async () => !(await isConnected(rack, 'n1')))
     await rack.startService('n1', 'client', connect)

@@ -55,14 +55,14 @@ export function findOfferingServer(
 /** What this node knows about other DHCP servers on a link. */
 export interface OtherServer {
   readonly mode: DhcpMode
-  /** The server that gives the addresses, while there is one. */
+  /** The server that assigns the addresses, while there is one. */
   readonly server: Ipv4 | undefined
   /** The number of probes without a response since the last sign of `server`. */
   readonly missedProbes: number
 }
 
 /**
- * Before the first probe has ended, this node must not give addresses, because another server may do so. A
+ * Before the first probe has ended, this node must not assign addresses, because another server may do so. A
  * machine that boots in the meantime repeats its request. `server` is the server that answered before this node
  * restarted. After a power cut, it may start later than this node.
  */
@@ -73,7 +73,7 @@ export const initialOtherServer = (server: Ipv4 | undefined): OtherServer => ({
 })
 
 /**
- * A server that restarts still has its leases. If this node gave addresses meanwhile, some would be used twice. So
+ * A server that restarts still has its leases. If this node assigned addresses meanwhile, some would be used twice. So
  * it waits for several probes, which together take longer than a restart.
  */
 export const missedProbesMax = 5

@@ -191,7 +191,7 @@ export class MachineOverlay {
 
   async #setUpEncryption(): Promise<void> {
     const { machineId, overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
-    // If another machine has reported this machine's public key first, the leader refuses that key for ever.
+    // If another machine has reported this machine's public key first, the leader refuses that key forever.
     const takenKeys = new Set(
       this.#subnets.values.flatMap(({ machine, encryption }) =>
         machine === machineId ? [] : (encryption?.publicKey ?? []),

@@ -145,7 +145,7 @@ async function requireChosenMode(
   if (node === undefined) return
   throw badRequest(
     `${node.value.name} is on ${subnet} itself, and would no longer look for other DHCP servers there`,
-    'add dhcp=full if there is no other server, or dhcp=proxy if another server gives the addresses',
+    'add dhcp=full if there is no other server, or dhcp=proxy if another server assigns the addresses',
   )
 }
 

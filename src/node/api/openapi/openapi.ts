@@ -1,4 +1,4 @@
-/** `/openapi.json`: the API document, on every port and without authentication. */
+/** `/openapi.json`: the OpenAPI document, on every port and without authentication. */
 import * as Type from 'typebox'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'

@@ -1,4 +1,4 @@
-/** `npm run generate` writes this file from the API document. Do not edit it. */
+/** `npm run generate` writes this file from the OpenAPI document. Do not edit it. */
 
 export type RolePreference = 'auto' | 'voter' | 'worker'
 

@@ -124,7 +124,7 @@ t.test('if no other voter answers, the leader stops without a successor', async 
   t.ok(clock.monotonicMs() - fromMs < transferMs + 100)
 })
 
-t.test('the transfer waits for a membership change, but not for ever', async (t) => {
+t.test('the transfer waits for a membership change, but not forever', async (t) => {
   for (const [changesMs, atLeastMs, atMostMs] of [
     [0, 0, 20],
     [60, 60, 100],

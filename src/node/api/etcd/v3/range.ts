@@ -185,6 +185,6 @@ function* keyValuesYielding(
   return converted
 }
 
-/** A bound of 0 is no bound. */
+/** A bound of 0 means unbounded. */
 const isWithin = (value: number, min: bigint, max: bigint): boolean =>
   value >= min && (max === 0n || value <= max)
