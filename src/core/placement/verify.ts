@@ -5,7 +5,7 @@
  * (which unit replaces which, by `Replaces=`) must still cover all units.
  *
  * It replays the decisions on plain data, without the scheduler's state and indexes, and calls only
- * `violation` of each rule: see `constraints/constraint.ts`.
+ * `findViolation` of each rule: see `constraints/constraint.ts`.
  */
 import { assertNever, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'

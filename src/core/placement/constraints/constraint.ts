@@ -3,9 +3,9 @@
  * folder, with its check, its message for `jangada why`, and its check by the plan verifier. `list.ts` has
  * all rules, in the order of the checks.
  *
- * **Two checks for one rule.** The scheduler calls `obstacle`, and the verifier (`verify.ts`) calls
- * `violation`. The two repeat the rule and share no code, except for the comparison of names with patterns
- * and the `Replaces=` relation. So the verifier finds mistakes in `obstacle`, and in the state and the
+ * **Two checks for one rule.** The scheduler calls `findObstacle`, and the verifier (`verify.ts`) calls
+ * `findViolation`. The two repeat the rule and share no code, except for the comparison of names with patterns
+ * and the `Replaces=` relation. So the verifier finds mistakes in `findObstacle`, and in the state and the
  * indexes that it uses. Both checks of a rule are in one file, because a change to the rule changes both.
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
@@ -35,7 +35,7 @@ export interface Constraint<O extends { readonly kind: string }> {
 
   /**
    * Only for rules between the units of one machine: the name patterns of the units that this unit may exclude from
-   * its machine. When a unit with such a name is placed, its `obstacle` also considers this unit.
+   * its machine. When a unit with such a name is placed, its `findObstacle` also considers this unit.
    */
   conflictPatterns?(unit: SchedulerUnit): readonly string[]
 

@@ -19,7 +19,7 @@ type FencingObstacle =
 export const fencing: Constraint<FencingObstacle> = {
   enforced: 'atPlacement',
   titles: { noFencer: 'Fencing', oldCopy: 'earlier container not stopped' },
-  obstacle: noFencer,
+  findObstacle: noFencer,
   obstacleAfterChange: noFencer,
   describe: (obstacle, { nameOf, refused }) => {
     if (obstacle.kind === 'noFencer')
