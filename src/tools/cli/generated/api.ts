@@ -1380,15 +1380,15 @@ export interface LeaseRow {
   subnet: string
   /** `expired`: another machine may get the address. `declined`: another host uses it. */
   state: 'leased' | 'expired' | 'declined'
-  /** An operator has reserved the address for this card. */
+  /** An operator has reserved the address for this network card. */
   isReserved: boolean
-  /** The card belongs to an admitted machine. */
+  /** The network card belongs to an admitted machine. */
   isAdmitted: boolean
-  /** The machine that asked to join with this card; null for others. */
+  /** The machine that asked to join with this network card; null for others. */
   machineId: string | null
   /** The name of the machine. */
   machineName: string | null
-  /** When the card got the address. In Unix milliseconds. */
+  /** When the network card got the address. In Unix milliseconds. */
   boundMs: number
   /** The last recorded use; null if the address was never used. In Unix milliseconds. */
   seenMs: number | null
@@ -4361,7 +4361,7 @@ export abstract class Operations {
     })
   }
 
-  /** Lists the changes and the refused requests, with their senders. */
+  /** Lists the changes and the refused requests, with their callers. */
   readAuditLog(
     query?: Loose<{
       /**
