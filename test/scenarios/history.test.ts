@@ -10,7 +10,7 @@ import { run } from '../../src/tools/rack/processes/processes.ts'
 import { withStaleRead } from '../history/examples.ts'
 import { faultNames } from '../history/faults.ts'
 import { checkHistory } from '../history/linearizable.ts'
-import { lineOf, textOf } from '../history/operation.ts'
+import { formatOperation, formatHistory } from '../history/operation.ts'
 import { hostCount, runHistory } from '../history/run.ts'
 import { startRack } from './rack-fixture.ts'
 
@@ -51,14 +51,14 @@ await t.test(
     t.equal(
       verdict.kind,
       'linearizable',
-      verdict.kind === 'broken' ? lineOf(verdict.operation) : '',
+      verdict.kind === 'broken' ? formatOperation(verdict.operation) : '',
     )
     const file = path.join(directory, 'history')
-    await writeFile(file, textOf(operations))
+    await writeFile(file, formatHistory(operations))
     t.match(await check(file), { code: 0, stdout: /^linearizable/m })
 
     const { altered, line } = withStaleRead(operations)
-    await writeFile(file, textOf(altered))
+    await writeFile(file, formatHistory(altered))
     t.match(
       await check(file),
       { code: 1, stdout: /^NOT linearizable/m },

@@ -165,10 +165,10 @@ export function checkedAccess(
   const copy = new RecentCopy(context.store, context.clock)
   return {
     authorize: async (client, permissions) => {
-      const { bearer, user, peer } = client
+      const { bearer, user, machine } = client
       // On a restricted worker, the voter that answers the request checks its caller.
       const isCheckedHere = permissions.access !== 'open' && context.apiForwarder?.() === undefined
-      if (isCheckedHere && (bearer ?? user ?? peer) !== undefined) await copy.refresh(upToDateMs)
+      if (isCheckedHere && (bearer ?? user ?? machine) !== undefined) await copy.refresh(upToDateMs)
       return authorize(context, client, permissions)
     },
     openRequests: new OpenRequests({

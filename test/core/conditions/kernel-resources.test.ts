@@ -2,10 +2,10 @@ import t from 'tap'
 import {
   updateKernelResources,
   initialKernelResourcesState,
-  tableThreshold,
+  usageThreshold,
 } from '../../../src/core/conditions/kernel-resources.ts'
 
-const { beginsAfterMs, endsAfterMs } = tableThreshold
+const { beginsAfterMs, endsAfterMs } = usageThreshold
 
 t.test(
   'each exhausted kernel resource is reported after a delay, as a separate condition',

@@ -62,11 +62,11 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
       bodyCheckedByHandler: renewRequestSchema,
       responses: { 200: renewalResponseSchema },
     },
-    handler: ({ body, client: { peer } }) => {
+    handler: ({ body, client: { machine } }) => {
       if (!isRenewRequest(body))
         throw badRequest('the body is not a valid request to renew a certificate')
-      if (peer === undefined) throw badRequest('a machine can renew only its own certificate')
-      return context.renew(peer, body satisfies RenewRequest)
+      if (machine === undefined) throw badRequest('a machine can renew only its own certificate')
+      return context.renew(machine, body satisfies RenewRequest)
     },
   }),
   route({
