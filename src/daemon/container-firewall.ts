@@ -5,7 +5,7 @@
 import { describeError } from '../base/errors.ts'
 import { parseIpv4 } from '../base/network/ipv4.ts'
 import { machines, subnets } from '../core/records/keyspace.ts'
-import type { MachineRecord } from '../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../core/records/schemas/machine.ts'
 import { follow } from '../node/cluster-state/follow.ts'
 import { RecordView } from '../node/cluster-state/record-view.ts'
 import type { StoreAccess } from '../node/replica/store-access.ts'

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { machines, subnetKeyPart, subnets } from '../../src/core/records/keyspace.ts'
-import type { MachineRecord } from '../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../src/core/records/schemas/machine.ts'
 import { maintainContainerFirewall } from '../../src/daemon/container-firewall.ts'
 import type { ContainerFirewallConfig } from '../../src/platform/network/container-firewall.ts'
 import { systemClock } from '../../src/platform/clock.ts'

@@ -8,12 +8,12 @@ import { bytesEqual } from '../../src/base/encoding/bytes.ts'
 import { revision } from '../../src/base/ids.ts'
 import { crashes, machines, placements, units } from '../../src/core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../src/core/records/record.ts'
-import type { MachineRecord } from '../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../src/core/records/schemas/machine.ts'
 import type {
   CrashRecord,
   PlacementRecord,
   UnitRecord,
-} from '../../src/core/records/unit-schemas.ts'
+} from '../../src/core/records/schemas/unit.ts'
 import type { Store } from '../../src/core/store/store.ts'
 import type { EventBatch, KeyValue, StoreEvent } from '../../src/core/store/types.ts'
 

@@ -1,6 +1,6 @@
 /** The state that an agent reports for a running unit, with default values for tests. */
 import type { MachineId } from '../../src/base/ids.ts'
-import type { UnitStateRecord } from '../../src/core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../src/core/records/schemas/unit.ts'
 
 export const runningState = (unit: string, machine: MachineId): UnitStateRecord => ({
   v: 1,

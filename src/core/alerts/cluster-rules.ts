@@ -1,8 +1,8 @@
 /** The alert rules about the quorum and about certificates. */
 import { statusOf } from '../../base/machines/status.ts'
 import { listNames } from '../../base/text/text.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
-import type { UserRecord } from '../records/trust-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { UserRecord } from '../records/schemas/trust.ts'
 import type { Problem, AlertRule } from './rule.ts'
 
 /** A single voter can never lose one. That is the operator's choice and no incident, so a voter must be silent. */

@@ -7,7 +7,7 @@
  */
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { cutText } from '../../base/text/text.ts'
-import type { AlertRecord } from '../records/alert-schemas.ts'
+import type { AlertRecord } from '../records/schemas/alert.ts'
 import type { Problem, AlertRule } from './rule.ts'
 
 /** `keep_firing_for`: a problem must be gone for this long before its alert is resolved. */

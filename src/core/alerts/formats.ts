@@ -3,7 +3,7 @@ import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { escapeControlCharacters } from '../../base/text/control-characters.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
 import { listNames } from '../../base/text/text.ts'
-import type { AlertRecord, NotificationRecord } from '../records/alert-schemas.ts'
+import type { AlertRecord, NotificationRecord } from '../records/schemas/alert.ts'
 
 export interface Envelope {
   readonly clusterId: string

@@ -1,7 +1,7 @@
 /** The alert rules about machines. */
 import { machineArgument } from '../../base/machines/argument.ts'
 import { statusOf } from '../../base/machines/status.ts'
-import type { ConditionType, MachineRecord } from '../records/machine-schemas.ts'
+import type { ConditionType, MachineRecord } from '../records/schemas/machine.ts'
 import type { ClusterFacts, Problem, AlertRule } from './rule.ts'
 
 /** An operator or an upgrade drains a machine in order to reboot it, and a server may need minutes to boot. */

@@ -1,10 +1,10 @@
 /** The form of an alert rule, and the facts about the cluster that rules read. */
-import type { AlertRecord } from '../records/alert-schemas.ts'
-import type { JobStatusRecord } from '../records/job-schemas.ts'
-import type { ScheduleStatusRecord } from '../records/schedule-schemas.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
-import type { UserRecord } from '../records/trust-schemas.ts'
-import type { CrashRecord, UnitStateRecord } from '../records/unit-schemas.ts'
+import type { AlertRecord } from '../records/schemas/alert.ts'
+import type { JobStatusRecord } from '../records/schemas/job.ts'
+import type { ScheduleStatusRecord } from '../records/schemas/schedule.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { UserRecord } from '../records/schemas/trust.ts'
+import type { CrashRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 
 export interface JobFacts extends JobStatusRecord {
   /** The schedule that has created the job. */

@@ -2,7 +2,7 @@
  * Converts the timers of a rule to and from their record, so that a new leader continues them. The timers pause
  * from the last evaluation of the old leader until the first one of the new leader.
  */
-import type { AlertRecord, AlertTimersRecord } from '../records/alert-schemas.ts'
+import type { AlertRecord, AlertTimersRecord } from '../records/schemas/alert.ts'
 import { overflowSubject, type RuleTimers } from './evaluate.ts'
 
 type SavedTimers = AlertTimersRecord['present']

@@ -1,5 +1,5 @@
 /** The alert rules about units. Their texts never quote the message of a state, which may have a unit's output. */
-import type { CrashRecord, UnitStateRecord } from '../records/unit-schemas.ts'
+import type { CrashRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 import type { Problem, AlertRule } from './rule.ts'
 
 /**

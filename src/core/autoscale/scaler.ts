@@ -1,5 +1,5 @@
 /** Turns the readings of each round into a number of instances, with Kubernetes' default `behavior`. */
-import type { AutoscalerRecord } from '../records/autoscale-schemas.ts'
+import type { AutoscalerRecord } from '../records/schemas/autoscale.ts'
 import { describeReading } from './describe.ts'
 import type { Reading } from './formula.ts'
 

@@ -1,5 +1,5 @@
 /** An active condition, and the thresholds at which a measured level activates a condition. */
-import type { ConditionType } from '../records/machine-schemas.ts'
+import type { ConditionType } from '../records/schemas/machine.ts'
 
 /** A condition of a machine that differs from its healthy status. */
 export interface ActiveCondition {

@@ -1,5 +1,5 @@
 /** Decides from which disks a machine may start when it cannot boot over the network. */
-import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
 
 /** Limited to ten because `ipxe/disk.ipxe` builds a drive number by appending one decimal digit. */
 const drivesMax = 10

@@ -7,7 +7,7 @@
  */
 import type { BlockDevice, DiskLabel } from '../../base/machines/block-device.ts'
 import { cutText } from '../../base/text/text.ts'
-import type { DiskPermission, DiskRecord } from '../records/machine-schemas.ts'
+import type { DiskPermission, DiskRecord } from '../records/schemas/machine.ts'
 
 /** The smallest disk that has room for boot files, a few container images and the state of a node. */
 export const diskBytesMin = 4_000_000_000

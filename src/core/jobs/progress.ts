@@ -4,7 +4,7 @@ import type {
   JobRecord,
   JobState,
   JobStatusRecord,
-} from '../records/job-schemas.ts'
+} from '../records/schemas/job.ts'
 import { rowCount } from './table.ts'
 
 /** The status at the beginning of the job's current round. `before` is the status of the previous round. */

@@ -1,5 +1,5 @@
 /** Sets of rows, and the packs that hold their results. */
-import type { JobPackRecord, RowRanges } from '../records/job-schemas.ts'
+import type { JobPackRecord, RowRanges } from '../records/schemas/job.ts'
 
 /** `rows` may be in any order. */
 export function toRanges(rows: Iterable<number>): RowRanges {

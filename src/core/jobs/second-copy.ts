@@ -1,6 +1,6 @@
 /** Chooses the machine for the second copy of a job's results while no second member is ready. */
 import { machineArgument } from '../../base/machines/argument.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
 
 /** One attempt asks at most this many machines with a disk, and this many without. */
 const candidatesMax = 2

@@ -1,7 +1,7 @@
 /** The table of a job: which rows are valid, and how they are cut into blocks. */
 import { utf8 } from '../../base/encoding/bytes.ts'
 import { jobLimits, type JobRow } from '../../base/units/jobs.ts'
-import type { JobSpec } from '../records/job-schemas.ts'
+import type { JobSpec } from '../records/schemas/job.ts'
 import { isVariableName } from '../units/syntax/environment.ts'
 import { placeholders } from '../units/syntax/words.ts'
 

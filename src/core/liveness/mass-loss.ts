@@ -5,7 +5,7 @@
  */
 import { assert } from '../../base/assert.ts'
 import { statusOf } from '../../base/machines/status.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
 import { massLossThreshold } from './decide.ts'
 
 /** Machines that are lost within this time count as one mass loss. */

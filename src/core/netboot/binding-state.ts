@@ -16,7 +16,7 @@
  *
  * Admitted machines and reservations keep their addresses forever.
  */
-import type { BindingRecord } from '../records/boot-schemas.ts'
+import type { BindingRecord } from '../records/schemas/boot.ts'
 
 export type BindingState =
   | 'current'

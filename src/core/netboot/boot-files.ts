@@ -1,6 +1,6 @@
 /** Decides which boot files a node stores, and how long. */
 import type { ImageFile, ImageManifest } from '../../base/machines/image-manifest.ts'
-import type { BootFilesRecord } from '../records/boot-schemas.ts'
+import type { BootFilesRecord } from '../records/schemas/boot.ts'
 import { nonceLifetimeSeconds } from './nonce.ts'
 
 /**

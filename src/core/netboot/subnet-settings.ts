@@ -2,7 +2,7 @@
  * The DHCP settings of a subnet. An operator sets them for the whole cluster. Defaults for unset values come from
  * the network of the node that serves DHCP, so that machines reach the same hosts as the node does.
  */
-import type { SubnetRecord } from '../records/boot-schemas.ts'
+import type { SubnetRecord } from '../records/schemas/boot.ts'
 import type { DhcpMode, NetworkSettings } from './dhcp/link.ts'
 import {
   formatIpv4,

@@ -6,8 +6,8 @@
  */
 import type { Transport } from '../../base/network/overlay.ts'
 import type { Stored } from '../records/record.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
-import type { EncryptionRecord } from '../records/service-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { EncryptionRecord } from '../records/schemas/service.ts'
 
 type Report = Pick<Stored<Pick<MachineRecord, 'id' | 'encryption'>>, 'value' | 'modRevision'>
 

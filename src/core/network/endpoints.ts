@@ -3,9 +3,9 @@
  * unit's file, so a machine cannot attract the traffic of units that are not placed on it.
  */
 import { type OverlaySettings, portKey, type ServicePort } from '../../base/network/overlay.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
-import type { UnitStateRecord } from '../records/unit-schemas.ts'
-import type { EndpointRecord } from '../records/service-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { UnitStateRecord } from '../records/schemas/unit.ts'
+import type { EndpointRecord } from '../records/schemas/service.ts'
 import { isContainerAddress, overlayAddressOf } from './subnets.ts'
 
 export interface PlacedOverlayUnit {

@@ -1,5 +1,5 @@
 /** The names of the containers in the overlay. */
-import type { EndpointRecord } from '../records/service-schemas.ts'
+import type { EndpointRecord } from '../records/schemas/service.ts'
 
 type Endpoint = Pick<EndpointRecord, 'address' | 'isReady' | 'isLost' | 'networks'>
 

@@ -31,7 +31,7 @@ import {
   overlayMtu,
   vxlanDevice,
 } from '../../base/network/overlay.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
 
 const prefixLength = 22
 const subnetSize = 2 ** (32 - prefixLength)

@@ -6,7 +6,7 @@ import {
   portKey,
   type PortRoute,
 } from '../../base/network/overlay.ts'
-import type { EndpointRecord, OverlaySubnetRecord } from '../records/service-schemas.ts'
+import type { EndpointRecord, OverlaySubnetRecord } from '../records/schemas/service.ts'
 import { transportTo } from './encryption.ts'
 import { overlayAddressOf, subnetsContaining } from './subnets.ts'
 

@@ -2,7 +2,7 @@
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Capacity, Needs } from '../../base/units/resources.ts'
 import type { PlacementRules } from '../../base/units/placement-rules.ts'
-import type { ConditionType } from '../records/machine-schemas.ts'
+import type { ConditionType } from '../records/schemas/machine.ts'
 
 export interface SchedulerMachine {
   readonly id: MachineId

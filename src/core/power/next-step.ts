@@ -1,6 +1,6 @@
-/** Decides the leader's next step for a machine that is being switched off or woken (`records/power-schemas.ts`). */
+/** Decides the leader's next step for a machine that is being switched off or woken (`records/schemas/power.ts`). */
 import { assertNever } from '../../base/assert.ts'
-import type { PowerRecord } from '../records/power-schemas.ts'
+import type { PowerRecord } from '../records/schemas/power.ts'
 import { type PowerFacts, whyClusterNeedsMachine, whyStaysOn } from './stays-on.ts'
 
 /** Exceeds the time that a machine allows for stopping its units and shutting down. */

@@ -1,8 +1,8 @@
 /** The reasons for which a machine is not switched off. Each text follows "MACHINE stays on: ". */
 import { isIn, parseIpv4, parseSubnet } from '../../base/network/ipv4.ts'
 import { machineArgument } from '../../base/machines/argument.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
-import type { UpgradeRecord } from '../records/upgrade-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
 import { bootAddressesOf } from './wake-senders.ts'
 
 /** A machine with this label is never switched off for being idle. */

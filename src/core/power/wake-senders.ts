@@ -1,6 +1,6 @@
 /** Chooses the nodes that are asked to send a Wake-on-LAN packet. */
 import { type Ipv4, parseIpv4 } from '../../base/network/ipv4.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
 
 /** A node's record contains its announced address and its addresses on boot links. */
 type NodeAddresses = Pick<MachineRecord, 'address' | 'bootAddresses' | 'roleCeiling'>

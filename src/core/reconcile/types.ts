@@ -3,8 +3,8 @@
  */
 import type { Generation, UnitName } from '../../base/ids.ts'
 import type { OrderScope, StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
-import type { UnitStateRecord } from '../records/unit-schemas.ts'
-import type { PermitRecord } from '../records/service-schemas.ts'
+import type { UnitStateRecord } from '../records/schemas/unit.ts'
+import type { PermitRecord } from '../records/schemas/service.ts'
 
 export type RestartPolicy =
   'no' | 'always' | 'on-success' | 'on-failure' | 'on-abnormal' | 'on-abort'

@@ -1,6 +1,6 @@
 /** Selects the events about a unit or a machine, or from a time on. */
 import { globMatcher } from '../../base/text/glob.ts'
-import type { EventRecord } from './event-schemas.ts'
+import type { EventRecord } from './schemas/event.ts'
 
 /** An event must match all fields that are present. */
 export interface EventFilter {

@@ -7,12 +7,12 @@ import {
   deliverySchema,
   notificationSchema,
   receiverSchema,
-} from './alert-schemas.ts'
-import { autoscalerSchema } from './autoscale-schemas.ts'
-import { etcdV2NodeSchema } from './etcd-v2-schemas.ts'
-import * as jobSchemas from './job-schemas.ts'
-import { projectRevisionSchema, projectSchema } from './project-schemas.ts'
-import { scheduleSchema, scheduleStatusSchema } from './schedule-schemas.ts'
+} from './schemas/alert.ts'
+import { autoscalerSchema } from './schemas/autoscale.ts'
+import { etcdV2NodeSchema } from './schemas/etcd-v2.ts'
+import * as jobSchemas from './schemas/job.ts'
+import { projectRevisionSchema, projectSchema } from './schemas/project.ts'
+import { scheduleSchema, scheduleStatusSchema } from './schemas/schedule.ts'
 import {
   bindingSchema,
   bootFilesSchema,
@@ -21,16 +21,16 @@ import {
   profileSchema,
   subnetSchema,
   systemImageSchema,
-} from './boot-schemas.ts'
+} from './schemas/boot.ts'
 import {
   clusterSettingsSchema,
   memberSchema,
   quotaAlarmSchema,
   quotaLimitSchema,
   votingSchema,
-} from './cluster-schemas.ts'
-import { type EventRecord, eventSchema } from './event-schemas.ts'
-import { labelsSchema, machineSchema } from './machine-schemas.ts'
+} from './schemas/cluster.ts'
+import { type EventRecord, eventSchema } from './schemas/event.ts'
+import { labelsSchema, machineSchema } from './schemas/machine.ts'
 import {
   admissionSchema,
   caCertificateSchema,
@@ -40,7 +40,7 @@ import {
   secretSchema,
   tokenSchema,
   userSchema,
-} from './trust-schemas.ts'
+} from './schemas/trust.ts'
 import {
   type PlacementRecord,
   crashSchema,
@@ -49,14 +49,14 @@ import {
   unitSchema,
   unitStateSchema,
   volumeSchema,
-} from './unit-schemas.ts'
+} from './schemas/unit.ts'
 import {
   descriptionSchema,
   endpointSchema,
   overlaySubnetSchema,
   permitSchema,
-} from './service-schemas.ts'
-import { upgradedSchema, upgradeSchema } from './upgrade-schemas.ts'
+} from './schemas/service.ts'
+import { upgradedSchema, upgradeSchema } from './schemas/upgrade.ts'
 
 export const systemPrefix = '/jangada/'
 

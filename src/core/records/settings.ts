@@ -3,7 +3,7 @@
  */
 import { formatSubnet, isIn, parseSubnet, type Subnet } from '../../base/network/ipv4.ts'
 import { parseSyslogServer } from '../../base/logs/syslog.ts'
-import type { ClusterSettingsRecord } from './cluster-schemas.ts'
+import type { ClusterSettingsRecord } from './schemas/cluster.ts'
 
 /** The values of settings that no operator has set. */
 export const defaults = {

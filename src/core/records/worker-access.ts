@@ -9,10 +9,10 @@ import type { MachineId, Revision } from '../../base/ids.ts'
 import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import * as keyspace from './keyspace.ts'
-import { powerAfterRegistration } from './power-schemas.ts'
+import { powerAfterRegistration } from './schemas/power.ts'
 import type { RecordKind, Stored } from './record.ts'
-import type { EventRecord } from './event-schemas.ts'
-import { type MachineRecord, withOverrides } from './machine-schemas.ts'
+import type { EventRecord } from './schemas/event.ts'
+import { type MachineRecord, withOverrides } from './schemas/machine.ts'
 import type { Command, Compare, KeyValue, Operation, RangeOutcome } from '../store/types.ts'
 
 /** The current records of the store. */

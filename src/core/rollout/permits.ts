@@ -4,8 +4,8 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import type { StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
-import type { UnitStateRecord } from '../records/unit-schemas.ts'
-import type { PermitRecord } from '../records/service-schemas.ts'
+import type { UnitStateRecord } from '../records/schemas/unit.ts'
+import type { PermitRecord } from '../records/schemas/service.ts'
 
 /** A unit whose desired state is `launched`. */
 export interface LaunchedUnit {

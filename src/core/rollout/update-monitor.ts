@@ -2,7 +2,7 @@
  * `failure_action: rollback`: decides whether an update has failed or is complete. As in Swarm, a single failure of a
  * new container fails the update. A container *passes* once it has been ready for the monitoring time.
  */
-import type { UnitStateRecord } from '../records/unit-schemas.ts'
+import type { UnitStateRecord } from '../records/schemas/unit.ts'
 import { isReady } from './permits.ts'
 
 export interface UpdatedUnit {

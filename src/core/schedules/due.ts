@@ -6,7 +6,7 @@ import type {
   ScheduleRecord,
   ScheduleSettings,
   ScheduleStatusRecord,
-} from '../records/schedule-schemas.ts'
+} from '../records/schemas/schedule.ts'
 
 /** The times of a cron expression in a time zone, in Unix milliseconds. */
 export interface Calendar {

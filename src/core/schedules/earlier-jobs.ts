@@ -1,7 +1,7 @@
 /** Decides how the earlier jobs of a schedule affect a new run, and how a new run affects them. */
 import { scheduleLimits } from '../../base/units/schedules.ts'
-import type { JobState } from '../records/job-schemas.ts'
-import type { ScheduleSettings } from '../records/schedule-schemas.ts'
+import type { JobState } from '../records/schemas/job.ts'
+import type { ScheduleSettings } from '../records/schemas/schedule.ts'
 
 export interface EarlierJob {
   readonly name: string

@@ -6,9 +6,9 @@
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId } from '../../base/ids.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
-import type { ClusterSettingsRecord } from '../records/cluster-schemas.ts'
-import type { DiskPermission, DiskRecord, MachineRecord } from '../records/machine-schemas.ts'
-import type { AdmissionRecord } from '../records/trust-schemas.ts'
+import type { ClusterSettingsRecord } from '../records/schemas/cluster.ts'
+import type { DiskPermission, DiskRecord, MachineRecord } from '../records/schemas/machine.ts'
+import type { AdmissionRecord } from '../records/schemas/trust.ts'
 import { refuse, type Refusal } from './refusal.ts'
 
 export type AdmissionPolicy = ClusterSettingsRecord['admission']

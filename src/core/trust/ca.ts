@@ -1,7 +1,7 @@
 /** The certificates of the cluster's CA, and the rules for its rotation. */
 import { previousCasMax } from '../../base/previous-cas.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
-import type { CaCertificateRecord } from '../records/trust-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { CaCertificateRecord } from '../records/schemas/trust.ts'
 
 /** One PEM file with several certificates. */
 export const joinPem = (certificates: readonly string[]): string =>

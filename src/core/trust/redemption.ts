@@ -3,7 +3,7 @@
  * key that redeems a nonce may do so again, because the response can be lost. Any other key is refused: the
  * nonce was copied on the network.
  */
-import type { NonceRecord } from '../records/trust-schemas.ts'
+import type { NonceRecord } from '../records/schemas/trust.ts'
 import { refuse, type Refusal } from './refusal.ts'
 
 export interface RedemptionRequest {

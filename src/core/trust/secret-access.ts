@@ -1,6 +1,6 @@
 /** Decides which units may use a secret, and which machines may read it. */
 import { JangadaError } from '../../base/errors.ts'
-import type { SecretRecord } from '../records/trust-schemas.ts'
+import type { SecretRecord } from '../records/schemas/trust.ts'
 import { allowsUnit } from './token-limits.ts'
 
 type Secret = Pick<SecretRecord, 'name' | 'units' | 'project'>

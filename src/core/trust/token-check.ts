@@ -1,5 +1,5 @@
 /** Decides whether a token permits a request or a join. */
-import type { TokenRecord } from '../records/trust-schemas.ts'
+import type { TokenRecord } from '../records/schemas/trust.ts'
 import { refuse, type Refusal } from './refusal.ts'
 
 export type TokenScope = TokenRecord['scope']

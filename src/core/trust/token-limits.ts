@@ -7,7 +7,7 @@
  */
 import { globMatches } from '../../base/text/glob.ts'
 import { defaultPlacementRules, type PlacementRules } from '../../base/units/placement-rules.ts'
-import type { TokenRecord } from '../records/trust-schemas.ts'
+import type { TokenRecord } from '../records/schemas/trust.ts'
 
 export interface TokenLimits {
   readonly units?: readonly string[]

@@ -1,5 +1,5 @@
 /** Decides whether the certificate of a user permits a request. The key is the identity, as for machines. */
-import type { UserRecord } from '../records/trust-schemas.ts'
+import type { UserRecord } from '../records/schemas/trust.ts'
 import { refuse, type Refusal } from './refusal.ts'
 import { type ApiScope, includesScope } from './token-check.ts'
 

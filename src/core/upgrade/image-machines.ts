@@ -1,7 +1,7 @@
 /** Decides which machines are rebooted during a system image upgrade, and what must be true before a reboot. */
 import type { ImageManifest } from '../../base/machines/image-manifest.ts'
-import type { BootFilesRecord } from '../records/boot-schemas.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { BootFilesRecord } from '../records/schemas/boot.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
 
 export interface RebootRisks {
   /** After a reboot, the machine would wait until an operator admits it. */

@@ -7,8 +7,8 @@
  * 4. The machine must come back with the image, its engine must answer, and its remaining units must be active.
  */
 import { assertNever } from '../../base/assert.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
-import type { ImageTurn } from '../records/upgrade-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { ImageTurn } from '../records/schemas/upgrade.ts'
 
 /** How long a machine may be unresponsive before its reboot. */
 export const silentMsMax = 120_000

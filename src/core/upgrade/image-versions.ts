@@ -11,8 +11,8 @@
  */
 import { JangadaError } from '../../base/errors.ts'
 import { type ImageManifest, isImageName, rootImageOf } from '../../base/machines/image-manifest.ts'
-import type { MachineRecord } from '../records/machine-schemas.ts'
-import type { Release, UpgradeRecord } from '../records/upgrade-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { Release, UpgradeRecord } from '../records/schemas/upgrade.ts'
 
 const versionKinds = ['current', 'next', 'previous'] as const
 export type VersionKind = (typeof versionKinds)[number]

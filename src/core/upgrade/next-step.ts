@@ -5,7 +5,7 @@
  * Voters come first, because they check everything that workers write, and an older voter may refuse what a newer
  * worker writes. In a rollback, voters come last for the same reason.
  */
-import type { UpgradeRecord } from '../records/upgrade-schemas.ts'
+import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
 
 export interface UpgradeMachine {
   readonly id: string

@@ -1,6 +1,6 @@
 /** Applies an operator's request to the upgrade record, or refuses it with a hint about what to do next. */
 import { JangadaError } from '../../base/errors.ts'
-import type { Release, UpgradeRecord } from '../records/upgrade-schemas.ts'
+import type { Release, UpgradeRecord } from '../records/schemas/upgrade.ts'
 
 export interface UpgradeConditions {
   /** The feature level of the cluster. */

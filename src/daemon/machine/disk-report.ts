@@ -1,6 +1,6 @@
 /** The report of `jangada-disk.service` about the disks of this machine. */
 import { utf8 } from '../../base/encoding/bytes.ts'
-import type { DiskRecord } from '../../core/records/machine-schemas.ts'
+import type { DiskRecord } from '../../core/records/schemas/machine.ts'
 import { directoryDisk } from '../../platform/files/disk.ts'
 import { readTextIfExists } from '../../platform/files/file-tree.ts'
 import { replaceFile } from '../../ports/files/disk.ts'

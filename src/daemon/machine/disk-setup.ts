@@ -17,7 +17,7 @@ import {
   type DiskInput,
   findLateDisk,
 } from '../../core/disks/decide-disk.ts'
-import type { DiskPermission, DiskRecord } from '../../core/records/machine-schemas.ts'
+import type { DiskPermission, DiskRecord } from '../../core/records/schemas/machine.ts'
 import { hasCommonNetworkCard } from '../../core/trust/hardware.ts'
 import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 import { checkAndRecordHardware, checkHardware, writeHardware } from '../../node/enrol/hardware.ts'

@@ -5,7 +5,7 @@
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { formatIpv4, formatSubnet, isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
 import type { NodeNetwork } from '../../core/netboot/subnet-settings.ts'
-import type { DhcpSubnetRecord } from '../../core/records/machine-schemas.ts'
+import type { DhcpSubnetRecord } from '../../core/records/schemas/machine.ts'
 import { readNameServers } from '../../node/agent/name-servers.ts'
 import { readDefaultGateways } from '../../platform/network/routes.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'

@@ -16,7 +16,7 @@ import type {
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import { generationOf, placements } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { PlacementRecord } from '../../core/records/unit-schemas.ts'
+import type { PlacementRecord } from '../../core/records/schemas/unit.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { ContainerFacts } from '../../ports/engine/containers.ts'
 import type { Fencer } from '../../ports/host/fencer.ts'

@@ -15,7 +15,7 @@ import {
 import { LastLines } from '../../base/logs/output-lines.ts'
 import { cutText } from '../../base/text/text.ts'
 import type { InstanceReport } from '../../core/jobs/results.ts'
-import type { UnitStateRecord } from '../../core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
 import { isRunning } from '../../core/reconcile/history.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import {

@@ -1,7 +1,7 @@
 /** The leader's permits for the units on this machine that have `OrderScope=cluster`. */
 import type { MachineId } from '../../base/ids.ts'
 import { permits } from '../../core/records/keyspace.ts'
-import type { PermitRecord } from '../../core/records/service-schemas.ts'
+import type { PermitRecord } from '../../core/records/schemas/service.ts'
 import type { DesiredUnit } from '../../core/reconcile/types.ts'
 import { follow, type FollowOptions } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'

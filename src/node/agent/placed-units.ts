@@ -14,7 +14,7 @@ import {
 import type { DesiredUnit, UnitRules } from '../../core/reconcile/types.ts'
 import { generationOf, placements, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { PlacementRecord } from '../../core/records/unit-schemas.ts'
+import type { PlacementRecord } from '../../core/records/schemas/unit.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { ContainerUnitSpec, HostUnitSpec, UnitSpec } from '../../core/units/types.ts'
 import { parseHostUnit, parseUnit } from '../../core/units/unit.ts'

@@ -4,7 +4,7 @@
  */
 import { type MachineId, type UnitName, unitName } from '../../base/ids.ts'
 import { leavingUnits, states } from '../../core/records/keyspace.ts'
-import type { UnitStateRecord } from '../../core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 

@@ -12,7 +12,7 @@ import {
   type AlertRecord,
   alertsPerRuleMax,
   type NotificationRecord,
-} from '../../core/records/alert-schemas.ts'
+} from '../../core/records/schemas/alert.ts'
 import { alerts, alertTimers, notifications } from '../../core/records/keyspace.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'

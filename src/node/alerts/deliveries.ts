@@ -11,7 +11,7 @@ import type {
   DeliveryRecord,
   NotificationRecord,
   ReceiverRecord,
-} from '../../core/records/alert-schemas.ts'
+} from '../../core/records/schemas/alert.ts'
 import { deliveries, notifications, receivers } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'

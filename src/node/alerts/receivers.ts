@@ -5,7 +5,7 @@
 import * as Type from 'typebox'
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import type { ReceiverRecord } from '../../core/records/alert-schemas.ts'
+import type { ReceiverRecord } from '../../core/records/schemas/alert.ts'
 import { deliveries, receivers } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import { type EventWriter, putEvent } from '../cluster-state/events.ts'

@@ -5,7 +5,7 @@
 import type { Author } from '../../base/author.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
 import type { WakeReport } from '../../core/power/stays-on.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'
 import type { Entropy } from '../../ports/entropy.ts'

@@ -3,7 +3,7 @@
  * upgrades.
  */
 import * as Type from 'typebox'
-import { upgradeSchema } from '../../core/records/upgrade-schemas.ts'
+import { upgradeSchema } from '../../core/records/schemas/upgrade.ts'
 import { auditEntrySchema } from '../audit/audit-entry.ts'
 import { enrolResponseSchema } from '../enrol/messages.ts'
 import {

@@ -3,11 +3,11 @@
  * submit privileged settings, and to which units and machines it is limited.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
-import type { CallerPermissions } from '../../core/records/autoscale-schemas.ts'
-import type { JobRecord } from '../../core/records/job-schemas.ts'
+import type { CallerPermissions } from '../../core/records/schemas/autoscale.ts'
+import type { JobRecord } from '../../core/records/schemas/job.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
-import type { UnitRecord } from '../../core/records/unit-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import {
   coversMachine,
   allowsUnit,

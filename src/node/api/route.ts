@@ -5,7 +5,7 @@
  */
 import type { Static, TSchema } from 'typebox'
 import type { ErrorCode } from '../../base/errors.ts'
-import type { TokenRecord } from '../../core/records/trust-schemas.ts'
+import type { TokenRecord } from '../../core/records/schemas/trust.ts'
 import type { ApiScope } from '../../core/trust/token-check.ts'
 import type { PeerIdentity } from '../../ports/network/streams.ts'
 import type { BodyOf, Responses } from './responses.ts'
@@ -49,7 +49,7 @@ export interface ApiClient {
   readonly markAuthenticated?: () => void
 }
 
-/** The permissions of a token or a user: see `core/records/trust-schemas.ts`. */
+/** The permissions of a token or a user: see `core/records/schemas/trust.ts`. */
 export type ClientPermissions = Pick<
   TokenRecord,
   'scope' | 'privileged' | 'hostUnits' | 'units' | 'machines'

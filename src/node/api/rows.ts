@@ -5,12 +5,12 @@ import { plainReasons } from '../../base/network/overlay.ts'
 import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
 import { type Capacity, noNeeds } from '../../base/units/resources.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
-import type { PowerRecord } from '../../core/records/power-schemas.ts'
+import type { PowerRecord } from '../../core/records/schemas/power.ts'
 import type { Stored } from '../../core/records/record.ts'
-import { peerAddressOf } from '../../core/records/cluster-schemas.ts'
-import type { MemberRecord } from '../../core/records/cluster-schemas.ts'
-import type { EventRecord } from '../../core/records/event-schemas.ts'
-import type { ConditionRecord, MachineRecord } from '../../core/records/machine-schemas.ts'
+import { peerAddressOf } from '../../core/records/schemas/cluster.ts'
+import type { MemberRecord } from '../../core/records/schemas/cluster.ts'
+import type { EventRecord } from '../../core/records/schemas/event.ts'
+import type { ConditionRecord, MachineRecord } from '../../core/records/schemas/machine.ts'
 import type {
   CrashRecord,
   DesiredState,
@@ -19,8 +19,8 @@ import type {
   UnitRecord,
   UnitStateRecord,
   VolumeRecord,
-} from '../../core/records/unit-schemas.ts'
-import type { EncryptionRecord } from '../../core/records/service-schemas.ts'
+} from '../../core/records/schemas/unit.ts'
+import type { EncryptionRecord } from '../../core/records/schemas/service.ts'
 import { capacityOf } from '../../core/units/capacity.ts'
 import { parseUnitName } from '../../core/units/names.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'

@@ -17,7 +17,7 @@ import {
   wantedFiles,
 } from '../../core/netboot/boot-files.ts'
 import { bootFiles, systemImages } from '../../core/records/keyspace.ts'
-import type { BootFilesRecord, SystemImageRecord } from '../../core/records/boot-schemas.ts'
+import type { BootFilesRecord, SystemImageRecord } from '../../core/records/schemas/boot.ts'
 import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'

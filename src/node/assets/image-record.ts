@@ -1,5 +1,5 @@
 /** The record of a system image. It has the manifest as text, which `base/machines/image-manifest.ts` checks. */
-import type { SystemImageRecord } from '../../core/records/boot-schemas.ts'
+import type { SystemImageRecord } from '../../core/records/schemas/boot.ts'
 import { manifestOf } from '../cluster-state/image-versions.ts'
 import type { StoredImage } from './assets.ts'
 

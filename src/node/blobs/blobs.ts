@@ -14,7 +14,7 @@ import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
-import type { JobPackRecord, JobSpec } from '../../core/records/job-schemas.ts'
+import type { JobPackRecord, JobSpec } from '../../core/records/schemas/job.ts'
 import {
   jobPacks,
   jobs,

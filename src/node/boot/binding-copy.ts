@@ -10,7 +10,7 @@ import { parseIpv4 } from '../../base/network/ipv4.ts'
 import type { Ipv4 } from '../../base/network/ipv4.ts'
 import { bindingsByAddress } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { BindingRecord } from '../../core/records/boot-schemas.ts'
+import type { BindingRecord } from '../../core/records/schemas/boot.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { RangeCopy } from '../cluster-state/follow.ts'
 

@@ -7,7 +7,7 @@ import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
 import { bindingsByAddress, bindingsByMachine, subnetKeyPart } from '../../core/records/keyspace.ts'
-import type { BindingRecord } from '../../core/records/boot-schemas.ts'
+import type { BindingRecord } from '../../core/records/schemas/boot.ts'
 import {
   type KeyValue,
   maxOperationsPerTransaction,

@@ -1,6 +1,6 @@
 /** Finds the id of a machine that asks for its boot script. */
 import { type Uuid, uuidForms } from '../../core/netboot/hardware.ts'
-import type { AdmissionRecord } from '../../core/records/trust-schemas.ts'
+import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
 import { admissionsByMac, isApproved } from '../../core/trust/admission.ts'
 import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 

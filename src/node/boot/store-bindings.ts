@@ -22,7 +22,7 @@ import { chooseAddress, mayAddUnadmitted, poolContains } from '../../core/netboo
 import type { UnadmittedClients } from '../../core/netboot/pool.ts'
 import type { SubnetSettings } from '../../core/netboot/subnet-settings.ts'
 import { admissions, bindingsByAddress, bindingsByMachine } from '../../core/records/keyspace.ts'
-import type { BindingRecord } from '../../core/records/boot-schemas.ts'
+import type { BindingRecord } from '../../core/records/schemas/boot.ts'
 import type { AddressProbe } from '../../ports/network/address-probe.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'

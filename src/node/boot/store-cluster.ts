@@ -10,7 +10,7 @@ import {
 } from '../../base/network/ipv4.ts'
 import { profileInForce } from '../../core/netboot/profiles/profile.ts'
 import { admissions, bootFiles, machines } from '../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { startFollowing } from '../cluster-state/follow.ts'

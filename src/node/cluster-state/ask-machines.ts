@@ -1,7 +1,7 @@
 /** Asks many machines the same question. */
 import { isJangadaError } from '../../base/errors.ts'
 import { machineId, type MachineId } from '../../base/ids.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Log } from '../../ports/log.ts'
 
 /** The largest number of machines that are asked at the same time. */

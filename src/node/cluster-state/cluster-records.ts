@@ -8,8 +8,8 @@ import type {
   ClusterSettingsRecord,
   MemberRecord,
   QuotaAlarmRecord,
-} from '../../core/records/cluster-schemas.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+} from '../../core/records/schemas/cluster.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type {
   CrashRecord,
   LeavingRecord,
@@ -17,8 +17,8 @@ import type {
   UnitRecord,
   UnitStateRecord,
   VolumeRecord,
-} from '../../core/records/unit-schemas.ts'
-import type { OverlaySubnetRecord } from '../../core/records/service-schemas.ts'
+} from '../../core/records/schemas/unit.ts'
+import type { OverlaySubnetRecord } from '../../core/records/schemas/service.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { Consistency } from '../replica/store-access.ts'

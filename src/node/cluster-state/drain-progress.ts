@@ -1,6 +1,6 @@
 /** Finds the units that must leave a machine before an upgrade reboots it, and those that cannot. */
 import { Explainer, withoutFaults } from '../../core/placement/explain.ts'
-import type { UnitRecord } from '../../core/records/unit-schemas.ts'
+import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import { mustMoveBeforeReboot } from '../../core/upgrade/image-machines.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'

@@ -3,7 +3,7 @@ import { isJangadaError } from '../../base/errors.ts'
 import { type ImageManifest, parseImageManifest } from '../../base/machines/image-manifest.ts'
 import { admissions, machines, systemImages, upgrades } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { SystemImageRecord } from '../../core/records/boot-schemas.ts'
+import type { SystemImageRecord } from '../../core/records/schemas/boot.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import {
   bootsNextImage,

@@ -11,9 +11,9 @@ import {
   votingPreferences,
 } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
-import type { AdmissionRecord } from '../../core/records/trust-schemas.ts'
-import type { PlacementRecord } from '../../core/records/unit-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
+import type { PlacementRecord } from '../../core/records/schemas/unit.ts'
 import { confirmOffCommand } from '../../base/machines/argument.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { type EventWriter, putEvent } from './events.ts'

@@ -8,9 +8,9 @@ import {
   profileInForce,
 } from '../../core/netboot/profiles/profile.ts'
 import { admissions, labels, machines, profiles } from '../../core/records/keyspace.ts'
-import type { ProfileRecord } from '../../core/records/boot-schemas.ts'
-import { type MachineRecord, withOverrides } from '../../core/records/machine-schemas.ts'
-import type { AdmissionRecord } from '../../core/records/trust-schemas.ts'
+import type { ProfileRecord } from '../../core/records/schemas/boot.ts'
+import { type MachineRecord, withOverrides } from '../../core/records/schemas/machine.ts'
+import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
 import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 import { listRecords } from './follow.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'

@@ -18,14 +18,14 @@ import type {
   SchedulerVolume,
   Snapshot,
 } from '../../core/placement/types.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type {
   CrashRecord,
   LeavingRecord,
   PlacementRecord,
   UnitRecord,
   VolumeRecord,
-} from '../../core/records/unit-schemas.ts'
+} from '../../core/records/schemas/unit.ts'
 import { splitKey, placementKeyOf } from './placement-keys.ts'
 import {
   type DrainDeadline,

@@ -1,8 +1,8 @@
 /** Converts single records into the machines, units and placements that the scheduler knows. */
 import { machineId, unitName } from '../../base/ids.ts'
 import { features, firstFeatureLevel } from '../../core/records/features.ts'
-import type { ConditionType, MachineRecord } from '../../core/records/machine-schemas.ts'
-import type { CrashRecord, PlacementRecord, UnitRecord } from '../../core/records/unit-schemas.ts'
+import type { ConditionType, MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { CrashRecord, PlacementRecord, UnitRecord } from '../../core/records/schemas/unit.ts'
 import { crashesOf } from '../../core/placement/constraints/crash-loop.ts'
 import { defaultPlacementRules } from '../../base/units/placement-rules.ts'
 import { needsOfEndedUnit, noNeeds } from '../../base/units/resources.ts'

@@ -10,7 +10,7 @@ import { formatIpv4, parseIpv4 } from '../../base/network/ipv4.ts'
 import { makeNonce, type NonceRequest, readNonce, verifyNonce } from '../../core/netboot/nonce.ts'
 import { bindingsByAddress, nonces } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { BindingRecord } from '../../core/records/boot-schemas.ts'
+import type { BindingRecord } from '../../core/records/schemas/boot.ts'
 import { readLocalRecord, readRecord } from '../cluster-state/record-access.ts'
 import type { EnrolContext } from './context.ts'
 

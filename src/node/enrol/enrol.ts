@@ -15,8 +15,8 @@ import {
 } from '../../core/netboot/profiles/profile.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { DiskRecord, MachineRecord } from '../../core/records/machine-schemas.ts'
-import type { AdmissionRecord } from '../../core/records/trust-schemas.ts'
+import type { DiskRecord, MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import {
   decideAdmission,

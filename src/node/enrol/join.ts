@@ -7,7 +7,7 @@
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { errorCodes, isJangadaError, JangadaError, type ErrorCode } from '../../base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../base/ids.ts'
-import type { DiskPermission } from '../../core/records/machine-schemas.ts'
+import type { DiskPermission } from '../../core/records/schemas/machine.ts'
 import { checkCertificate } from '../../core/trust/certificate.ts'
 import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 import { parseToken } from '../../core/trust/token-text.ts'

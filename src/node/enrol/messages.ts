@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
 import { plainTextPattern } from '../../base/text/control-characters.ts'
 import { macPattern } from '../../base/ids.ts'
-import { diskPermissionSchema, disksSchema } from '../../core/records/machine-schemas.ts'
+import { diskPermissionSchema, disksSchema } from '../../core/records/schemas/machine.ts'
 
 export const enrolPath = '/v1/enrol'
 export const renewPath = '/v1/renew'

@@ -1,6 +1,6 @@
 /** The addresses at which the cluster can be found: the peer addresses of its Raft members. */
 import { machines, members } from '../../core/records/keyspace.ts'
-import { peerAddressOf } from '../../core/records/cluster-schemas.ts'
+import { peerAddressOf } from '../../core/records/schemas/cluster.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import type { Peer } from './messages.ts'

@@ -4,7 +4,7 @@
  */
 import { JangadaError, type ErrorCode } from '../../base/errors.ts'
 import { refusalKind } from '../../core/records/keyspace.ts'
-import type { EventRecord } from '../../core/records/event-schemas.ts'
+import type { EventRecord } from '../../core/records/schemas/event.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'

@@ -10,7 +10,7 @@ import { plainTextPattern } from '../../base/text/control-characters.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { dockerHub } from '../../base/units/registry-name.ts'
 import { placements, registries, units } from '../../core/records/keyspace.ts'
-import type { RegistryRecord } from '../../core/records/trust-schemas.ts'
+import type { RegistryRecord } from '../../core/records/schemas/trust.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import {

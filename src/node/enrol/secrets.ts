@@ -13,7 +13,7 @@ import type {
   AdmissionRecord,
   CaCertificateRecord,
   SealedRecord,
-} from '../../core/records/trust-schemas.ts'
+} from '../../core/records/schemas/trust.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { issuerChain } from '../../core/trust/ca.ts'
 import type { Crypto, KeyPair } from '../../ports/crypto.ts'

@@ -6,7 +6,7 @@ import { fromHex, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { tokens } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { TokenRecord } from '../../core/records/trust-schemas.ts'
+import type { TokenRecord } from '../../core/records/schemas/trust.ts'
 import {
   checkApiToken,
   type ApiScope,
@@ -33,7 +33,7 @@ import type { EnrolContext } from './context.ts'
 export const joinTokenUsesMax = 10_000
 export const tokenLifetimeMsMax = 20 * 365 * 86_400_000
 
-/** The permissions that a token or user has in addition to its scope: see `core/records/trust-schemas.ts`. */
+/** The permissions that a token or user has in addition to its scope: see `core/records/schemas/trust.ts`. */
 export type TokenPermissions = Pick<TokenRecord, 'privileged' | 'hostUnits' | 'units' | 'machines'>
 
 export interface TokenRequest extends TokenPermissions {

@@ -5,7 +5,7 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../base/errors.ts'
 import { users } from '../../core/records/keyspace.ts'
-import type { UserRecord } from '../../core/records/trust-schemas.ts'
+import type { UserRecord } from '../../core/records/schemas/trust.ts'
 import { backdateMs } from '../../core/trust/certificate.ts'
 import type { ApiScope } from '../../core/trust/token-check.ts'
 import { permissionsText } from '../../core/trust/token-limits.ts'

@@ -1,6 +1,6 @@
 /** The dependencies of the leader's job controller. */
-import type { JobPermissions } from '../../core/records/job-schemas.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { JobPermissions } from '../../core/records/schemas/job.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { ParsedFile } from '../../core/units/privileged-settings.ts'
 import type { Crypto } from '../../ports/crypto.ts'
 import type { Blobs } from '../blobs/blobs.ts'

@@ -1,6 +1,6 @@
 /** The events about jobs. Instances cause none, because a million of them would displace all other events. */
 import { templateOfJob } from '../../base/units/jobs.ts'
-import type { JobStatusRecord } from '../../core/records/job-schemas.ts'
+import type { JobStatusRecord } from '../../core/records/schemas/job.ts'
 import type { NewEvent } from '../cluster-state/events.ts'
 
 /** Events name a job by the template of its instances, so that tokens that are limited to them see the events. */

@@ -6,7 +6,7 @@
 import { toHex } from '../../base/encoding/bytes.ts'
 import { chooseSecondCopy } from '../../core/jobs/second-copy.ts'
 import { supportsJobs } from '../../core/records/features.ts'
-import type { JobPackRecord } from '../../core/records/job-schemas.ts'
+import type { JobPackRecord } from '../../core/records/schemas/job.ts'
 import type { JobsContext } from './context.ts'
 import { copyTimeoutMs, receiveBytes, storeBlob } from './tables.ts'
 

@@ -32,11 +32,11 @@ import {
   type JobRecord,
   type JobStatusRecord,
   samplesMax,
-} from '../../core/records/job-schemas.ts'
+} from '../../core/records/schemas/job.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import { textMax } from '../../core/records/fields.ts'
-import type { UnitRecord } from '../../core/records/unit-schemas.ts'
+import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { readJobInstance, rowsJson } from '../../core/units/sections/job-instance.ts'
 import { parseOptions } from '../../core/units/syntax/options.ts'

@@ -9,7 +9,7 @@ import {
   findRowProblem,
   toJobRow,
 } from '../../core/jobs/table.ts'
-import type { JobSpec, StoredTable } from '../../core/records/job-schemas.ts'
+import type { JobSpec, StoredTable } from '../../core/records/schemas/job.ts'
 import { limitSize } from '../blobs/blobs.ts'
 import type { JobBlobs } from './context.ts'
 

@@ -13,7 +13,7 @@ import {
 import { setNewest } from '../../base/collections/set-newest.ts'
 import { cutText } from '../../base/text/text.ts'
 import { machines } from '../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { StoreAccess } from '../replica/store-access.ts'

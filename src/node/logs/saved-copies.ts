@@ -5,7 +5,7 @@
 import { pack, unpack } from 'msgpackr'
 import * as Type from 'typebox'
 import { describeError } from '../../base/errors.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { type Disk, makeDurableDirectory, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'

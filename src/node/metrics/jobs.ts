@@ -3,7 +3,7 @@
  * `job_name`, as in kube-state-metrics, because Prometheus sets `job` itself.
  */
 import { templateOfJob } from '../../base/units/jobs.ts'
-import { jobStates, type JobStatusRecord } from '../../core/records/job-schemas.ts'
+import { jobStates, type JobStatusRecord } from '../../core/records/schemas/job.ts'
 import type { Sample } from '../../ports/metrics.ts'
 import type { ResourceUsage } from '../../ports/usage.ts'
 import type { MeasuredContainer } from '../agent/status/usage.ts'

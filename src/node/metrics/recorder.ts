@@ -13,7 +13,7 @@ import {
   type Values,
 } from '../../core/metrics/series.ts'
 import { jobs, placements } from '../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Store } from '../../core/store/store.ts'
 import { parseUnitName } from '../../core/units/names.ts'
 import type { Clock } from '../../ports/clock.ts'

@@ -1,6 +1,6 @@
 /** Turns two measurements of this machine and its containers into a report of rates. */
 import { type UsageSeries, usageSeries } from '../../core/metrics/series.ts'
-import type { UnitStateRecord } from '../../core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
 import type { MachineUsage, ResourceUsage } from '../../ports/usage.ts'
 import type { MeasuredContainer } from '../agent/status/usage.ts'
 import type { Report, UnitCounts } from './messages.ts'

@@ -2,7 +2,7 @@
 import { noMember } from '../../base/ids.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { quotaAlarm } from '../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { MetricLabels, MetricName, Sample } from '../../ports/metrics.ts'
 import type { MachineUsage } from '../../ports/usage.ts'
 import type { MeasuredContainer } from '../agent/status/usage.ts'

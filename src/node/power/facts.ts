@@ -1,8 +1,8 @@
 /** Reads the facts that decide whether a machine may be switched off, from this node's copy of the store. */
 import type { PowerFacts } from '../../core/power/stays-on.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
-import type { UnitRecord, VolumeRecord } from '../../core/records/unit-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { UnitRecord, VolumeRecord } from '../../core/records/schemas/unit.ts'
 import { needsApprovalAfterReboot } from '../../core/trust/admission.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'

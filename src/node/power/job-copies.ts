@@ -2,7 +2,7 @@
 import { supportsJobs } from '../../core/records/features.ts'
 import { jobStatuses, machines } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 

@@ -1,7 +1,7 @@
 /** Finds the machines to wake so that the cluster can have its number of voters again. */
 import { admissions, votingPreferences } from '../../core/records/keyspace.ts'
-import type { ClusterSettingsRecord } from '../../core/records/cluster-schemas.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import { isEligibleVoter } from '../leader/voters/voters.ts'
 

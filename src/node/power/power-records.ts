@@ -1,9 +1,9 @@
 /** Reads and changes the field `power` of machines, for the leader's power controller. */
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { machines } from '../../core/records/keyspace.ts'
-import type { PowerRecord } from '../../core/records/power-schemas.ts'
+import type { PowerRecord } from '../../core/records/schemas/power.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'

@@ -2,7 +2,7 @@
 import type { MachineId } from '../../base/ids.ts'
 import { WakeSenders } from '../../core/power/wake-senders.ts'
 import { bindingsByMachine } from '../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Log } from '../../ports/log.ts'
 import { askMachines } from '../cluster-state/ask-machines.ts'
 import { listRecords } from '../cluster-state/follow.ts'

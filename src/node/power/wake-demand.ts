@@ -1,7 +1,7 @@
 /** Tells cheaply whether a wake plan is worth making, because a plan reads and schedules the whole cluster. */
 import type { Plan } from '../../core/placement/decisions.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { UnitRecord } from '../../core/records/unit-schemas.ts'
+import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 
 /**

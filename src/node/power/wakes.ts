@@ -6,9 +6,9 @@ import { type WakePlan, wakePlanYielding } from '../../core/placement/wake-plan.
 import { nextWakeStep } from '../../core/power/next-step.ts'
 import { WakeBackoff } from '../../core/power/wake-backoff.ts'
 import { admissions, machines } from '../../core/records/keyspace.ts'
-import type { PowerRecord } from '../../core/records/power-schemas.ts'
-import type { ClusterSettingsRecord } from '../../core/records/cluster-schemas.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { PowerRecord } from '../../core/records/schemas/power.ts'
+import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import {
   readClusterWithFiles,

@@ -1,8 +1,8 @@
 /** The messages that carry heartbeats between agents, voters and the leader, with their schemas. */
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
-import { conditionsMax, reportedConditionSchema } from '../../core/records/machine-schemas.ts'
-import { unitStateSchema } from '../../core/records/unit-schemas.ts'
+import { conditionsMax, reportedConditionSchema } from '../../core/records/schemas/machine.ts'
+import { unitStateSchema } from '../../core/records/schemas/unit.ts'
 import { trackedMachinesMax, type HeartbeatStatus } from '../../core/liveness/heartbeat-table.ts'
 import type { BootIdentity } from '../../core/liveness/boot-identities.ts'
 import { checker } from './wire-schemas.ts'

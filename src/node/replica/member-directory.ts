@@ -1,7 +1,7 @@
 /** Reads the members from their records in the store. Their current addresses are in the machine records. */
 import { type MemberId, memberId, type Revision, revision } from '../../base/ids.ts'
 import { members } from '../../core/records/keyspace.ts'
-import type { MemberRecord } from '../../core/records/cluster-schemas.ts'
+import type { MemberRecord } from '../../core/records/schemas/cluster.ts'
 import type { Store } from '../../core/store/store.ts'
 import type { KeyValue } from '../../core/store/types.ts'
 

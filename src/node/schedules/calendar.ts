@@ -1,6 +1,6 @@
 /** Evaluates cron expressions with croner. Every call gets its time as an argument, and none starts a timer. */
 import { JangadaError } from '../../base/errors.ts'
-import type { ScheduleSettings } from '../../core/records/schedule-schemas.ts'
+import type { ScheduleSettings } from '../../core/records/schemas/schedule.ts'
 import type { Calendar } from '../../core/schedules/due.ts'
 
 let library: Promise<typeof import('croner')> | undefined

@@ -9,7 +9,7 @@ import type {
   ScheduledRun,
   ScheduleRecord,
   ScheduleStatusRecord,
-} from '../../core/records/schedule-schemas.ts'
+} from '../../core/records/schemas/schedule.ts'
 import type { Due } from '../../core/schedules/due.ts'
 import { type EarlierJob, findOverlap } from '../../core/schedules/earlier-jobs.ts'
 import type { Operation } from '../../core/store/types.ts'

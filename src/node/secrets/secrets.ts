@@ -12,7 +12,7 @@ import {
 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { placements, secrets, units } from '../../core/records/keyspace.ts'
-import type { CaCertificateRecord, SecretRecord } from '../../core/records/trust-schemas.ts'
+import type { CaCertificateRecord, SecretRecord } from '../../core/records/schemas/trust.ts'
 import { checkMachineMayReadSecret, unknownSecretError } from '../../core/trust/secret-access.ts'
 import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import { putEvent } from '../cluster-state/events.ts'

@@ -7,7 +7,7 @@
  */
 import { type ClusterId, memberId } from '../../base/ids.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
-import type { ClusterSettingsRecord } from '../../core/records/cluster-schemas.ts'
+import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { Store } from '../../core/store/store.ts'
 import type { Operation } from '../../core/store/types.ts'
 import type { Disk } from '../../ports/files/disk.ts'

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { statusOf } from '../../../src/base/machines/status.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import { machineHealthOf } from '../../../src/node/api/dashboard/health.ts'
 import { leaderSamples } from '../../../src/node/metrics/samples.ts'
 

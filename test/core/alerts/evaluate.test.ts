@@ -3,7 +3,7 @@ import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
 import { evaluate, overflowSubject, titleOf } from '../../../src/core/alerts/evaluate.ts'
 import { restoreTimers, saveTimers } from '../../../src/core/alerts/timers.ts'
 import { unitNotPlaced as rule } from '../../../src/core/alerts/unit-rules.ts'
-import { type AlertRecord, alertsPerRuleMax } from '../../../src/core/records/alert-schemas.ts'
+import { type AlertRecord, alertsPerRuleMax } from '../../../src/core/records/schemas/alert.ts'
 
 const stepMs = 5000
 

@@ -2,7 +2,7 @@ import t from 'tap'
 import { alertOf } from '../../../src/core/alerts/evaluate.ts'
 import { alertmanagerPayload, emailContent } from '../../../src/core/alerts/formats.ts'
 import { machineLost } from '../../../src/core/alerts/machine-rules.ts'
-import type { NotificationRecord } from '../../../src/core/records/alert-schemas.ts'
+import type { NotificationRecord } from '../../../src/core/records/schemas/alert.ts'
 
 const envelope = { clusterId: 'c'.repeat(32), receiver: 'ops', url: 'http://10.0.0.1:7380/' }
 

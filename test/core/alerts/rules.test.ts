@@ -11,9 +11,9 @@ import { diskFillingUp, machineLost } from '../../../src/core/alerts/machine-rul
 import type { ClusterFacts, JobFacts, Problem, AlertRule } from '../../../src/core/alerts/rule.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
 import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
-import type { UserRecord } from '../../../src/core/records/trust-schemas.ts'
-import type { UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
+import type { UserRecord } from '../../../src/core/records/schemas/trust.ts'
+import type { UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 
 const dayMs = 86_400_000
 const wallMs = 1000 * dayMs

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { countBootDrives } from '../../../src/core/disks/boot-drives.ts'
-import type { DiskRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { DiskRecord } from '../../../src/core/records/schemas/machine.ts'
 
 const diskWith = (status: DiskRecord['status'], bytes = 1e12): DiskRecord => ({
   name: 'sda',

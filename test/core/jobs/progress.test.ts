@@ -5,7 +5,7 @@ import {
   startingStatus,
   withSample,
 } from '../../../src/core/jobs/progress.ts'
-import type { JobRecord } from '../../../src/core/records/job-schemas.ts'
+import type { JobRecord } from '../../../src/core/records/schemas/job.ts'
 
 const table = { kind: 'range', first: 1, last: 10_000 } as const
 const status = startingStatus({ name: 'load', round: 1, spec: { table } } as JobRecord, 0)

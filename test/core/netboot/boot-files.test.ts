@@ -6,7 +6,7 @@ import {
   partitionUnusedFiles,
   wantedFiles,
 } from '../../../src/core/netboot/boot-files.ts'
-import type { BootFilesRecord } from '../../../src/core/records/boot-schemas.ts'
+import type { BootFilesRecord } from '../../../src/core/records/schemas/boot.ts'
 
 const file = (digit: string, size = 100): ImageFile => ({
   name: `file-${digit}`,

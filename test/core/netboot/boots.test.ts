@@ -15,8 +15,8 @@ import {
 } from '../../../src/core/netboot/boots/boot.ts'
 import { findProblem, problemRules } from '../../../src/core/netboot/boots/problems.ts'
 import type { BootStep } from '../../../src/core/netboot/boots/step.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
-import type { AdmissionRecord } from '../../../src/core/records/trust-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
+import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
 import { mac } from './clients.ts'
 
 const second = 1000

@@ -9,7 +9,7 @@ import {
   findProfileFault,
   profileSettings,
 } from '../../../src/core/netboot/profiles/profile-settings.ts'
-import type { ProfileRecord } from '../../../src/core/records/boot-schemas.ts'
+import type { ProfileRecord } from '../../../src/core/records/schemas/boot.ts'
 import { mac, uuid } from './clients.ts'
 
 /** The record with these settings. Throws if a value is not allowed. */

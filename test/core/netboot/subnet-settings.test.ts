@@ -6,7 +6,7 @@ import {
   subnetSettings,
 } from '../../../src/core/netboot/subnet-settings.ts'
 import type { NodeNetwork } from '../../../src/core/netboot/subnet-settings.ts'
-import type { SubnetRecord } from '../../../src/core/records/boot-schemas.ts'
+import type { SubnetRecord } from '../../../src/core/records/schemas/boot.ts'
 import { ip } from './clients.ts'
 
 const subnet = { address: ip('10.77.0.10'), prefixLength: 24 }

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { nextShutdownStep, shutdownMsMax } from '../../../src/core/power/next-step.ts'
 import type { PowerFacts } from '../../../src/core/power/stays-on.ts'
-import type { PowerRecord } from '../../../src/core/records/power-schemas.ts'
+import type { PowerRecord } from '../../../src/core/records/schemas/power.ts'
 
 const empty = { machine: { id: 'a', name: 'n1', metadata: {}, durable: true } } as PowerFacts
 const stepOf = (power: Omit<PowerRecord, 'sinceMs'>, facts: Partial<PowerFacts>, waitedMs = 0) =>

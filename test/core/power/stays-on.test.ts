@@ -1,6 +1,6 @@
 import t from 'tap'
 import { type PowerFacts, whyNotWakeable, whyStaysOn } from '../../../src/core/power/stays-on.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 
 const machine = (address: string, changes: Partial<MachineRecord> = {}): MachineRecord =>
   ({

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { events } from '../../../src/core/records/keyspace.ts'
-import { eventRecord } from '../../../src/core/records/event-schemas.ts'
+import { eventRecord } from '../../../src/core/records/schemas/event.ts'
 
 t.test('an event with a message of any length can be written', async (t) => {
   const record = eventRecord(1, {

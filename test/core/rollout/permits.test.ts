@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 import {
   decidePermits,
   Dependencies,

@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 import { UpdateMonitor } from '../../../src/core/rollout/update-monitor.ts'
 
 const unit = (name: string, more: Partial<UnitStateRecord> = {}) => ({

@@ -1,6 +1,6 @@
 import { equal } from 'node:assert'
 import t from 'tap'
-import type { ScheduleSettings } from '../../../src/core/records/schedule-schemas.ts'
+import type { ScheduleSettings } from '../../../src/core/records/schemas/schedule.ts'
 import { type Calendar, findDue, type Progress } from '../../../src/core/schedules/due.ts'
 import fc from '../../support/fast-check.ts'
 

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { previousCasMax } from '../../../src/base/previous-cas.ts'
-import type { CaCertificateRecord } from '../../../src/core/records/trust-schemas.ts'
+import type { CaCertificateRecord } from '../../../src/core/records/schemas/trust.ts'
 import { isRotating, issuerChain, rotatedRecord } from '../../../src/core/trust/ca.ts'
 
 const first: CaCertificateRecord = { v: 1, certificatePem: 'CA 0', createdMs: 1 }

@@ -1,11 +1,11 @@
 import t from 'tap'
 import { clusterId, machineId } from '../../../src/base/ids.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type {
   AdmissionRecord,
   NonceRecord,
   TokenRecord,
-} from '../../../src/core/records/trust-schemas.ts'
+} from '../../../src/core/records/schemas/trust.ts'
 import {
   admissionsByMac,
   approve,

@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { Release, UpgradeRecord } from '../../../src/core/records/upgrade-schemas.ts'
+import type { Release, UpgradeRecord } from '../../../src/core/records/schemas/upgrade.ts'
 import {
   acceptUpgrade,
   completeUpgrade,

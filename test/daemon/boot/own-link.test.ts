@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { clusterSettings } from '../../../src/core/records/keyspace.ts'
-import type { ClusterSettingsRecord } from '../../../src/core/records/cluster-schemas.ts'
+import type { ClusterSettingsRecord } from '../../../src/core/records/schemas/cluster.ts'
 import { bootOthersWhileAllowed } from '../../../src/daemon/boot/own-link.ts'
 import { localStore } from '../../node/boot/local-store.ts'
 import { quietLog } from '../../node/boot/simulated-link.ts'

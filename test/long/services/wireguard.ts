@@ -20,7 +20,7 @@ import {
 import type {
   EndpointRecord,
   OverlaySubnetRecord,
-} from '../../../src/core/records/service-schemas.ts'
+} from '../../../src/core/records/schemas/service.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { runCommand } from '../../../src/platform/commands.ts'
 import { macOf } from '../../../src/platform/overlay/rules.ts'

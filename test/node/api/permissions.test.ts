@@ -2,7 +2,7 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { events, volumes } from '../../../src/core/records/keyspace.ts'
-import type { TokenRecord } from '../../../src/core/records/trust-schemas.ts'
+import type { TokenRecord } from '../../../src/core/records/schemas/trust.ts'
 import type { Route } from '../../../src/node/api/route.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
 import {

@@ -1,7 +1,7 @@
 /** Writes the records of jobs, as the API and the leader would. */
 import { instanceName } from '../../../src/base/units/jobs.ts'
 import { startingStatus } from '../../../src/core/jobs/progress.ts'
-import type { JobRecord, JobSpec, JobStatusRecord } from '../../../src/core/records/job-schemas.ts'
+import type { JobRecord, JobSpec, JobStatusRecord } from '../../../src/core/records/schemas/job.ts'
 import { jobs, jobStatuses, units } from '../../../src/core/records/keyspace.ts'
 import { firstAttempt, unitOf } from '../../../src/node/jobs/instance-units.ts'
 import { clock, type Node, unitFile } from './fixture.ts'

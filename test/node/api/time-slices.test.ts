@@ -3,7 +3,7 @@
  */
 import t from 'tap'
 import { units } from '../../../src/core/records/keyspace.ts'
-import type { UnitRecord } from '../../../src/core/records/unit-schemas.ts'
+import type { UnitRecord } from '../../../src/core/records/schemas/unit.ts'
 import { ids, machine, makeNode, placement, unitFile } from './fixture.ts'
 import { slowClock } from './slow-clock.ts'
 

@@ -3,7 +3,7 @@ import { effectiveSettings } from '../../../src/core/netboot/subnet-settings.ts'
 import type { SubnetSettings } from '../../../src/core/netboot/subnet-settings.ts'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { parseSubnet } from '../../../src/base/network/ipv4.ts'
-import type { SubnetRecord } from '../../../src/core/records/boot-schemas.ts'
+import type { SubnetRecord } from '../../../src/core/records/schemas/boot.ts'
 import type { BootLink, RelayedSubnet } from '../../../src/node/boot/bindings.ts'
 import { ip } from '../../core/netboot/clients.ts'
 

@@ -27,7 +27,7 @@ import { arpProbe } from '../../../src/platform/network/address-probe.ts'
 import { GrubResponse } from '../../../src/platform/http/grub-response.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { udpDatagrams } from '../../../src/platform/sockets/datagrams.ts'
-import type { SubnetRecord } from '../../../src/core/records/boot-schemas.ts'
+import type { SubnetRecord } from '../../../src/core/records/schemas/boot.ts'
 import type { Log } from '../../../src/ports/log.ts'
 import { localStore } from './local-store.ts'
 

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { machineId, revision } from '../../../src/base/ids.ts'
 import { admissions } from '../../../src/core/records/keyspace.ts'
-import type { AdmissionRecord } from '../../../src/core/records/trust-schemas.ts'
+import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
 import { admittedRecord } from '../../../src/core/trust/admission.ts'
 import { follow } from '../../../src/node/cluster-state/follow.ts'
 import { ListedKeys } from '../../../src/node/enrol/listed-keys.ts'

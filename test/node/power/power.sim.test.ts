@@ -2,7 +2,7 @@
 import t from 'tap'
 import { statusOf } from '../../../src/base/machines/status.ts'
 import { countsForMassLoss } from '../../../src/core/liveness/mass-loss.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { MachinesResponse } from '../../../src/node/api/response-schemas.ts'
 import { callApi } from '../../support/call-api.ts'
 import { configOf, eventMessages, timeoutMs, votersOf } from '../../sim/helpers/cluster-helpers.ts'

@@ -3,7 +3,7 @@ import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
 import { clusterSettings, machines, upgrades } from '../../../src/core/records/keyspace.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
 import type {
   ImagePlanResponse,

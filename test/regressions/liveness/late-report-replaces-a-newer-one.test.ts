@@ -1,7 +1,7 @@
 import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
 import { states } from '../../../src/core/records/keyspace.ts'
-import type { UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 import type { Heartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
 import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import { submitUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'

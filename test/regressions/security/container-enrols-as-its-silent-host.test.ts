@@ -6,8 +6,8 @@
 import t from 'tap'
 import { ip, ipxe, mac, uuid } from '../../core/netboot/clients.ts'
 import { admissions, machines } from '../../../src/core/records/keyspace.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
-import type { AdmissionRecord } from '../../../src/core/records/trust-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
+import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
 import { runLoopTurns, simulatedLink } from '../../node/boot/simulated-link.ts'
 
 const machineId = '1'.repeat(32)

@@ -5,7 +5,7 @@ import type {
   JobPermissions,
   JobSpec,
   JobStatusRecord,
-} from '../../../src/core/records/job-schemas.ts'
+} from '../../../src/core/records/schemas/job.ts'
 import { jobInterruptions, jobStatuses } from '../../../src/core/records/keyspace.ts'
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import {

@@ -1,6 +1,6 @@
 /** No plan breaks a hard placement rule at any revision, and no plan is refused by the store. */
 import { events, machines, placements, units } from '../../../src/core/records/keyspace.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import { checkPlacements } from '../../../src/core/placement/verify.ts'
 import type { Snapshot } from '../../../src/core/placement/types.ts'
 import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'

@@ -9,7 +9,7 @@ import {
   systemImages,
   units as unitRecords,
 } from '../../../src/core/records/keyspace.ts'
-import type { AdmissionRecord } from '../../../src/core/records/trust-schemas.ts'
+import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
 import { parseToken } from '../../../src/core/trust/token-text.ts'
 import type { InitConfig, JoinConfig, UpConfig } from '../../../src/daemon/config.ts'
 import { firstAttempt, unitOf } from '../../../src/node/jobs/instance-units.ts'

@@ -2,7 +2,7 @@
 import t from 'tap'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { admissions, events } from '../../../src/core/records/keyspace.ts'
-import { eventRecord } from '../../../src/core/records/event-schemas.ts'
+import { eventRecord } from '../../../src/core/records/schemas/event.ts'
 import { isEnrolRequest } from '../../../src/node/enrol/messages.ts'
 import { ids, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'

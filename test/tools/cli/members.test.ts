@@ -14,7 +14,7 @@ import {
   volumes,
   votingPreferences,
 } from '../../../src/core/records/keyspace.ts'
-import type { ClusterSettingsRecord } from '../../../src/core/records/cluster-schemas.ts'
+import type { ClusterSettingsRecord } from '../../../src/core/records/schemas/cluster.ts'
 import type { MemberReport, QuorumReport } from '../../../src/node/leader/voters/quorum-report.ts'
 import { ids, machine, placement } from '../../node/api/fixture.ts'
 import { type TestCluster, makeTestCluster } from './fixture.ts'

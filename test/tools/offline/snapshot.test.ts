@@ -14,7 +14,7 @@ import {
   projects,
   tokens,
 } from '../../../src/core/records/keyspace.ts'
-import type { MachineRecord } from '../../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { SnapshotSaver } from '../../../src/node/replica/store/snapshot-save.ts'
 import { planRestore } from '../../../src/tools/offline/restore.ts'

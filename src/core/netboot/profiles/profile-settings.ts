@@ -2,7 +2,7 @@
 import { isImageName } from '../../../base/machines/image-manifest.ts'
 import { isKernelArgument } from '../../../base/machines/kernel-argument.ts'
 import { isRestrictedLabel } from '../../../base/machines/restricted-label.ts'
-import type { ProfileRecord } from '../../records/boot-schemas.ts'
+import type { ProfileRecord } from '../../records/schemas/boot.ts'
 import { formatUuid, parseMac, parseUuid } from '../hardware.ts'
 import { defaultProfile, defaultProfileName, isPattern } from './profile.ts'
 

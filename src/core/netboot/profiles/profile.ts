@@ -3,7 +3,7 @@
  * machine: the most specific one that matches, or `default`.
  */
 import { globMatches } from '../../../base/text/glob.ts'
-import type { ProfileRecord } from '../../records/boot-schemas.ts'
+import type { ProfileRecord } from '../../records/schemas/boot.ts'
 import type { Platform } from '../dhcp/client.ts'
 import { uuidForms } from '../hardware.ts'
 import type { Uuid } from '../hardware.ts'

@@ -4,7 +4,7 @@
  * only waiting for its image never hits the start limit, because registries recover.
  */
 import type { MachineId } from '../../../base/ids.ts'
-import type { CrashRecord } from '../../records/unit-schemas.ts'
+import type { CrashRecord } from '../../records/schemas/unit.ts'
 import type { Crashes } from '../types.ts'
 import type { Constraint } from './constraint.ts'
 

@@ -5,7 +5,7 @@
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
-import type { EventRecord } from '../../../core/records/event-schemas.ts'
+import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import { sleep, type Clock } from '../../../ports/clock.ts'
 import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'

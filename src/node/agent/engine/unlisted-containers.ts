@@ -4,7 +4,7 @@
  * unit would share ports and volumes with the first.
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
-import type { EventRecord } from '../../../core/records/event-schemas.ts'
+import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { ContainerFacts } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import { StartNotAllowed } from '../fence.ts'

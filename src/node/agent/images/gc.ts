@@ -15,7 +15,7 @@ import {
   needsCleanup,
 } from '../../../core/image-gc/choose-images.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'
-import type { EventRecord } from '../../../core/records/event-schemas.ts'
+import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import { imageGcCeilingPercentMin, imageGcBounds } from '../../../core/records/settings.ts'
 import { sleep, type Clock } from '../../../ports/clock.ts'
 import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'

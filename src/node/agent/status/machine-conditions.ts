@@ -46,7 +46,7 @@ import {
 } from '../../../core/conditions/readonly-filesystem.ts'
 import { bytesPercent, inodesPercent } from '../../../core/image-gc/choose-images.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import { statusWhenHealthy, type ReportedCondition } from '../../../core/records/machine-schemas.ts'
+import { statusWhenHealthy, type ReportedCondition } from '../../../core/records/schemas/machine.ts'
 import { type Clock, sleep, type Timer } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'

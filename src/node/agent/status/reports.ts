@@ -4,7 +4,7 @@
  * because a leader may acknowledge a report and die before it writes the report to the store.
  */
 import { sameJson } from '../../../base/encoding/same-json.ts'
-import type { UnitStateRecord } from '../../../core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import { maxStatesPerHeartbeat, type UnitReport } from '../../replica/heartbeat-messages.ts'
 
 const resendAllEveryMs = 10_000

@@ -6,8 +6,8 @@ import type { UnitName } from '../../../base/ids.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { outOfMemoryText, isFailedPull } from '../../../core/reconcile/restart.ts'
 import type { UnitHistory } from '../../../core/reconcile/types.ts'
-import type { EventRecord } from '../../../core/records/event-schemas.ts'
-import type { UnitStateRecord } from '../../../core/records/unit-schemas.ts'
+import type { EventRecord } from '../../../core/records/schemas/event.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { ContainerFacts } from '../../../ports/engine/containers.ts'
 
 /**

@@ -2,8 +2,8 @@
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../../core/reconcile/types.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import type { UnitStateRecord } from '../../../core/records/unit-schemas.ts'
-import { containerAddressesMax } from '../../../core/records/service-schemas.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import { containerAddressesMax } from '../../../core/records/schemas/service.ts'
 
 export interface StateContext {
   readonly machine: MachineId

@@ -1,5 +1,5 @@
 /** The responses about alerts and their receivers. */
-import { receiverKinds } from '../../../core/records/alert-schemas.ts'
+import { receiverKinds } from '../../../core/records/schemas/alert.ts'
 import { listingSchema } from '../response-schemas.ts'
 import { namedSchema, integer, list, oneOf, string, strings, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'

@@ -1,5 +1,5 @@
 /** The rows of alerts. Only the fields that `publicAlertRow` names are shown without a credential. */
-import type { AlertRecord } from '../../../core/records/alert-schemas.ts'
+import type { AlertRecord } from '../../../core/records/schemas/alert.ts'
 import type { AlertRow } from './response-schemas.ts'
 
 /** The description is empty, because it may name a user or a path. */

@@ -2,7 +2,7 @@
 import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { parseUrlNumber, type UrlNumber } from '../../../core/autoscale/url-number.ts'
-import type { AutoscalerRecord } from '../../../core/records/autoscale-schemas.ts'
+import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import { autoscalers } from '../../../core/records/keyspace.ts'
 import { readTimeoutMs, type UrlReader } from '../../../ports/network/url-reader.ts'
 import type { ClusterKeys } from '../../enrol/secrets.ts'

@@ -1,7 +1,7 @@
 /** The questions that the API asks the leader's autoscalers. */
 import * as Type from 'typebox'
 import type { UrlNumber } from '../../../core/autoscale/url-number.ts'
-import { autoscalersMax } from '../../../core/records/autoscale-schemas.ts'
+import { autoscalersMax } from '../../../core/records/schemas/autoscale.ts'
 import { checker } from '../../replica/wire-schemas.ts'
 import { type AutoscalerRound, roundSchema } from './response-schemas.ts'
 

@@ -1,6 +1,6 @@
 /** The requests and responses about autoscalers. Responses contain only the origin of a URL. */
 import * as Type from 'typebox'
-import * as records from '../../../core/records/autoscale-schemas.ts'
+import * as records from '../../../core/records/schemas/autoscale.ts'
 import { namedSchema, fieldsOf, integer, list, number, oneOf, string, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
 

@@ -1,6 +1,6 @@
 /** The URL of an autoscaler may hold a password or a token. So it is sealed to the CA's key, which only voters have. */
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
-import type { AutoscalerRecord } from '../../../core/records/autoscale-schemas.ts'
+import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import type { Crypto } from '../../../ports/crypto.ts'
 import type { ClusterKeys } from '../../enrol/secrets.ts'
 

@@ -5,15 +5,15 @@ import type { Needs } from '../../../base/units/resources.ts'
 import type { UsageGoal } from '../../../core/autoscale/formula.ts'
 import type { Bound } from '../../../core/autoscale/scaler.ts'
 import { allowsOneReplica } from '../../../core/compose/replicas.ts'
-import type { AutoscalerRecord } from '../../../core/records/autoscale-schemas.ts'
+import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import { projectRevisions, projects, units } from '../../../core/records/keyspace.ts'
 import {
   type ProjectRevisionRecord,
   projectUnitsMax,
   type ServiceRecord,
-} from '../../../core/records/project-schemas.ts'
+} from '../../../core/records/schemas/project.ts'
 import { prefixEnd, type Stored } from '../../../core/records/record.ts'
-import type { UnitRecord } from '../../../core/records/unit-schemas.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'

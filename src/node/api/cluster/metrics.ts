@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { clusterSeries, historyMs, usageSeries } from '../../../core/metrics/series.ts'
 import { machines, units } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
   coversInstances,
   coversMachine,

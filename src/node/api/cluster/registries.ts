@@ -5,7 +5,7 @@ import {
   registryOfImage,
 } from '../../../base/units/registry-name.ts'
 import { registries } from '../../../core/records/keyspace.ts'
-import type { RegistryRecord } from '../../../core/records/trust-schemas.ts'
+import type { RegistryRecord } from '../../../core/records/schemas/trust.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { deleteRegistry, registryLoginSchema, saveRegistry } from '../../enrol/registries.ts'
 import { type RegistryRow, registryRowSchema } from '../response-schemas.ts'

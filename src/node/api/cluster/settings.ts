@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'
-import type { ClusterSettingsRecord } from '../../../core/records/cluster-schemas.ts'
+import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluster.ts'
 import { findSettingsConflict, type Setting, settingsList } from '../../../core/records/settings.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {

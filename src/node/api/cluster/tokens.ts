@@ -1,6 +1,6 @@
 /** Tokens: creates them, lists them without their secrets, revokes them. */
 import * as Type from 'typebox'
-import type { TokenRecord } from '../../../core/records/trust-schemas.ts'
+import type { TokenRecord } from '../../../core/records/schemas/trust.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { createToken, deleteToken, listTokens } from '../../enrol/tokens.ts'
 import {

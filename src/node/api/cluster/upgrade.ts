@@ -14,8 +14,8 @@ import {
   upgradedMachines,
   upgrades,
 } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
-import type { Release, UpgradeRecord } from '../../../core/records/upgrade-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { Release, UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
 import {
   isUpgradableName,
   renamesForRollback,

@@ -1,7 +1,7 @@
 /** Users with certificates: adds, lists and removes them. */
 import * as Type from 'typebox'
 import { users } from '../../../core/records/keyspace.ts'
-import type { UserRecord } from '../../../core/records/trust-schemas.ts'
+import type { UserRecord } from '../../../core/records/schemas/trust.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { addUser, deleteUser } from '../../enrol/users.ts'
 import {

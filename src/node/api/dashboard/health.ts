@@ -1,6 +1,6 @@
 /** Reduces the states of units and machines to the four that the dashboard draws. */
 import { subStateText } from '../../../base/units/sub-state.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UnitRow } from '../response-schemas.ts'
 import type { Health, HealthCounts } from './views.ts'
 

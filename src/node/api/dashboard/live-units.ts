@@ -12,8 +12,8 @@ import type {
   CrashRecord,
   LeavingRecord,
   PlacementRecord,
-} from '../../../core/records/unit-schemas.ts'
-import type { UnitRecord, UnitStateRecord } from '../../../core/records/unit-schemas.ts'
+} from '../../../core/records/schemas/unit.ts'
+import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import { forgetUnitFile, unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitRow } from '../response-schemas.ts'

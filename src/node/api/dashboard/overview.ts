@@ -1,7 +1,7 @@
 /** The cluster as one audience may see it. */
 import { runWithoutPause } from '../../../base/concurrency/parts.ts'
-import type { JobRecord } from '../../../core/records/job-schemas.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { JobRecord } from '../../../core/records/schemas/job.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { PublicEvent } from '../response-schemas.ts'
 import { hasAccess, hasJobAccess, type Permissions, visibleTo } from '../permissions.ts'

@@ -1,6 +1,6 @@
 /** Units by service, and the counts of their rows by service and by machine. */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
-import type { UnitRecord } from '../../../core/records/unit-schemas.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { UnitRow } from '../response-schemas.ts'
 import { healthOf, noCounts } from './health.ts'
 import { byName } from './names.ts'

@@ -1,7 +1,7 @@
 /** `/fleet/v1/machines`: lists machines, and changes their labels by JSONPatch (RFC 6902). */
 import * as Type from 'typebox'
 import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitLocal } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'

@@ -1,5 +1,5 @@
 /** `/fleet/v1/state`: the state of each unit on its machine, in systemd's words. */
-import type { UnitStateRecord } from '../../../core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'
 import { permissionsOf, visibleTo } from '../permissions.ts'

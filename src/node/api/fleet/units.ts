@@ -4,7 +4,7 @@
  */
 import * as Type from 'typebox'
 import { isJangadaError } from '../../../base/errors.ts'
-import type { DesiredState, UnitRecord } from '../../../core/records/unit-schemas.ts'
+import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { toFleetReason } from '../../../core/units/sections/placement.ts'
 import { parseUnit } from '../../../core/units/unit.ts'

@@ -1,6 +1,6 @@
 /** Decides which jobs a limited token may see and change. */
 import { JangadaError } from '../../../base/errors.ts'
-import type { JobRecord, JobPermissions } from '../../../core/records/job-schemas.ts'
+import type { JobRecord, JobPermissions } from '../../../core/records/schemas/job.ts'
 import { noAccessProblem } from '../../../core/trust/token-limits.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import {

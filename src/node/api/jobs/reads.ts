@@ -1,7 +1,7 @@
 /** Reads jobs from this node's copy of the store. */
 import { speedOf } from '../../../core/jobs/progress.ts'
 import { columnsOf } from '../../../core/jobs/table.ts'
-import type { JobHistoryRecord, JobStatusRecord } from '../../../core/records/job-schemas.ts'
+import type { JobHistoryRecord, JobStatusRecord } from '../../../core/records/schemas/job.ts'
 import { jobHistories, jobs, jobStatuses } from '../../../core/records/keyspace.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'

@@ -6,7 +6,7 @@ import {
   jobSpecSchema,
   jobStates,
   storedTableSchema,
-} from '../../../core/records/job-schemas.ts'
+} from '../../../core/records/schemas/job.ts'
 import { listingSchema } from '../response-schemas.ts'
 import { errorBodySchema } from '../error-responses.ts'
 import {

@@ -1,7 +1,7 @@
 /** The requests and responses about schedules. */
 import * as Type from 'typebox'
-import { jobStates } from '../../../core/records/job-schemas.ts'
-import { runOutcomes, scheduleSettingsSchema } from '../../../core/records/schedule-schemas.ts'
+import { jobStates } from '../../../core/records/schemas/job.ts'
+import { runOutcomes, scheduleSettingsSchema } from '../../../core/records/schemas/schedule.ts'
 import { listingSchema } from '../response-schemas.ts'
 import { boolean, namedSchema, fieldsOf, list, oneOf, string, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'

@@ -2,7 +2,7 @@
 import { JangadaError } from '../../../base/errors.ts'
 import { scheduledJobName, scheduleNamePattern } from '../../../base/units/schedules.ts'
 import { jobStatuses, schedules, scheduleStatuses } from '../../../core/records/keyspace.ts'
-import type { ScheduleRecord, ScheduleSettings } from '../../../core/records/schedule-schemas.ts'
+import type { ScheduleRecord, ScheduleSettings } from '../../../core/records/schemas/schedule.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {

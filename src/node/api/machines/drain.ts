@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { type MachineId, machineId } from '../../../base/ids.ts'
 import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
 import { machines } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {

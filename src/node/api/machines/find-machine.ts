@@ -1,7 +1,7 @@
 /** Finds a machine by its id, by a prefix of its id, or by its name. */
 import { JangadaError } from '../../../base/errors.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
-import type { AdmissionRecord } from '../../../core/records/trust-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import { isApproved } from '../../../core/trust/admission.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 

@@ -10,7 +10,7 @@ import {
   type LabelsRecord,
   type MachineRecord,
   withOverrides,
-} from '../../../core/records/machine-schemas.ts'
+} from '../../../core/records/schemas/machine.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { findCapacityProblem } from '../../../core/units/capacity.ts'
 import { putEvent } from '../../cluster-state/events.ts'

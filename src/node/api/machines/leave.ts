@@ -14,7 +14,7 @@ import {
   machines,
   votingPreferences,
 } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
   type ClusterRecords,
   readCluster,

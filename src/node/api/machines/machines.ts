@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { assert } from '../../../base/assert.ts'
 import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
-import type { AdmissionRecord } from '../../../core/records/trust-schemas.ts'
+import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitLocal } from '../../cluster-state/record-access.ts'
 import { admit, defaultGrant, pendingMachines } from '../../enrol/admit.ts'

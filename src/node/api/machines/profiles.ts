@@ -18,7 +18,7 @@ import {
   profiles,
   systemImages,
 } from '../../../core/records/keyspace.ts'
-import type { ProfileRecord } from '../../../core/records/boot-schemas.ts'
+import type { ProfileRecord } from '../../../core/records/schemas/boot.ts'
 import { admissionsByMac } from '../../../core/trust/admission.ts'
 import {
   hardwareOf,

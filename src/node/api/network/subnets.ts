@@ -17,7 +17,7 @@ import {
   subnetKeyPart,
   subnets,
 } from '../../../core/records/keyspace.ts'
-import type { SubnetRecord } from '../../../core/records/boot-schemas.ts'
+import type { SubnetRecord } from '../../../core/records/schemas/boot.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {

@@ -13,10 +13,10 @@ import {
   states,
   units,
 } from '../../../core/records/keyspace.ts'
-import type { ProjectRecord } from '../../../core/records/project-schemas.ts'
+import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import type { UnitStateRecord } from '../../../core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import { type UpdatedUnit, UpdateMonitor } from '../../../core/rollout/update-monitor.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { sleep } from '../../../ports/clock.ts'

@@ -21,10 +21,10 @@ import {
   projectUnitsMax,
   revisionsKept,
   type ServiceRecord,
-} from '../../../core/records/project-schemas.ts'
+} from '../../../core/records/schemas/project.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { SecretRecord } from '../../../core/records/trust-schemas.ts'
-import type { UnitRecord } from '../../../core/records/unit-schemas.ts'
+import type { SecretRecord } from '../../../core/records/schemas/trust.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
 import { faultOfTransaction } from '../../../core/store/check.ts'
 import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'

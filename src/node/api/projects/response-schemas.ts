@@ -1,6 +1,6 @@
 /** The response schemas of the routes for projects, blobs and builds. */
 import * as Type from 'typebox'
-import * as records from '../../../core/records/project-schemas.ts'
+import * as records from '../../../core/records/schemas/project.ts'
 import { listingSchema, unitNameField, unitRowSchema } from '../response-schemas.ts'
 import { errorBodySchema } from '../error-responses.ts'
 import { boolean, namedSchema, fieldsOf, integer, list } from '../fields.ts'

@@ -1,10 +1,10 @@
 /** Decides how a unit's record changes and which events are written, for Jangada's API and for fleet's. */
 import { JangadaError } from '../../../base/errors.ts'
-import type { CallerPermissions } from '../../../core/records/autoscale-schemas.ts'
+import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
 import { binaryFeatureLevel } from '../../../core/records/features.ts'
 import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { DesiredState, UnitRecord } from '../../../core/records/unit-schemas.ts'
+import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import {
   checkUnitMayUseSecret,

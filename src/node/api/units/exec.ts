@@ -8,7 +8,7 @@ import {
 } from '../../../base/protocols/exec-frames.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { features, firstFeatureLevel } from '../../../core/records/features.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { checkExecCommand, checkExecSize, type ExecCommand } from '../../agent/exec/exec.ts'
 import type { ExecInput } from '../../agent/exec/relay.ts'
 import { machineId } from '../../../base/ids.ts'

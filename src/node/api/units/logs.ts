@@ -4,7 +4,7 @@ import { utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { packLines } from '../../../base/logs/packed-lines.ts'
 import { machines } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type LogQuery, openLogs } from '../../logs/log-reader.ts'
 import {

@@ -6,7 +6,7 @@ import * as Type from 'typebox'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { reasonsByMachine } from '../../../base/text/reasons.ts'
-import type { UnitRecord } from '../../../core/records/unit-schemas.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { afterPlan } from '../../../core/placement/verify.ts'
 import {
   describeObstacleCounts,

@@ -1,6 +1,6 @@
 /** The resources that units use now, as their machines report them. */
 import { statusOf } from '../../../base/machines/status.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { noNeeds } from '../../../base/units/resources.ts'
 import type { UnitUsage } from '../../agent/status/usage.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'

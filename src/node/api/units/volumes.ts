@@ -2,7 +2,7 @@
 import { JangadaError } from '../../../base/errors.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { volumes } from '../../../core/records/keyspace.ts'
-import type { VolumeRecord } from '../../../core/records/unit-schemas.ts'
+import type { VolumeRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {

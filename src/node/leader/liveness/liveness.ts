@@ -15,7 +15,7 @@ import {
   type HeartbeatTable,
 } from '../../../core/liveness/heartbeat-table.ts'
 import { machines } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { sleep, Sleeper } from '../../../ports/clock.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'

@@ -16,7 +16,7 @@ import {
   type MachineRecord,
   type ReportedCondition,
   statusWhenHealthy,
-} from '../../../core/records/machine-schemas.ts'
+} from '../../../core/records/schemas/machine.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'

@@ -5,7 +5,7 @@
  */
 import { describeError } from '../../../base/errors.ts'
 import { machines } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { Sleeper } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'

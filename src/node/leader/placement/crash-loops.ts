@@ -19,7 +19,7 @@ import type {
   CrashRecord,
   PlacementRecord,
   UnitStateRecord,
-} from '../../../core/records/unit-schemas.ts'
+} from '../../../core/records/schemas/unit.ts'
 import { afterCrash } from '../../../core/placement/constraints/crash-loop.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { putEvent } from '../../cluster-state/events.ts'

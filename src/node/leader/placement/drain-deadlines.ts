@@ -5,7 +5,7 @@
  * the drain its full length again.
  */
 import { sameJson } from '../../../base/encoding/same-json.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import type { DrainDeadline } from '../../cluster-state/scheduler-items.ts'
 

@@ -6,12 +6,12 @@ import { describeError, type ErrorCode, isJangadaError } from '../../../base/err
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { crashes, machines, placements, units } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type {
   CrashRecord,
   PlacementRecord,
   UnitRecord,
-} from '../../../core/records/unit-schemas.ts'
+} from '../../../core/records/schemas/unit.ts'
 import { type Violation, violationsYielding } from '../../../core/placement/verify.ts'
 import type { Decision, Plan } from '../../../core/placement/decisions.ts'
 import { type Compare, maxOperationsPerTransaction } from '../../../core/store/types.ts'

@@ -14,7 +14,7 @@ import type {
   PlacementRecord,
   FinalStateRecord,
   UnitRecord,
-} from '../../../core/records/unit-schemas.ts'
+} from '../../../core/records/schemas/unit.ts'
 import type { Decision } from '../../../core/placement/decisions.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { putEvent } from '../../cluster-state/events.ts'

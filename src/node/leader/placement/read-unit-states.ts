@@ -1,7 +1,7 @@
 /** Reads the unit states that the next plan depends on. */
 import { generationOf, states } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { PlacementRecord, UnitStateRecord } from '../../../core/records/unit-schemas.ts'
+import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { TimeSlices } from '../../../ports/time-slices.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
 

@@ -10,8 +10,8 @@ import {
   hadMassLoss,
 } from '../../../core/liveness/mass-loss.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'
-import type { ClusterSettingsRecord } from '../../../core/records/cluster-schemas.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluster.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'

@@ -6,12 +6,12 @@ import type { MachineId, Revision, UnitName } from '../../../base/ids.ts'
 import { type Feature, features } from '../../../core/records/features.ts'
 import { clusterSettings, leavingUnits, volumes } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { ClusterSettingsRecord } from '../../../core/records/cluster-schemas.ts'
+import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluster.ts'
 import type {
   LeavingRecord,
   PlacementRecord,
   VolumeRecord,
-} from '../../../core/records/unit-schemas.ts'
+} from '../../../core/records/schemas/unit.ts'
 import type { SchedulerUnit } from '../../../core/placement/types.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'

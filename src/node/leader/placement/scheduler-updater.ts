@@ -4,12 +4,12 @@
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type {
   CrashRecord,
   PlacementRecord,
   UnitRecord,
-} from '../../../core/records/unit-schemas.ts'
+} from '../../../core/records/schemas/unit.ts'
 import { backoffLeftMs } from '../../../core/placement/constraints/crash-loop.ts'
 import { Scheduler } from '../../../core/placement/scheduler.ts'
 import type { Decision } from '../../../core/placement/decisions.ts'

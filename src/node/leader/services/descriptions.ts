@@ -1,9 +1,9 @@
 /** Describes a container in the overlay for `ClusterSocket=`, from its unit file. */
 import { machineId } from '../../../base/ids.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
-import type { UnitRecord } from '../../../core/records/unit-schemas.ts'
-import type { DescriptionRecord, EndpointRecord } from '../../../core/records/service-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import type { DescriptionRecord, EndpointRecord } from '../../../core/records/schemas/service.ts'
 import { containerFor } from '../../../core/units/container.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 

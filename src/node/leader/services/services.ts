@@ -9,14 +9,14 @@ import { acceptEncryption } from '../../../core/network/encryption.ts'
 import { endpointsOf, portOwners } from '../../../core/network/endpoints.ts'
 import { assignSubnets } from '../../../core/network/subnets.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
-import type { PlacementRecord, UnitRecord } from '../../../core/records/unit-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { PlacementRecord, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type {
   DescriptionRecord,
   EndpointRecord,
   OverlaySubnetRecord,
   PermitRecord,
-} from '../../../core/records/service-schemas.ts'
+} from '../../../core/records/schemas/service.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import {
   decidePermits,

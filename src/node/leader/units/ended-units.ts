@@ -13,8 +13,8 @@ import {
   placements,
   units,
 } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
-import type { UnitStateRecord } from '../../../core/records/unit-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'

@@ -1,7 +1,7 @@
 /** Reported unit states that a controller of the leader handles one at a time. */
 import { describeError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
-import type { UnitStateRecord } from '../../../core/records/unit-schemas.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { UnitReport } from '../../replica/heartbeat-messages.ts'
 

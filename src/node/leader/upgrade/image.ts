@@ -10,12 +10,12 @@ import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
 import { countBootDrives } from '../../../core/disks/boot-drives.ts'
 import { bootFiles, machines, placements, upgrades } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
   awaitedUnitsMax,
   type ImageTurn,
   type UpgradeRecord,
-} from '../../../core/records/upgrade-schemas.ts'
+} from '../../../core/records/schemas/upgrade.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { findBootObstacle } from '../../../core/upgrade/image-machines.ts'
 import {

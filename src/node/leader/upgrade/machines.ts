@@ -8,13 +8,13 @@ import {
   units,
   volumes,
 } from '../../../core/records/keyspace.ts'
-import type { MemberRecord } from '../../../core/records/cluster-schemas.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MemberRecord } from '../../../core/records/schemas/cluster.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type {
   Release,
   UpgradedRecord,
   UpgradeRecord,
-} from '../../../core/records/upgrade-schemas.ts'
+} from '../../../core/records/schemas/upgrade.ts'
 import { needsApprovalAfterReboot } from '../../../core/trust/admission.ts'
 import { whyNotRebooted } from '../../../core/upgrade/image-machines.ts'
 import type { UpgradeMachine } from '../../../core/upgrade/next-step.ts'

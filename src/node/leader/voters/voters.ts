@@ -20,9 +20,9 @@ import type {
   ClusterSettingsRecord,
   MemberRecord,
   VotingRecord,
-} from '../../../core/records/cluster-schemas.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
-import type { AdmissionRecord } from '../../../core/records/trust-schemas.ts'
+} from '../../../core/records/schemas/cluster.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import { holdsFeatureLevelForRollback } from '../../../core/upgrade/requests.ts'
 import { decideVoters } from '../../../core/voters/decide.ts'
 import { failureDomain } from '../../../core/voters/domain.ts'

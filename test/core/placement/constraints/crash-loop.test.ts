@@ -1,7 +1,7 @@
 /** The record of a crash loop, and its effect on placement. */
 import t from 'tap'
 import type { MachineId } from '../../../../src/base/ids.ts'
-import type { CrashRecord } from '../../../../src/core/records/unit-schemas.ts'
+import type { CrashRecord } from '../../../../src/core/records/schemas/unit.ts'
 import {
   afterCrash,
   failureWindowMs,

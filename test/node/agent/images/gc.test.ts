@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { clusterSettings } from '../../../../src/core/records/keyspace.ts'
-import type { ClusterSettingsRecord } from '../../../../src/core/records/cluster-schemas.ts'
+import type { ClusterSettingsRecord } from '../../../../src/core/records/schemas/cluster.ts'
 import { sleep } from '../../../../src/ports/clock.ts'
 import { SimulatedClock } from '../../../sim/ports/clock.ts'
 import { AgentFixture, cluster } from '../fixture.ts'

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { admissions, labels, machines } from '../../../../src/core/records/keyspace.ts'
-import type { AdmissionRecord } from '../../../../src/core/records/trust-schemas.ts'
+import type { AdmissionRecord } from '../../../../src/core/records/schemas/trust.ts'
 import { register, type MachineFacts } from '../../../../src/node/agent/status/register.ts'
 import { LocalStore } from '../../../support/local-store.ts'
 import { clock, entropy, ids } from '../../api/fixture.ts'

@@ -1,7 +1,7 @@
 /** The permissions of autoscalers, and the settings and targets that they refuse. */
 import t from 'tap'
 import { autoscalers, secrets, units } from '../../../../src/core/records/keyspace.ts'
-import type { TokenRecord } from '../../../../src/core/records/trust-schemas.ts'
+import type { TokenRecord } from '../../../../src/core/records/schemas/trust.ts'
 import { instanceFile } from '../../../../src/core/units/sections/job-instance.ts'
 import { readScaleTarget } from '../../../../src/node/api/autoscalers/target.ts'
 import { restorePermissions } from '../../../../src/node/api/permissions.ts'

@@ -2,7 +2,7 @@
 import t, { type Test } from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
-import { eventRecord } from '../../../../src/core/records/event-schemas.ts'
+import { eventRecord } from '../../../../src/core/records/schemas/event.ts'
 import { pagePaths, type Screen } from '../../../../src/node/api/dashboard/views.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
 import { callApi } from '../../../support/call-api.ts'

@@ -1,9 +1,9 @@
 /** A node that stores blobs, and the records that a leader would write for a job. */
 import type { RowResult } from '../../../../src/core/jobs/results.ts'
 import { toRanges } from '../../../../src/core/jobs/rows.ts'
-import type { JobStatusRecord } from '../../../../src/core/records/job-schemas.ts'
+import type { JobStatusRecord } from '../../../../src/core/records/schemas/job.ts'
 import { jobPacks, jobs, jobStatuses } from '../../../../src/core/records/keyspace.ts'
-import type { TokenRecord } from '../../../../src/core/records/trust-schemas.ts'
+import type { TokenRecord } from '../../../../src/core/records/schemas/trust.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { readLocalRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { TokenRecord } from '../../../../src/core/records/trust-schemas.ts'
+import type { TokenRecord } from '../../../../src/core/records/schemas/trust.ts'
 import { type TestResponse, unitFile } from '../fixture.ts'
 import { makeJobsNode, tokenOf } from './fixture.ts'
 

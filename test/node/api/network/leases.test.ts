@@ -1,7 +1,7 @@
 import t from 'tap'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
-import type { BindingRecord } from '../../../../src/core/records/boot-schemas.ts'
-import type { AdmissionRecord } from '../../../../src/core/records/trust-schemas.ts'
+import type { BindingRecord } from '../../../../src/core/records/schemas/boot.ts'
+import type { AdmissionRecord } from '../../../../src/core/records/schemas/trust.ts'
 import { makeNode, type Node } from '../fixture.ts'
 
 const subnet = '10.77.0.0/24'

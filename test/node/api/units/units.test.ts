@@ -9,7 +9,7 @@ import {
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { machineId, revision, type Revision } from '../../../../src/base/ids.ts'
 import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
-import type { CrashRecord, UnitRecord } from '../../../../src/core/records/unit-schemas.ts'
+import type { CrashRecord, UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
 import type {
   PlanRow,
   UnitsResponse,

@@ -2,7 +2,7 @@
 import t, { type Test } from 'tap'
 import { term } from '../../../../src/base/ids.ts'
 import { clusterSettings, events, machines } from '../../../../src/core/records/keyspace.ts'
-import type { ConditionRecord } from '../../../../src/core/records/machine-schemas.ts'
+import type { ConditionRecord } from '../../../../src/core/records/schemas/machine.ts'
 import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import { MachineConditions } from '../../../../src/node/leader/liveness/machine-conditions.ts'
 import type { RelayedHeartbeat } from '../../../../src/node/replica/heartbeat-messages.ts'

@@ -9,8 +9,8 @@ import {
   states,
 } from '../../../../src/core/records/keyspace.ts'
 import type { RecordKind } from '../../../../src/core/records/record.ts'
-import type { ClusterSettingsRecord } from '../../../../src/core/records/cluster-schemas.ts'
-import type { PlacementRecord } from '../../../../src/core/records/unit-schemas.ts'
+import type { ClusterSettingsRecord } from '../../../../src/core/records/schemas/cluster.ts'
+import type { PlacementRecord } from '../../../../src/core/records/schemas/unit.ts'
 import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import { CrashLoops } from '../../../../src/node/leader/placement/crash-loops.ts'
 import type { UnitReport } from '../../../../src/node/replica/heartbeat-messages.ts'

@@ -2,8 +2,8 @@
 import t from 'tap'
 import type { MachinesResponse } from '../../../../src/node/api/response-schemas.ts'
 import { machines, placements, units } from '../../../../src/core/records/keyspace.ts'
-import type { MachineRecord } from '../../../../src/core/records/machine-schemas.ts'
-import type { UnitRecord } from '../../../../src/core/records/unit-schemas.ts'
+import type { MachineRecord } from '../../../../src/core/records/schemas/machine.ts'
+import type { UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
 import { readLabels } from '../../../../src/core/reconcile/labels.ts'
 import { keyOf } from '../../../sim/committed-records.ts'
 import {

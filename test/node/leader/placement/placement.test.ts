@@ -5,7 +5,7 @@
 import t, { type Test } from 'tap'
 import { term } from '../../../../src/base/ids.ts'
 import { placements, units } from '../../../../src/core/records/keyspace.ts'
-import type { UnitRecord } from '../../../../src/core/records/unit-schemas.ts'
+import type { UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
 import { isEvent } from '../../../../src/core/records/worker-access.ts'
 import type { Operation } from '../../../../src/core/store/types.ts'
 import { readEvents } from '../../../../src/node/cluster-state/events.ts'

@@ -2,7 +2,7 @@
 import t from 'tap'
 import { term } from '../../../../src/base/ids.ts'
 import { events } from '../../../../src/core/records/keyspace.ts'
-import type { MachineRecord } from '../../../../src/core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../../src/core/records/schemas/machine.ts'
 import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import { ReplacementRateLimiter } from '../../../../src/node/leader/placement/replacement-rate-limiter.ts'
 import { clock, makeNode, silentLog } from '../../api/fixture.ts'

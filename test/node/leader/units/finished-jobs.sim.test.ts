@@ -5,7 +5,7 @@
 import t from 'tap'
 import { features } from '../../../../src/core/records/features.ts'
 import { machines, states, units } from '../../../../src/core/records/keyspace.ts'
-import type { DesiredState, UnitRecord } from '../../../../src/core/records/unit-schemas.ts'
+import type { DesiredState, UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
 import { startCluster, settingsOf, timeoutMs, write } from '../../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedMachine } from '../../../sim/machine.ts'
 import type { SimulatedCluster } from '../../../sim/cluster.ts'

@@ -1,6 +1,6 @@
 /** The graphs of a job's progress, from the samples in its history record. */
 import { speedOf } from '../../../../core/jobs/progress.ts'
-import type { JobHistoryRecord, JobStatusRecord } from '../../../../core/records/job-schemas.ts'
+import type { JobHistoryRecord, JobStatusRecord } from '../../../../core/records/schemas/job.ts'
 import type { Graph } from '../views.ts'
 
 type Sample = JobHistoryRecord['samples'][number]

@@ -1,6 +1,6 @@
 /** The pages about machines: the list, one machine, and the members. */
 import { JangadaError } from '../../../../base/errors.ts'
-import type { MachineRecord } from '../../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../../core/records/schemas/machine.ts'
 import type { MachineLoads } from '../../../metrics/messages.ts'
 import type { QuorumResponse, QuorumRow } from '../../response-schemas.ts'
 import { memberRows } from '../../rows.ts'

@@ -2,7 +2,7 @@
 import { JangadaError } from '../../../../base/errors.ts'
 import { unitsOfService } from '../../../../base/units/projects.ts'
 import { allowsOneReplica } from '../../../../core/compose/replicas.ts'
-import { projectUnitsMax } from '../../../../core/records/project-schemas.ts'
+import { projectUnitsMax } from '../../../../core/records/schemas/project.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { UnitRow, WhyResponse } from '../../response-schemas.ts'
 import type { RevisionResponse } from '../../projects/response-schemas.ts'

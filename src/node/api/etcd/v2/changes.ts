@@ -12,7 +12,7 @@ import {
   type Path,
   sweepKey,
 } from '../../../../core/records/etcd-v2-keys.ts'
-import type { EtcdV2NodeRecord } from '../../../../core/records/etcd-v2-schemas.ts'
+import type { EtcdV2NodeRecord } from '../../../../core/records/schemas/etcd-v2.ts'
 import { etcdV2Nodes } from '../../../../core/records/keyspace.ts'
 import { type Compare, maxValueBytes, type Operation } from '../../../../core/store/types.ts'
 import { unchanged } from '../../../cluster-state/record-access.ts'

@@ -8,7 +8,7 @@ import {
   pathOfNodeKey,
   pathText,
 } from '../../../../core/records/etcd-v2-keys.ts'
-import type { EtcdV2NodeRecord } from '../../../../core/records/etcd-v2-schemas.ts'
+import type { EtcdV2NodeRecord } from '../../../../core/records/schemas/etcd-v2.ts'
 import { etcdV2Nodes } from '../../../../core/records/keyspace.ts'
 import type { KeyValue } from '../../../../core/store/types.ts'
 

@@ -1,6 +1,6 @@
 /** The records of projects: sets of units that are deployed as one, such as the services of a Compose file. */
 import * as Type from 'typebox'
-import { count, digest, text, timeMs, version } from './fields.ts'
+import { count, digest, text, timeMs, version } from '../fields.ts'
 
 /** A deployment is a single transaction, with two operations for each unit. */
 export const projectUnitsMax = 200

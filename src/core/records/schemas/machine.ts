@@ -1,9 +1,9 @@
 /** The records of machines, with their conditions, disks and labels. */
 import * as Type from 'typebox'
-import { bootLinksMax } from '../../base/network/boot-links.ts'
-import { count, digest, hexId, keyHash, labels, text, timeMs, version } from './fields.ts'
-import { powerSchema } from './power-schemas.ts'
-import { encryptionSchema } from './service-schemas.ts'
+import { bootLinksMax } from '../../../base/network/boot-links.ts'
+import { count, digest, hexId, keyHash, labels, text, timeMs, version } from '../fields.ts'
+import { powerSchema } from './power.ts'
+import { encryptionSchema } from './service.ts'
 
 const labelOverrides = Type.Record(
   Type.String({ maxLength: 256 }),

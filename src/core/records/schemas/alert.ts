@@ -1,6 +1,6 @@
 /** The records of alerts, of their notifications, and of the receivers that get the notifications. */
 import * as Type from 'typebox'
-import { count, text, timeMs, version } from './fields.ts'
+import { count, text, timeMs, version } from '../fields.ts'
 
 /**
  * The maximum number of firing alerts of one rule. One transaction must be able to fire or resolve all of them. The

@@ -1,6 +1,6 @@
 /** The schemas of the records of upgrades. Fields may be added, but their meaning never changes. */
 import * as Type from 'typebox'
-import { count, digest, hexId, text, timeMs, version } from './fields.ts'
+import { count, digest, hexId, text, timeMs, version } from '../fields.ts'
 
 const releaseSchema = Type.Object({
   /** The digest of the `jangada` binary, or of the root image in a system image. */

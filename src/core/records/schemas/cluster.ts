@@ -1,7 +1,7 @@
 /** The records of the cluster as a whole: its members, its settings and the store's quota. */
 import * as Type from 'typebox'
-import { count, hexId, text, timeMs, version } from './fields.ts'
-import type { MachineRecord } from './machine-schemas.ts'
+import { count, hexId, text, timeMs, version } from '../fields.ts'
+import type { MachineRecord } from './machine.ts'
 
 /** `/jangada/members/MEMBER`: the machine and the log directory of a Raft member id. */
 export const memberSchema = Type.Object({

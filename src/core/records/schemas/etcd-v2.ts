@@ -1,6 +1,6 @@
 /** The schema of the files and directories of etcd's v2 API. Fields may be added, but their meaning never changes. */
 import * as Type from 'typebox'
-import { count, timeMs, version } from './fields.ts'
+import { count, timeMs, version } from '../fields.ts'
 
 export const etcdV2NodeSchema = Type.Object({
   v: version,

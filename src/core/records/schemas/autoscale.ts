@@ -1,7 +1,7 @@
 /** The record of an autoscaler, and the permissions with which it acts. */
 import * as Type from 'typebox'
-import { text, timeMs, version } from './fields.ts'
-import { jobPermissionsSchema } from './job-schemas.ts'
+import { text, timeMs, version } from '../fields.ts'
+import { jobPermissionsSchema } from './job.ts'
 
 /** Each autoscaler has a loop on the leader. */
 export const autoscalersMax = 256

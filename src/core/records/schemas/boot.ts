@@ -1,7 +1,7 @@
 /** The records of network boot: subnets, profiles, bindings, system images and boot files. */
 import * as Type from 'typebox'
-import { manifestBytesMax } from '../../base/machines/image-manifest.ts'
-import { count, digest, hexId, labels, mac, text, timeMs, version } from './fields.ts'
+import { manifestBytesMax } from '../../../base/machines/image-manifest.ts'
+import { count, digest, hexId, labels, mac, text, timeMs, version } from '../fields.ts'
 
 /**
  * `/jangada/subnets/NETWORK-PREFIX`: the DHCP settings of a subnet that an operator has set. For a missing field,

@@ -1,8 +1,8 @@
 /** The records with which the leader coordinates units on different machines: their addresses, and their start order. */
 import * as Type from 'typebox'
-import { exposedPortsMax } from '../../base/protocols/docker-api.ts'
-import { publicKeyPattern } from '../../base/network/overlay.ts'
-import { hexId, text, version } from './fields.ts'
+import { exposedPortsMax } from '../../../base/protocols/docker-api.ts'
+import { publicKeyPattern } from '../../../base/network/overlay.ts'
+import { hexId, text, version } from '../fields.ts'
 
 const ipv4Address = Type.String({ pattern: '^(?:\\d{1,3}\\.){3}\\d{1,3}$' })
 const port = Type.Integer({ minimum: 1, maximum: 65_535 })

@@ -5,9 +5,9 @@ import {
   overlapPolicies,
   scheduleLimits,
   scheduleNamePattern,
-} from '../../base/units/schedules.ts'
-import { count, text, timeMs, version } from './fields.ts'
-import { jobNameSchema, jobPermissionsSchema, jobSpecSchema } from './job-schemas.ts'
+} from '../../../base/units/schedules.ts'
+import { count, text, timeMs, version } from '../fields.ts'
+import { jobNameSchema, jobPermissionsSchema, jobSpecSchema } from './job.ts'
 
 export const scheduleSettingsSchema = Type.Object({
   cron: Type.String({ maxLength: 256 }),

@@ -1,7 +1,7 @@
 /** The record of an event. */
 import * as Type from 'typebox'
-import { cutText } from '../../base/text/text.ts'
-import { author, text, timeMs, version } from './fields.ts'
+import { cutText } from '../../../base/text/text.ts'
+import { author, text, timeMs, version } from '../fields.ts'
 
 const eventMessageMax = 4096
 

@@ -1,8 +1,8 @@
 /** The records of units, and of their placements, volumes, states and crashes. */
 import * as Type from 'typebox'
-import { callerPermissionsSchema } from './autoscale-schemas.ts'
-import { count, hexId, text, timeMs, version } from './fields.ts'
-import { containerAddressesSchema } from './service-schemas.ts'
+import { callerPermissionsSchema } from './autoscale.ts'
+import { count, hexId, text, timeMs, version } from '../fields.ts'
+import { containerAddressesSchema } from './service.ts'
 
 /** The final state of a unit: `Restart=` does not start it again, only an operator can. */
 const finalStateSchema = Type.Object({

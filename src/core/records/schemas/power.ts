@@ -1,6 +1,6 @@
 /** The field `power` of a machine. Only the leader and operators write it. */
 import * as Type from 'typebox'
-import { text, timeMs } from './fields.ts'
+import { text, timeMs } from '../fields.ts'
 
 /**
  * | `state` | `status` of the machine | meaning |

@@ -1,7 +1,7 @@
 /** The records of jobs. docs/decisions/job-instances-are-units.md explains how they work together. */
 import * as Type from 'typebox'
-import { jobLimits, jobNamePattern } from '../../base/units/jobs.ts'
-import { count, digest, hexId, text, timeMs, version } from './fields.ts'
+import { jobLimits, jobNamePattern } from '../../../base/units/jobs.ts'
+import { count, digest, hexId, text, timeMs, version } from '../fields.ts'
 
 const between = (minimum: number, maximum: number) => Type.Integer({ minimum, maximum })
 const rowNumber = between(1, jobLimits.rows)

@@ -1,8 +1,8 @@
 /** The records of admissions, tokens, users, the CA and secrets. */
 import * as Type from 'typebox'
-import { previousCasMax } from '../../base/previous-cas.ts'
-import { count, hexId, keyHash, labels, mac, text, timeMs, version } from './fields.ts'
-import { diskPermissionSchema, disksSchema } from './machine-schemas.ts'
+import { previousCasMax } from '../../../base/previous-cas.ts'
+import { count, hexId, keyHash, labels, mac, text, timeMs, version } from '../fields.ts'
+import { diskPermissionSchema, disksSchema } from './machine.ts'
 
 /** `/jangada/admissions/MACHINE`: the admission of a machine. */
 export const admissionSchema = Type.Object({
