@@ -9,7 +9,7 @@ import { parseArgs } from 'node:util'
 import { describeError, JangadaError } from '../../src/base/errors.ts'
 import { type FaultName, faultNames } from './faults.ts'
 import { checkHistory } from './linearizable.ts'
-import { lineOf, type Operation, parseHistory, textOf } from './operation.ts'
+import { formatOperation, type Operation, parseHistory, formatHistory } from './operation.ts'
 import type { Run } from './run.ts'
 
 const usage = `npm run history -- --seconds N --faults ${faultNames.join(',')} --out FILE [--clients N] [--seed N]
@@ -65,7 +65,7 @@ function checkAndPrint(operations: readonly Operation[]): boolean {
   const { operation, possibleValues } = verdict
   const line = operations.indexOf(operation) + 1
   say(`NOT linearizable (checked in ${seconds} s). No order explains line ${line}:`)
-  say(lineOf(operation))
+  say(formatOperation(operation))
   say(`possible values: ${possibleValues.map((value) => value ?? 'nothing').join(', ')}`)
   return false
 }
@@ -98,7 +98,7 @@ async function main(args: readonly string[]): Promise<boolean> {
   const { hostCount, runHistory } = await import('./run.ts')
   await buildBinary()
   const run = await withRack({ hosts: hostCount }, (rack) => runHistory(rack, runOptions))
-  await writeFile(out, textOf(run.operations))
+  await writeFile(out, formatHistory(run.operations))
   printRun(run)
   const isLinearizable = checkAndPrint(run.operations)
   const hasEnough = run.operations.length >= operationsMin && run.leaders.size >= leadersMin

@@ -35,7 +35,7 @@ t.test(
 const runner = new BugRunner()
 t.teardown(() => runner.stop())
 
-t.test('with each bug, its test fails with the expected symptom', async (t) => {
+t.test('with each bug, its test fails in the expected way', async (t) => {
   for (const plant of plants) {
     const verdict = await runWithBug(runner, plant)
     if (verdict.kind === 'missed') t.comment(verdict.output)
@@ -49,7 +49,7 @@ const harmless = [
   'Bug: 1. nothing at all',
   'Source: here',
   'Test: test/core/raft/quorum.test.ts: an election is pending exactly as long as the missing votes can change its result',
-  'Symptom: .',
+  'Failure: .',
   '--- a/src/core/raft/quorum.ts',
   '+++ b/src/core/raft/quorum.ts',
   '@@ -1,2 +1,3 @@',
@@ -73,15 +73,15 @@ t.test('a bug that no test catches is reported, and so is an outdated patch', as
   t.match(await why(parsePlant('deadly', deadly)), 'has not run the test')
 })
 
-t.test('a failure without the expected symptom does not count', async (t) => {
+t.test('a different failure than the expected one does not count', async (t) => {
   const [plant] = all
   if (plant === undefined) return
-  const verdict = await runWithBug(runner, { ...plant, symptom: /a text that no test prints/ })
+  const verdict = await runWithBug(runner, { ...plant, failure: /a text that no test prints/ })
   t.match(verdict, { kind: 'missed', why: /no failure matches/ })
 })
 
 t.test('the error for an incomplete header names the missing line', async (t) => {
-  for (const word of ['Bug', 'Source', 'Test', 'Symptom']) {
+  for (const word of ['Bug', 'Source', 'Test', 'Failure']) {
     const text = harmless.replace(new RegExp(`^${word}: .*\n`, 'm'), '')
     t.throws(() => parsePlant('x.patch', text), {
       message: `x.patch: its header has no line "${word}: …"`,

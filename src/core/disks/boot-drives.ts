@@ -1,5 +1,5 @@
 /** Decides from which disks a machine may start when it cannot boot over the network. */
-import type { MachineRecord } from '../records/machine-schemas.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
 
 /** Limited to ten because `ipxe/disk.ipxe` builds a drive number by appending one decimal digit. */
 const drivesMax = 10
@@ -10,7 +10,7 @@ const drivesMax = 10
  *
  * BIOS has its own order of disks. The machine tries them all only if no other disk can have an old system on it.
  */
-export function bootDrivesOf(
+export function countBootDrives(
   machine: Pick<MachineRecord, 'durable' | 'roleCeiling' | 'disks' | 'hasBootSlot'>,
 ): number {
   if (!machine.durable) return 0

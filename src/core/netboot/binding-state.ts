@@ -14,9 +14,9 @@
  *
  * After an operator has shortened the lease time, the longer lease counts until the client has renewed it.
  *
- * Admitted machines and reservations keep their addresses for ever.
+ * Admitted machines and reservations keep their addresses forever.
  */
-import type { BindingRecord } from '../records/boot-schemas.ts'
+import type { BindingRecord } from '../records/schemas/boot.ts'
 
 export type BindingState =
   | 'current'

@@ -34,7 +34,7 @@ export function bestMachineFor(
   }
   const { machineTable } = cluster
   const eligible = machineTable.metadataIndex.eligible(unit.rules)
-  if (acceptsFirstFit(unit) && machineTable.lastChoices === undefined)
+  if (acceptsFirstFit(unit) && machineTable.lastResortMachines === undefined)
     return machineTable.first(eligible, accept)
   const chooseIn = (among: BitSet): MachineState | undefined =>
     unit.rules.strategy === 'pack'
@@ -138,9 +138,9 @@ function groupingsOf(unit: SchedulerUnit, cluster: SchedulerState): Grouping[] {
     groupings.push((among) => byFailures(cluster, crashes.failedOn, among))
   }
   // Machines with a condition such as `DiskPressure` are chosen only when no other machine may run the unit.
-  const { lastChoices } = cluster.machineTable
-  if (lastChoices !== undefined) {
-    groupings.push((among) => [among.without(lastChoices), among.and(lastChoices)])
+  const { lastResortMachines } = cluster.machineTable
+  if (lastResortMachines !== undefined) {
+    groupings.push((among) => [among.without(lastResortMachines), among.and(lastResortMachines)])
   }
   for (const label of rules.spread) {
     groupings.push((among) => byInstanceCount(unit, cluster, label, among))
@@ -208,7 +208,7 @@ function fullestMachine(
   among: BitSet,
   accept: Accept,
 ): MachineState | undefined {
-  const { shares, memoryLeft, cpusLeft } = cluster.machineTable.fullness
+  const { shares, memoryLeft, cpusLeft } = cluster.machineTable.reservations
   const { memoryBytes, nanoCpus } = requestedCapacity(unit, cluster)
   let best: MachineState | undefined
   let bestShare = 0

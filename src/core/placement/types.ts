@@ -2,7 +2,7 @@
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Capacity, Needs } from '../../base/units/resources.ts'
 import type { PlacementRules } from '../../base/units/placement-rules.ts'
-import type { ConditionType } from '../records/machine-schemas.ts'
+import type { ConditionType } from '../records/schemas/machine.ts'
 
 export interface SchedulerMachine {
   readonly id: MachineId
@@ -30,10 +30,10 @@ export interface SchedulerMachine {
   /** The container engine cannot write to its disk; see `constraints/readonly-filesystem.ts`. */
   readonly diskReadOnly?: true
   /**
-   * The conditions that make the machine the last choice, such as `DiskPressure`; see `compareConditions` in
+   * The conditions that make the machine the last resort, such as `DiskPressure`; see `compareConditions` in
    * `ranking.ts`. Never empty.
    */
-  readonly lastChoiceConditions?: readonly ConditionType[]
+  readonly lastResortConditions?: readonly ConditionType[]
 }
 
 /** Returns the machine as it would be after waking. Assumes that a boot clears any fault of its engine or disk. */

@@ -5,7 +5,7 @@
 import type { Author } from '../../base/author.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
 import type { WakeReport } from '../../core/power/stays-on.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'
 import type { Entropy } from '../../ports/entropy.ts'
@@ -35,7 +35,7 @@ import type { StoreAccess } from '../replica/store-access.ts'
 import type { SecretComparison } from '../secrets/secrets.ts'
 import type { LeaderAutoscalers } from './autoscalers/leader-calls.ts'
 import type { Renderer } from './dashboard/views.ts'
-import type { Forwarding } from './route.ts'
+import type { Forwarder } from './route.ts'
 
 export interface ApiContext {
   readonly clusterId: ClusterId
@@ -50,7 +50,7 @@ export interface ApiContext {
   readonly clock: Clock
   readonly entropy: Entropy
   readonly log: Log
-  /** The sender of the current request, whom `putEvent` records as the author. `createApi` sets this field. */
+  /** The caller of the current request, whom `putEvent` records as the author. `createApi` sets this field. */
   readonly author?: () => Author | undefined
   /** The audit log of this node. */
   readonly audit: AuditLog
@@ -64,7 +64,7 @@ export interface ApiContext {
    * On a machine that was admitted as a worker, returns the object that forwards API requests to a voter.
    * Undefined on all other machines, which answer the requests themselves.
    */
-  readonly apiForwarder?: () => Forwarding | undefined
+  readonly apiForwarder?: () => Forwarder | undefined
   /** The public metrics of this node in Prometheus' text format. */
   readonly metricsText: () => Promise<string>
   /** All metrics of any machine in the same format. Rejects with JGD_MACHINE_UNREACHABLE. */

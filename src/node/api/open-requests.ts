@@ -15,7 +15,7 @@ import {
   type ClientPermissions,
   type Route,
   type RoutePermissions,
-  uploadOf,
+  asByteStream,
 } from './route.ts'
 
 /** A revocation must take effect within a second, which includes the time to read the records. */
@@ -46,7 +46,7 @@ export class OpenRequests {
     this.#options = options
   }
 
-  /** Wraps the routes so that their long requests end when the sender loses access. */
+  /** Wraps the routes so that their long requests end when the caller loses access. */
   guardGroup(group: RouteGroup): RouteGroup {
     const routes = group.routes.map((route) => ({
       ...route,
@@ -68,7 +68,7 @@ export class OpenRequests {
   ): unknown {
     const open = { client: request.client, permissions, route, revoked: new AbortController() }
     const { signal } = open.revoked
-    const upload = uploadOf(request.body)
+    const upload = asByteStream(request.body)
     // `...request` would miss these fields, because fastify defines them in the prototype.
     const { method, url, params, query, headers, caller } = request
     const guarded: ApiRequest = {
@@ -101,15 +101,15 @@ export class OpenRequests {
         reply.type(contentType)
         return guarded
       },
-      stream: (chunks, heldBytes) => {
+      stream: (chunks, bufferedBytes) => {
         const begin = (): (() => void) => this.begin(open)
-        return reply.stream(untilAborted(chunks, open.revoked.signal, begin), heldBytes)
+        return reply.stream(untilAborted(chunks, open.revoked.signal, begin), bufferedBytes)
       },
     }
     return guarded
   }
 
-  /** Checks the sender repeatedly, until it disconnects or the returned function is called. */
+  /** Checks the caller repeatedly, until it disconnects or the returned function is called. */
   begin(request: OpenRequest): () => void {
     const entry = { request }
     this.#open.add(entry)

@@ -1,16 +1,16 @@
 /**
- * Each route requires a scope. This file has the other checks of a sender's permissions: whether the sender may
+ * Each route requires a scope. This file has the other checks of a caller's permissions: whether the caller may
  * submit privileged settings, and to which units and machines it is limited.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
-import type { SenderPermissions } from '../../core/records/autoscale-schemas.ts'
-import type { JobRecord } from '../../core/records/job-schemas.ts'
+import type { CallerPermissions } from '../../core/records/schemas/autoscale.ts'
+import type { JobRecord } from '../../core/records/schemas/job.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
-import type { UnitRecord } from '../../core/records/unit-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import {
   coversMachine,
-  coversName,
+  allowsUnit,
   coversVolume,
   findLimitProblem,
   type LimitProblem,
@@ -37,9 +37,9 @@ import type { PublicEvent } from './response-schemas.ts'
 import type { Caller } from './route.ts'
 
 export interface Permissions {
-  /** The sender may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
+  /** The caller may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
   readonly isPrivileged: boolean
-  /** The sender may submit host units. Invariant: only together with `isPrivileged`. */
+  /** The caller may submit host units. Invariant: only together with `isPrivileged`. */
   readonly mayUseHostUnits: boolean
   /** Undefined means all units and machines. */
   readonly limits: TokenLimits | undefined
@@ -47,13 +47,18 @@ export interface Permissions {
    * The client is a dashboard. Responses to it omit any text that may quote a unit file or the output of a
    * container.
    */
-  readonly isMonitor: boolean
+  readonly hasMonitorScope: boolean
 }
 
 export function permissionsOf(caller: Caller): Permissions {
   if (caller.kind !== 'token' && caller.kind !== 'user') {
     const isRoot = caller.kind === 'root'
-    return { isPrivileged: isRoot, mayUseHostUnits: isRoot, limits: undefined, isMonitor: false }
+    return {
+      isPrivileged: isRoot,
+      mayUseHostUnits: isRoot,
+      limits: undefined,
+      hasMonitorScope: false,
+    }
   }
   const { scope, privileged, hostUnits } = caller.permissions
   const mayUseHostUnits = scope === 'admin' || (scope === 'deploy' && hostUnits === true)
@@ -61,7 +66,7 @@ export function permissionsOf(caller: Caller): Permissions {
     isPrivileged: mayUseHostUnits || (scope === 'deploy' && privileged === true),
     mayUseHostUnits,
     limits: limitsOf(caller.permissions),
-    isMonitor: scope === 'monitor',
+    hasMonitorScope: scope === 'monitor',
   }
 }
 
@@ -69,24 +74,24 @@ export function storablePermissions({
   isPrivileged,
   mayUseHostUnits,
   limits,
-}: Permissions): SenderPermissions {
+}: Permissions): CallerPermissions {
   const copy = limits && {
-    limits: structuredClone(limits) as NonNullable<SenderPermissions['limits']>,
+    limits: structuredClone(limits) as NonNullable<CallerPermissions['limits']>,
   }
   return { isPrivileged, mayUseHostUnits, ...copy }
 }
 
-export const restorePermissions = (stored: SenderPermissions): Permissions => ({
+export const restorePermissions = (stored: CallerPermissions): Permissions => ({
   ...stored,
   limits: stored.limits,
-  isMonitor: false,
+  hasMonitorScope: false,
 })
 
 const forbiddenError = ({ message, hint }: LimitProblem, details?: unknown): JangadaError =>
   new JangadaError('JGD_FORBIDDEN', message, { hint, details })
 
 /**
- * Throws JGD_FORBIDDEN when the sender has no access to the unit. `record` is the unit's current record, if
+ * Throws JGD_FORBIDDEN when the caller has no access to the unit. `record` is the unit's current record, if
  * it exists.
  */
 export function requireAccess(permissions: Permissions, name: string, record?: UnitRecord): void {
@@ -97,7 +102,7 @@ export function requireAccess(permissions: Permissions, name: string, record?: U
 /** Without `record`, only the name is checked. */
 export const hasAccess = ({ limits }: Permissions, name: string, record?: UnitRecord): boolean =>
   limits === undefined ||
-  (coversName(limits, name) && (record === undefined || coversUnit(limits, record)))
+  (allowsUnit(limits, name) && (record === undefined || coversUnit(limits, record)))
 
 export const hasMachineAccess = ({ limits }: Permissions, { metadata }: MachineRecord): boolean =>
   limits === undefined || coversMachine(limits, metadata)
@@ -113,7 +118,7 @@ export const hasJobAccess = (
   job?: Pick<JobRecord, 'permissions'>,
 ): boolean =>
   limits === undefined ||
-  (coversName(limits, `${name}@*.service`) &&
+  (allowsUnit(limits, `${name}@*.service`) &&
     (job === undefined ||
       staysOnMachines(limits, { metadata: job.permissions.limits?.machines ?? {} })))
 
@@ -121,13 +126,13 @@ export const hasJobAccess = (
  * A unit whose file this node cannot read might run on any machine, so a limit to some machines excludes it.
  */
 function coversUnit(limits: TokenLimits, record: UnitRecord): boolean {
-  if (!coversName(limits, record.name)) return false
+  if (!allowsUnit(limits, record.name)) return false
   if (limits.machines === undefined) return true
   const { rules } = unitFileOf(record)
   return rules !== undefined && staysOnMachines(limits, rules)
 }
 
-/** Throws JGD_FORBIDDEN when the sender may not submit this unit file. `fileName` is used in messages. */
+/** Throws JGD_FORBIDDEN when the caller may not submit this unit file. `fileName` is used in messages. */
 export function authorizeSubmit(
   permissions: Permissions,
   { spec, options }: { readonly spec: UnitSpec; readonly options: ParsedFile['options'] },
@@ -142,7 +147,7 @@ export function authorizeSubmit(
  * `%i` and variables can give the unit settings that the check of the stored file did not see.
  */
 export function requireFileSubmitterMaySubmit(
-  submitter: SenderPermissions | undefined,
+  submitter: CallerPermissions | undefined,
   parsed: Parameters<typeof authorizeSubmit>[1],
   fileName: string,
 ): void {
@@ -217,7 +222,7 @@ function requireMaySubmitContainer(
 }
 
 /**
- * Throws JGD_FORBIDDEN when a command in the unit's container could do more than a unit that the sender may
+ * Throws JGD_FORBIDDEN when a command in the unit's container could do more than a unit that the caller may
  * submit. A command has the mounts, devices and namespaces of its container.
  */
 export function requireMayExec(permissions: Permissions, { name, file }: UnitRecord): void {
@@ -246,7 +251,7 @@ export function requireMayExec(permissions: Permissions, { name, file }: UnitRec
 const describeSetting = (fileName: string, { line, setting, effect }: PrivilegedSetting): string =>
   `${fileName}${line === 0 ? '' : `:${line}`}: ${setting} ${effect}`
 
-/** The records of the cluster as the sender of a request may see them. */
+/** The records of the cluster as the caller of a request may see them. */
 export interface VisibleRecords {
   /** Responses are built from these records. */
   readonly visible: ClusterRecords
@@ -255,7 +260,7 @@ export interface VisibleRecords {
   readonly isVisible: (unit: string) => boolean
   /** Replaces the names of other units in a text. */
   readonly redactOthers: (text: string) => string
-  /** Returns the events that the sender may see. */
+  /** Returns the events that the caller may see. */
   readonly visibleEvents: (events: readonly PublicEvent[]) => readonly PublicEvent[]
 }
 
@@ -297,7 +302,7 @@ function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord
     const record = units.get(name)
     if (record !== undefined) return coversUnit(limits, record)
     // Without a record, only the name can tell whose unit it was.
-    return limits.machines === undefined && coversName(limits, name)
+    return limits.machines === undefined && allowsUnit(limits, name)
   }
   const redactOthers = (text: string): string =>
     text.replace(unitNamePattern, (name) => (isVisible(name) ? name : 'another unit'))
@@ -317,14 +322,14 @@ export async function readUnitVisibility(
   if (limits === undefined) return fullVisibility
   const units = new Map<string, UnitRecord>()
   for (const name of new Set(names)) {
-    if (!parseUnitName(name).ok || !coversName(limits, name)) continue
+    if (!parseUnitName(name).ok || !allowsUnit(limits, name)) continue
     const found = await readLocalRecord(store, keyspace.units, name)
     if (found !== undefined) units.set(name, found.value)
   }
   return visibilityOf(limits, units)
 }
 
-/** The events that the sender may see, without the names of other units. */
+/** The events that the caller may see, without the names of other units. */
 export async function readVisibleEvents(
   store: RecordReader,
   permissions: Permissions,

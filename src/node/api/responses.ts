@@ -1,5 +1,5 @@
 /**
- * Describes the responses of a route for the API document. A JSON response is a typebox schema. The functions of
+ * Describes the responses of a route for the OpenAPI document. A JSON response is a typebox schema. The functions of
  * this file describe all other responses. Nothing checks or changes a response at run time: the compiler checks the
  * handler, and a test checks the responses of a running node.
  *
@@ -32,7 +32,7 @@ export const nullable = <Schema extends Type.TSchema>(
 ): Type.TUnion<[Schema, Type.TNull]> => Type.Union([schema, Type.Null()], options)
 
 /** Describes a field whose schema is shared. The shared schema keeps its own description. */
-export const described = <Schema extends Type.TSchema>(
+export const withDescription = <Schema extends Type.TSchema>(
   schema: Schema,
   description: string,
 ): Type.TUnsafe<Type.Static<Schema>> => Type.Unsafe({ allOf: [schema], description })

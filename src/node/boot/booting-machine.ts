@@ -1,6 +1,6 @@
 /** Finds the id of a machine that asks for its boot script. */
 import { type Uuid, uuidForms } from '../../core/netboot/hardware.ts'
-import type { AdmissionRecord } from '../../core/records/trust-schemas.ts'
+import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
 import { admissionsByMac, isApproved } from '../../core/trust/admission.ts'
 import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 
@@ -21,13 +21,13 @@ export function idsOfBootingMachine(
   const withCard = admissions.filter(
     ({ macs, admittedHardware }) => macs.includes(mac) || admittedHardware?.macs.includes(mac),
   )
-  // A machine that is not admitted may have reported the card of another one.
+  // A machine that is not admitted may have reported the network card of another one.
   const admitted = withCard.filter(isApproved)
   const knownId =
     derivedIds.find((id) => hasId(admitted, id)) ??
     admissionsByMac(admitted).get(mac)?.machineId ??
     derivedIds.find((id) => hasId(withCard, id))
-  // Some manufacturers give one UUID to many machines, so an admission without this card is another machine's.
+  // Some manufacturers give one UUID to many machines, so an admission without this network card is another machine's.
   return knownId === undefined ? derivedIds.filter((id) => !hasId(admissions, id)) : [knownId]
 }
 

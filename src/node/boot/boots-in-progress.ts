@@ -22,8 +22,8 @@ import type { Ipv4 } from '../../base/network/ipv4.ts'
 import { nonceLifetimeSeconds } from '../../core/netboot/nonce.ts'
 import { admissions, machines } from '../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
-import type { AdmissionRecord } from '../../core/records/trust-schemas.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
 import type { KeyValue } from '../../core/store/types.ts'
 import { isApproved } from '../../core/trust/admission.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -75,7 +75,7 @@ export class BootsInProgress {
     const shared = { store, clock, log, signal }
     const known = new RecordView(admissions, () => undefined)
     const enrolments = newValues(admissions, enrolmentOf, ({ value }) => {
-      // A machine that is not admitted runs no containers, and may have reported the card of another one.
+      // A machine that is not admitted runs no containers, and may have reported the network card of another one.
       const others = isApproved(value) ? [] : known.values.filter(isApproved)
       this.#end(value.macs.filter((mac) => !others.some(({ macs }) => macs.includes(mac))))
     })

@@ -23,7 +23,7 @@ export interface DhcpModeOptions {
   readonly datagrams: Pick<Datagrams, 'open'>
   readonly clock: Clock
   /** The addresses of the boot nodes of this cluster. They do not answer probes. */
-  readonly servers: () => readonly Ipv4[]
+  readonly bootNodeAddresses: () => readonly Ipv4[]
   readonly onModeChange: OnModeChange
   readonly onForeignServer: OnForeignServer
   readonly onProbeFailure: OnProbeFailure
@@ -37,7 +37,7 @@ export type OnModeChange = (change: {
 }) => void
 
 /**
- * Called when a client has chosen another DHCP server although this node gives addresses. An operator must remove
+ * Called when a client has chosen another DHCP server although this node assigns addresses. An operator must remove
  * one of the two servers, or change the setting `dhcp` of the subnet.
  */
 export type OnForeignServer = (foreign: {
@@ -65,7 +65,7 @@ export type OnProbeFailure = (failure: {
 const probeWaitsMs = [1500, 3500]
 const probeEveryMs = 60_000
 
-export class DhcpModeWatch {
+export class DhcpModeDetector {
   readonly #options: DhcpModeOptions
   readonly #closed = new AbortController()
   #otherServer: OtherServer
@@ -88,13 +88,13 @@ export class DhcpModeWatch {
     return dhcp === 'auto' ? this.#otherServer.mode : dhcp
   }
 
-  /** The other DHCP server that gives the addresses, while there is one. */
+  /** The other DHCP server that assigns the addresses, while there is one. */
   get otherServer(): Ipv4 | undefined {
     return this.#otherServer.server
   }
 
-  /** The other server, if it has appeared after this node gave the addresses, and no operator has accepted it. */
-  get newServer(): Ipv4 | undefined {
+  /** The other server, if it has appeared after this node assigned the addresses, and no operator has accepted it. */
+  get unexpectedServer(): Ipv4 | undefined {
     return this.#hasServedAlone && this.#options.link.settings().dhcp === 'auto'
       ? this.otherServer
       : undefined
@@ -144,7 +144,7 @@ export class DhcpModeWatch {
   #onProbeEnd(response: Ipv4 | undefined): void {
     if (this.#closed.signal.aborted) return
     this.#hasProbeFailed = false
-    const { link, knownServers, servers, onModeChange, onForeignServer } = this.#options
+    const { link, knownServers, bootNodeAddresses, onModeChange, onForeignServer } = this.#options
     const before = this.#otherServer
     const after = updateAfterProbe(before, response)
     this.#otherServer = after
@@ -161,7 +161,8 @@ export class DhcpModeWatch {
       onModeChange({ link: name, mode: after.mode, server })
     } else if (reported !== undefined && after.mode === 'full') {
       // The reported server ignores this node's probes, but answers other clients.
-      if (!servers().includes(reported.server)) onForeignServer({ link: name, ...reported })
+      if (!bootNodeAddresses().includes(reported.server))
+        onForeignServer({ link: name, ...reported })
     }
   }
 

@@ -1,8 +1,8 @@
 /** Converts single records into the machines, units and placements that the scheduler knows. */
 import { machineId, unitName } from '../../base/ids.ts'
 import { features, firstFeatureLevel } from '../../core/records/features.ts'
-import type { ConditionType, MachineRecord } from '../../core/records/machine-schemas.ts'
-import type { CrashRecord, PlacementRecord, UnitRecord } from '../../core/records/unit-schemas.ts'
+import type { ConditionType, MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { CrashRecord, PlacementRecord, UnitRecord } from '../../core/records/schemas/unit.ts'
 import { crashesOf } from '../../core/placement/constraints/crash-loop.ts'
 import { defaultPlacementRules } from '../../base/units/placement-rules.ts'
 import { needsOfEndedUnit, noNeeds } from '../../base/units/resources.ts'
@@ -111,19 +111,19 @@ export function toSchedulerMachine(
 
 function conditionsOf({
   conditions = [],
-}: MachineRecord): Pick<SchedulerMachine, 'engineDown' | 'diskReadOnly' | 'lastChoiceConditions'> {
+}: MachineRecord): Pick<SchedulerMachine, 'engineDown' | 'diskReadOnly' | 'lastResortConditions'> {
   // Only problems are recorded: a record with `EngineReady` means that the engine is not ready.
   const hasProblem = (type: ConditionType): boolean => conditions.some((each) => each.type === type)
-  const lastChoiceConditions = lastChoiceConditionTypes.filter(hasProblem)
+  const lastResortConditions = lastResortConditionTypes.filter(hasProblem)
   return {
     ...(hasProblem('EngineReady') && { engineDown: true }),
     ...(hasProblem('ReadonlyFilesystem') && { diskReadOnly: true }),
-    ...(lastChoiceConditions.length > 0 && { lastChoiceConditions }),
+    ...(lastResortConditions.length > 0 && { lastResortConditions }),
   }
 }
 
 /** With one of these conditions, a machine gets only units that no other machine may run. */
-const lastChoiceConditionTypes = [
+const lastResortConditionTypes = [
   'DiskPressure',
   'InodePressure',
   'MemoryPressure',

@@ -6,15 +6,15 @@ import { failureBackoffMs, IdleTimes } from '../../core/power/idle-times.ts'
 import { dependsOnVolumes, nextShutdownStep } from '../../core/power/next-step.ts'
 import { whyNotWakeable, whyStaysOn } from '../../core/power/stays-on.ts'
 import { machines, placements, units } from '../../core/records/keyspace.ts'
-import type { PowerRecord } from '../../core/records/power-schemas.ts'
-import type { MachineRecord } from '../../core/records/machine-schemas.ts'
+import type { PowerRecord } from '../../core/records/schemas/power.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { ChangeTrackingView } from '../cluster-state/record-view.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
-import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from '../leader/context.ts'
+import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../leader/context.ts'
 import { deletePlacement } from '../leader/placement/fence.ts'
 import { findUnitOn, PowerFactsReader } from './facts.ts'
 import type { MachinePower } from './machine-power.ts'
@@ -49,7 +49,7 @@ export class Shutdowns {
   idleCandidates(all: readonly MachineRecord[], idleMs: number): string[] {
     const { context, leaderTerm } = this.#options
     const keysOnly = { ...placements, read: () => undefined }
-    this.#placementChanges ??= changeTrackingViewOf(context, keysOnly, leaderTerm, () => {
+    this.#placementChanges ??= watchRecordChanges(context, keysOnly, leaderTerm, () => {
       for (const key of this.#placementChanges?.takeChangedKeys() ?? [])
         this.#idleTimes.markUsed(placements.partsOf(key)[0], context.clock.monotonicMs())
     })

@@ -1,12 +1,12 @@
 /** Evaluates cron expressions with croner. Every call gets its time as an argument, and none starts a timer. */
 import { JangadaError } from '../../base/errors.ts'
-import type { ScheduleSettings } from '../../core/records/schedule-schemas.ts'
+import type { ScheduleSettings } from '../../core/records/schemas/schedule.ts'
 import type { Calendar } from '../../core/schedules/due.ts'
 
 let library: Promise<typeof import('croner')> | undefined
 
 /** Rejects with JGD_BAD_REQUEST if the expression or the time zone is not valid. */
-export async function calendarOf({
+export async function parseCalendar({
   cron: expression,
   timeZone,
 }: Pick<ScheduleSettings, 'cron' | 'timeZone'>): Promise<Calendar> {

@@ -10,7 +10,12 @@ import type { Host, HostFacts } from '../../ports/host/host.ts'
 import { containersWithProcesses } from '../engine/container-processes.ts'
 import { hasEngineFirewallRules } from '../engine/firewall.ts'
 import { networkInterfaces } from '../network/interfaces.ts'
-import { readKernelTables, readMountPoints, reserveLocalPorts, whyNotWritable } from './limits.ts'
+import {
+  readKernelResources,
+  readMountPoints,
+  reserveLocalPorts,
+  detectFileSystemFailure,
+} from './limits.ts'
 import { readHostMemory } from './memory.ts'
 import { readMachineUsage, virtualLink } from './kernel-usage.ts'
 
@@ -26,8 +31,8 @@ export function systemHost(options: HostOptions = {}): Host {
     memory: () => readHostMemory('/'),
     usage: () => readMachineUsage('/'),
     mountPoints: () => readMountPoints('/'),
-    whyNotWritable,
-    kernelTables: () => readKernelTables('/'),
+    detectFileSystemFailure,
+    kernelResources: () => readKernelResources('/'),
     hasEngineFirewallRules: () => hasEngineFirewallRules('/'),
     reservePorts: async (ports) => reserveLocalPorts('/', ports),
     containersWithProcesses,

@@ -16,20 +16,20 @@ export interface Host {
   /**
    * The system's error name, such as `EROFS` or `EIO`, when the file system of `directory` has failed and
    * accepts no writes. Otherwise undefined, even when a write fails for another reason, such as missing permissions.
-   * With `triesWrite`, the check writes to the disk: this finds more faults and costs a little disk
+   * With `shouldTestWrite`, the check writes to the disk: this finds more faults and costs a little disk
    * time.
    */
-  whyNotWritable(directory: string, triesWrite: boolean): Promise<string | undefined>
-  /** The kernel tables that a machine can run out of, with their usage. */
-  kernelTables(): Promise<readonly KernelTable[]>
+  detectFileSystemFailure(directory: string, shouldTestWrite: boolean): Promise<string | undefined>
+  /** The kernel resources that a machine can run out of, with their usage. */
+  kernelResources(): Promise<readonly KernelResource[]>
   /**
    * Whether the container engine's firewall rules are in place. Undefined if the engine creates no rules, or
    * where this cannot be determined.
    */
   hasEngineFirewallRules(): Promise<boolean | undefined>
   /**
-   * Stops the kernel from giving these ports to outgoing connections. Resolves with false when some ports
-   * were left out because too few would remain for outgoing connections. Rejects when the kernel refuses.
+   * Excludes these ports from the ephemeral port range. Resolves with false if some were not reserved because too
+   * few ephemeral ports would remain. Rejects when the kernel refuses.
    */
   reservePorts(ports: readonly number[]): Promise<boolean>
   /** The containers among `ids` that have a process. Asks the kernel, because the engine may be unresponsive. */
@@ -43,9 +43,9 @@ export interface Host {
   exit(code: number, reason: string): never
 }
 
-export interface KernelTable {
-  /** `socket-pages`: the memory of all TCP sockets. `own-descriptors`: the files and sockets of this process. */
-  readonly kind: 'processes' | 'open-files' | 'connections' | 'socket-pages' | 'own-descriptors'
+export interface KernelResource {
+  /** `tcp-memory`: the memory of all TCP sockets, in pages. `process-fds`: the file descriptors of this process. */
+  readonly kind: 'processes' | 'open-files' | 'conntrack' | 'tcp-memory' | 'process-fds'
   readonly used: number
   /** Above 0. */
   readonly max: number

@@ -5,8 +5,8 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
-import type { EventRecord } from '../../../src/core/records/event-schemas.ts'
-import type { UnitStateRecord } from '../../../src/core/records/unit-schemas.ts'
+import type { EventRecord } from '../../../src/core/records/schemas/event.ts'
+import type { UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 import { Agent } from '../../../src/node/agent/agent.ts'
 import type { AgentOptions } from '../../../src/node/agent/agent-options.ts'
 import { readEvents } from '../../../src/node/cluster-state/events.ts'
@@ -163,8 +163,8 @@ export class AgentFixture {
         return Promise.resolve(new Set(runningIds.filter((id) => ids.includes(id))))
       },
       mountPoints: () => Promise.resolve(this.mountPoints),
-      whyNotWritable: () => this.#engineDisk(undefined),
-      kernelTables: () => Promise.resolve([]),
+      detectFileSystemFailure: () => this.#engineDisk(undefined),
+      kernelResources: () => Promise.resolve([]),
       hasEngineFirewallRules: () => Promise.resolve(undefined),
       reservePorts: async (ports) => {
         this.reservedPorts.push(...ports)

@@ -9,7 +9,7 @@ import type {
   ReceiversResponse,
 } from '../../../src/node/api/alerts/response-schemas.ts'
 import { decideRemove } from '../../../src/node/jobs/decisions.ts'
-import { calendarOf } from '../../../src/node/schedules/calendar.ts'
+import { parseCalendar } from '../../../src/node/schedules/calendar.ts'
 import { eventMessages, putKey, startCluster, write } from '../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { changeJob, jobFile, range, startJob } from '../../sim/helpers/job-helpers.ts'
@@ -27,7 +27,7 @@ import {
 t.setTimeout(240_000)
 
 // The import of the library takes real time, for which the simulation does not wait.
-await calendarOf({ cron: '@daily', timeZone: 'UTC' })
+await parseCalendar({ cron: '@daily', timeZone: 'UTC' })
 
 type Payload = ReturnType<typeof alertmanagerPayload>
 
@@ -92,7 +92,7 @@ async function causeProblems(
   await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
   await causeProblemsOfJobs(cluster)
   sick.engine.imageStore.otherInodes = 920_000
-  sick.kernelTables = [{ kind: 'own-descriptors', used: 1000, max: 1024 }]
+  sick.kernelResources = [{ kind: 'process-fds', used: 1000, max: 1024 }]
   sick.foreignDhcpServer = { server: '10.0.0.99', subnet: '10.0.0.0/24' }
   sick.stepWallClock(60_000)
   const lifetime = { createdMs: lost.wallMs - 360 * dayMs, expiresMs: lost.wallMs + 5 * dayMs }
@@ -114,7 +114,7 @@ async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine):
   await request(cluster, 'POST', '/v1/schedules/hung/pause')
   await request(cluster, 'DELETE', '/v1/users/alice')
   sick.engine.imageStore.otherInodes = 0
-  sick.kernelTables = []
+  sick.kernelResources = []
   sick.foreignDhcpServer = undefined
   sick.stepWallClock(-60_000)
 }

@@ -7,7 +7,7 @@ import type { Ipv4 } from '../../../src/base/network/ipv4.ts'
 import { chooseAddress } from '../../../src/core/netboot/pool.ts'
 import { admissions, bindingsByAddress } from '../../../src/core/records/keyspace.ts'
 import { bindingsByMachine } from '../../../src/core/records/keyspace.ts'
-import type { AdmissionRecord } from '../../../src/core/records/trust-schemas.ts'
+import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
 import { StoreBindings } from '../../../src/node/boot/store-bindings.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
@@ -366,7 +366,7 @@ t.test('an address is not reassigned until its last possible lease has ended', a
   readBindings(t, cluster)
 })
 
-t.test('an admitted machine keeps its address for ever', async (t) => {
+t.test('an admitted machine keeps its address forever', async (t) => {
   const cluster = localStore()
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [mac])

@@ -1,6 +1,6 @@
 /**
- * Faults of disks. When durable data is lost or changed, the machine may lose its member, so these faults
- * affect only as many members as the cluster can lose (`MemberRiskLimit`). A power loss, which also loses or
+ * Faults of disks. Losing or corrupting durable data can cost a machine its Raft membership, so these faults
+ * affect only as many members as the quorum tolerates (`MemberRiskLimit`). A power loss, which also loses or
  * tears unsynced writes, is in `machine-faults.ts`.
  */
 import { chooseDamage, type Damage } from '../ports/disk/disk-damage.ts'
@@ -17,7 +17,7 @@ export const diskFaults = {
   'lost disk': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower || !tools.memberRiskLimit.canLose(machine)) return false
     tools.log(machine, 'loses power, and its disk')
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     machine.losePower()
     machine.replaceDisk()
     restorePowerLater(tools, machine)
@@ -33,45 +33,44 @@ export const diskFaults = {
     if (original === undefined || !machine.hasPower || !tools.memberRiskLimit.canLose(machine))
       return false
     tools.log(machine, `loses power, and gets a copy of the disk of ${original.name}`)
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     machine.losePower()
     machine.cloneDisk(original, { copyUuid: false })
     restorePowerLater(tools, machine)
-    tools.endLater(20 * secondMs, () => rejoinAsNewMachine(tools, machine))
+    tools.healWithin(20 * secondMs, () => rejoinAsNewMachine(tools, machine))
     return true
   },
-  /** The next sync of any file fails. If the file belongs to the log, the machine loses its member. */
+  /** The next sync of any file fails. If the file belongs to the log, the machine loses its Raft membership. */
   'failed sync': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (machine.process === undefined || !tools.memberRiskLimit.canLose(machine)) return false
     tools.log(machine, 'a sync of its disk will fail')
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     const { disk } = machine
-    disk.faults.failedSync = 1
+    disk.faultProbabilities.failedSync = 1
     const { failedSyncs } = disk.counts
     const check = (): void => {
-      if (disk.counts.failedSyncs > failedSyncs) disk.faults.failedSync = 0
-      else if (disk.faults.failedSync > 0) tools.cluster.time.after(2, check)
+      if (disk.counts.failedSyncs > failedSyncs) disk.faultProbabilities.failedSync = 0
+      else if (disk.faultProbabilities.failedSync > 0) tools.cluster.time.after(2, check)
     }
     check()
     return true
   },
   'slow disk': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     tools.log(machine, 'its disk is slow')
-    // The probability that a sync takes much longer.
-    machine.disk.faults.stalledSync = 0.1 + 0.5 * tools.random.fraction()
-    tools.endLater(4 * secondMs, () => {
-      machine.disk.faults.stalledSync = 0
+    machine.disk.faultProbabilities.stalledSync = 0.1 + 0.5 * tools.random.fraction()
+    tools.healWithin(4 * secondMs, () => {
+      machine.disk.faultProbabilities.stalledSync = 0
     })
     return true
   },
   'full disk': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower || !tools.memberRiskLimit.canLose(machine)) return false
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     const { disk } = machine
     const free = tools.random.integer(0, freeBytesMax)
     tools.log(machine, `its disk has ${free} free bytes`)
     disk.capacityBytes = disk.usedBytes + free
-    tools.endLater(6 * secondMs, () => {
+    tools.healWithin(6 * secondMs, () => {
       tools.log(machine, 'its disk has free space again')
       disk.capacityBytes = Infinity
     })
@@ -80,12 +79,12 @@ export const diskFaults = {
   /** Existing files can still grow, but new files cannot be created. */
   'no inodes': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower || !tools.memberRiskLimit.canLose(machine)) return false
-    tools.memberRiskLimit.recordLoss(machine)
+    tools.memberRiskLimit.markAtRisk(machine)
     const { disk } = machine
     const free = tools.random.integer(0, freeInodesMax)
     tools.log(machine, `its disk has ${free} inodes left`)
     disk.capacityInodes = disk.usedInodes + free
-    tools.endLater(6 * secondMs, () => {
+    tools.healWithin(6 * secondMs, () => {
       tools.log(machine, 'its disk has inodes again')
       disk.capacityInodes = Infinity
     })
@@ -112,7 +111,7 @@ export function rejoinAsNewMachine(tools: FaultTools, machine: SimulatedMachine)
  */
 function damageDisk(tools: FaultTools, machine: SimulatedMachine, kind: Damage['kind']): boolean {
   if (!machine.hasPower || !tools.memberRiskLimit.canLose(machine)) return false
-  tools.memberRiskLimit.recordLoss(machine)
+  tools.memberRiskLimit.markAtRisk(machine)
   machine.losePower()
   restorePowerLater(tools, machine)
   const damage = chooseDamage(machine.disk, tools.random, kind)

@@ -7,8 +7,8 @@ import * as Type from 'typebox'
 import { assertNever, assertPresent } from '../../../base/assert.ts'
 import { macPattern } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
-import type { MachineRecord } from '../../records/machine-schemas.ts'
-import type { AdmissionRecord } from '../../records/trust-schemas.ts'
+import type { MachineRecord } from '../../records/schemas/machine.ts'
+import type { AdmissionRecord } from '../../records/schemas/trust.ts'
 import type { DhcpClient } from '../dhcp/client.ts'
 import type { BootStep } from './step.ts'
 
@@ -77,7 +77,7 @@ type StageChange = Pick<BootStage, 'kind' | 'subject' | 'state'> & {
  * Returns the boot after `step`, or `known` itself if the step belongs to no boot: a phone or a running
  * machine also uses DHCP.
  */
-export function withStep(
+export function applyBootStep(
   known: Boot | undefined,
   mac: string,
   step: BootStep,

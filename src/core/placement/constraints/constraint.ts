@@ -3,9 +3,9 @@
  * folder, with its check, its message for `jangada why`, and its check by the plan verifier. `list.ts` has
  * all rules, in the order of the checks.
  *
- * **Two checks for one rule.** The scheduler calls `obstacle`, and the verifier (`verify.ts`) calls
- * `violation`. The two repeat the rule and share no code, except for the comparison of names with patterns
- * and the `Replaces=` relation. So the verifier finds mistakes in `obstacle`, and in the state and the
+ * **Two checks for one rule.** The scheduler calls `findObstacle`, and the verifier (`verify.ts`) calls
+ * `findViolation`. The two repeat the rule and share no code, except for the comparison of names with patterns
+ * and the `Replaces=` relation. So the verifier finds mistakes in `findObstacle`, and in the state and the
  * indexes that it uses. Both checks of a rule are in one file, because a change to the rule changes both.
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
@@ -31,11 +31,11 @@ export interface Constraint<O extends { readonly kind: string }> {
    * The result may depend only on the unit and on what is on this machine: `index/obstacle-cache.ts` reuses
    * the result until the unit or the machine changes.
    */
-  obstacle(unit: SchedulerUnit, state: MachineState, cluster: SchedulerView): O | undefined
+  findObstacle(unit: SchedulerUnit, state: MachineState, cluster: SchedulerView): O | undefined
 
   /**
    * Only for rules between the units of one machine: the name patterns of the units that this unit may exclude from
-   * its machine. When a unit with such a name is placed, its `obstacle` also considers this unit.
+   * its machine. When a unit with such a name is placed, its `findObstacle` also considers this unit.
    */
   conflictPatterns?(unit: SchedulerUnit): readonly string[]
 
@@ -63,7 +63,7 @@ export interface Constraint<O extends { readonly kind: string }> {
   isTemporary?(obstacle: O): boolean
 
   /** Returns how the unit violates the rule on this machine, or undefined. It must use only its arguments. */
-  violation(unit: SchedulerUnit, contents: MachineContents): string | undefined
+  findViolation(unit: SchedulerUnit, contents: MachineContents): string | undefined
 }
 
 export interface DescribeContext {
@@ -107,10 +107,10 @@ export interface GroupContents {
 
 /**
  * Finds a unit on the machine that refuses the unit `name`. `reasonOf` returns why a unit there refuses it,
- * or undefined. If several units refuse it, the result is the unit whose name sorts first, because the same
- * cluster must give the same reasons whatever its history.
+ * or undefined. If several units refuse it, the result is the unit whose name sorts first, so that the
+ * result is deterministic and does not depend on insertion order.
  */
-export function refusingNeighbour<T>(
+export function findUnitThatRejects<T>(
   name: UnitName,
   state: MachineState,
   cluster: SchedulerView,

@@ -19,7 +19,7 @@ type FencingObstacle =
 export const fencing: Constraint<FencingObstacle> = {
   enforced: 'atPlacement',
   titles: { noFencer: 'Fencing', oldCopy: 'earlier container not stopped' },
-  obstacle: noFencer,
+  findObstacle: noFencer,
   obstacleAfterChange: noFencer,
   describe: (obstacle, { nameOf, refused }) => {
     if (obstacle.kind === 'noFencer')
@@ -32,7 +32,7 @@ export const fencing: Constraint<FencingObstacle> = {
   },
   remedy: ({ kind }) => (kind === 'noFencer' ? 'jangada upgrade' : undefined),
   isTemporary: ({ kind }) => kind === 'oldCopy',
-  violation: ({ rules }, { machine }) =>
+  findViolation: ({ rules }, { machine }) =>
     rules.fencing === 'stop' && machine.cannotFence === true
       ? 'that machine has no fencer'
       : undefined,

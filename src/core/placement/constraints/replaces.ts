@@ -9,7 +9,7 @@ import { forEachYielding, runWithoutPause } from '../../../base/concurrency/part
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import { firstMatch, PatternIndex } from '../index/patterns.ts'
 import type { SchedulerUnit } from '../types.ts'
-import { type Constraint, refusingNeighbour } from './constraint.ts'
+import { type Constraint, findUnitThatRejects } from './constraint.ts'
 
 interface ReplacedObstacle {
   readonly kind: 'replaced'
@@ -21,8 +21,8 @@ interface ReplacedObstacle {
 export const replaces: Constraint<ReplacedObstacle> = {
   enforced: 'always',
   titles: { replaced: 'Replaces' },
-  obstacle({ name }, state, cluster) {
-    const found = refusingNeighbour(name, state, cluster, (other) =>
+  findObstacle({ name }, state, cluster) {
+    const found = findUnitThatRejects(name, state, cluster, (other) =>
       cluster.replacesRelation.pattern(other.name, name),
     )
     return found && { kind: 'replaced', by: found.by, pattern: found.reason }
@@ -30,7 +30,7 @@ export const replaces: Constraint<ReplacedObstacle> = {
   conflictPatterns: ({ rules }) => rules.replaces,
   describe: ({ by, pattern }) => `Replaces: ${by} replaces it there (pattern ${pattern})`,
   remedy: ({ by }) => `add a machine, or unload ${by}`,
-  violation({ name, rules }, { units, replacesRelation }) {
+  findViolation({ name, rules }, { units, replacesRelation }) {
     if (rules.replaces.length === 0) return undefined
     const other = units.find((each) => replacesRelation.pattern(name, each.name) !== undefined)
     return other && `${other.name} is still there`

@@ -11,8 +11,8 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { NameTable } from '../../../core/network/names.ts'
 import { findOverlaps, tablesFor } from '../../../core/network/tables.ts'
 import { endpoints, machines, overlaySubnets } from '../../../core/records/keyspace.ts'
-import type { EventRecord } from '../../../core/records/event-schemas.ts'
-import type { EncryptionRecord, EndpointRecord } from '../../../core/records/service-schemas.ts'
+import type { EventRecord } from '../../../core/records/schemas/event.ts'
+import type { EncryptionRecord, EndpointRecord } from '../../../core/records/schemas/service.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
 import type { Log } from '../../../ports/log.ts'
@@ -191,7 +191,7 @@ export class MachineOverlay {
 
   async #setUpEncryption(): Promise<void> {
     const { machineId, overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
-    // If another machine has reported this machine's public key first, the leader refuses that key for ever.
+    // If another machine has reported this machine's public key first, the leader refuses that key forever.
     const takenKeys = new Set(
       this.#subnets.values.flatMap(({ machine, encryption }) =>
         machine === machineId ? [] : (encryption?.publicKey ?? []),

@@ -22,9 +22,9 @@ import {
   foreignServerCondition,
 } from '../../../core/conditions/foreign-dhcp-server.ts'
 import {
-  updateKernelTables,
-  initialKernelTablesState,
-} from '../../../core/conditions/kernel-tables.ts'
+  updateKernelResources,
+  initialKernelResourcesState,
+} from '../../../core/conditions/kernel-resources.ts'
 import {
   updateMemoryPressure,
   initialMemoryState,
@@ -46,7 +46,7 @@ import {
 } from '../../../core/conditions/readonly-filesystem.ts'
 import { bytesPercent, inodesPercent } from '../../../core/image-gc/choose-images.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import { statusWhenHealthy, type ReportedCondition } from '../../../core/records/machine-schemas.ts'
+import { statusWhenHealthy, type ReportedCondition } from '../../../core/records/schemas/machine.ts'
 import { type Clock, sleep, type Timer } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'
@@ -58,7 +58,10 @@ export interface MachineConditionsOptions {
   /** The machine's name, for messages. */
   readonly name: string
   readonly containers: Pick<Containers, 'probeEngine'>
-  readonly host: Pick<Host, 'memory' | 'whyNotWritable' | 'kernelTables' | 'hasEngineFirewallRules'>
+  readonly host: Pick<
+    Host,
+    'memory' | 'detectFileSystemFailure' | 'kernelResources' | 'hasEngineFirewallRules'
+  >
   readonly clock: Clock
   readonly log: Log
   readonly metrics: Metrics
@@ -86,7 +89,7 @@ export class MachineConditions {
   #engineDiskPressure = initialDiskState
   readonly #diskFillingUp = { engine: initialFillingState, state: initialFillingState }
   #memory = initialMemoryState
-  #kernelTables = initialKernelTablesState
+  #kernelResources = initialKernelResourcesState
   #firewallRules = initialFirewallState
   #readOnlyFilesystemCondition: ActiveCondition | undefined
   #mountsCondition: ActiveCondition | undefined
@@ -175,9 +178,9 @@ export class MachineConditions {
           this.#memory = updateMemoryPressure(this.#memory, memory, nowMs, name)
       },
       async () => {
-        this.#kernelTables = updateKernelTables(
-          this.#kernelTables,
-          await host.kernelTables(),
+        this.#kernelResources = updateKernelResources(
+          this.#kernelResources,
+          await host.kernelResources(),
           nowMs,
           name,
         )
@@ -233,7 +236,7 @@ export class MachineConditions {
     const shouldTestWrite =
       this.#readOnlyFilesystemCondition !== undefined || nowMs >= this.#nextTestWriteMs
     if (shouldTestWrite) this.#nextTestWriteMs = nowMs + testWriteEveryMs
-    this.#setWhyNotWritable(await host.whyNotWritable(path, shouldTestWrite))
+    this.#setWhyNotWritable(await host.detectFileSystemFailure(path, shouldTestWrite))
   }
 
   #setWhyNotWritable(reason: string | undefined): void {
@@ -292,7 +295,7 @@ export class MachineConditions {
         ? this.#engineDiskPressure.conditions
         : [filling]),
       this.#memory.condition,
-      ...this.#kernelTables.conditions,
+      ...this.#kernelResources.conditions,
       this.#firewallRules.condition,
       this.#nameServersCondition,
       foreignServer && foreignServerCondition(foreignServer, name),

@@ -5,15 +5,15 @@ import type { Needs } from '../../../base/units/resources.ts'
 import type { UsageGoal } from '../../../core/autoscale/formula.ts'
 import type { Bound } from '../../../core/autoscale/scaler.ts'
 import { allowsOneReplica } from '../../../core/compose/replicas.ts'
-import type { AutoscalerRecord } from '../../../core/records/autoscale-schemas.ts'
+import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import { projectRevisions, projects, units } from '../../../core/records/keyspace.ts'
 import {
   type ProjectRevisionRecord,
   projectUnitsMax,
   type ServiceRecord,
-} from '../../../core/records/project-schemas.ts'
+} from '../../../core/records/schemas/project.ts'
 import { prefixEnd, type Stored } from '../../../core/records/record.ts'
-import type { UnitRecord } from '../../../core/records/unit-schemas.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -42,7 +42,7 @@ export interface ScaleTarget {
    * Why the autoscaler is paused, with the next step. Set only if an operator has stopped an instance or the service.
    */
   readonly whyPaused: string | undefined
-  /** Rejects with JGD_FORBIDDEN unless a sender with these permissions could create an instance. */
+  /** Rejects with JGD_FORBIDDEN unless a caller with these permissions could create an instance. */
   requireMayScale(permissions: Permissions): Promise<void>
   /** The decision's value lists the created or destroyed units. It writes no events. Rejects like `decideNew`. */
   decideCount(permissions: Permissions, count: number): Promise<Decision<readonly string[]>>
@@ -245,7 +245,7 @@ function serviceTarget(
   }
 }
 
-/** Rejects with JGD_FORBIDDEN if `name` is a service of a project, and the sender may not scale projects. */
+/** Rejects with JGD_FORBIDDEN if `name` is a service of a project, and the caller may not scale projects. */
 export async function requireProjectAccess(
   context: StoreContext,
   permissions: Permissions,

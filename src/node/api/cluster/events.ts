@@ -3,8 +3,8 @@ import * as Type from 'typebox'
 import { type Revision, revision } from '../../../base/ids.ts'
 import { eventMatcher, type EventMatcher } from '../../../core/records/event-filter.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
-import type { EventRecord } from '../../../core/records/event-schemas.ts'
-import { coversMachine, coversName } from '../../../core/trust/token-limits.ts'
+import type { EventRecord } from '../../../core/records/schemas/event.ts'
+import { coversMachine, allowsUnit } from '../../../core/trust/token-limits.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { followEvents, type NewEvents, readEvents } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -16,7 +16,7 @@ import {
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { component, integer, list } from '../fields.ts'
+import { namedSchema, integer, list } from '../fields.ts'
 import { eventText } from '../kv/watch-output.ts'
 import { nextOrKeepAlive } from '../kv/watch.ts'
 import { findByIdOrName, namesOf } from '../machines/find-machine.ts'
@@ -74,7 +74,7 @@ const watchQuery = Type.Object({
   ),
 })
 
-const eventBatchSchema = component('EventBatch', 'New events.', {
+const eventBatchSchema = namedSchema('EventBatch', 'New events.', {
   revision: integer('The client has now got all events up to this revision.'),
   events: list(publicEventSchema, 'The oldest comes first. May be empty.'),
 })
@@ -154,7 +154,7 @@ async function matcherOf(
   const id = machine === undefined ? undefined : await findMachineId(context, permissions, machine)
   const matches = eventMatcher({ unit, machine: id, sinceMs: since })
   if (limits === undefined) return matches
-  return (event) => event.unit !== '' && coversName(limits, event.unit) && matches(event)
+  return (event) => event.unit !== '' && allowsUnit(limits, event.unit) && matches(event)
 }
 
 /** Also finds machines that wait for admission, and machines that have left if no other machine has their name. */
@@ -188,7 +188,7 @@ function rowsOf(
   return readVisibleEvents(
     timeSlicedReader(context),
     permissions,
-    permissions.isMonitor ? rows.map(publicEventRow) : rows,
+    permissions.hasMonitorScope ? rows.map(publicEventRow) : rows,
   )
 }
 

@@ -15,7 +15,10 @@ export type EtcdContext = Pick<
 >
 
 /** The client that sent a request. Its credentials are not verified yet. */
-export interface EtcdClient extends Pick<ApiClient, 'address' | 'bearer' | 'user' | 'onVerified'> {
+export interface EtcdClient extends Pick<
+  ApiClient,
+  'address' | 'bearer' | 'user' | 'markAuthenticated'
+> {
   /** The mode of the listener that accepted the connection. */
   readonly mode: EtcdMode
   /** The machine that the client has connected to. It is a worker if the request was forwarded. */
@@ -39,7 +42,7 @@ export interface HttpRequest {
   readonly signal: AbortSignal
 }
 
-/** A request whose sender has the scope that the request needs. */
+/** A request whose caller has the scope that the request needs. */
 export interface AuthorizedRequest extends HttpRequest {
   /** `anonymous`: a process on a machine of the cluster, with the setting `etcd=local`. */
   readonly caller: Caller

@@ -1,6 +1,6 @@
 /** Decides which jobs a limited token may see and change. */
 import { JangadaError } from '../../../base/errors.ts'
-import type { JobRecord, JobPermissions } from '../../../core/records/job-schemas.ts'
+import type { JobRecord, JobPermissions } from '../../../core/records/schemas/job.ts'
 import { noAccessProblem } from '../../../core/trust/token-limits.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import {
@@ -24,7 +24,7 @@ export function requireJobAccess(
   throw new JangadaError('JGD_FORBIDDEN', message, { hint })
 }
 
-/** Throws JGD_FORBIDDEN if the job or schedule is privileged and the sender is not. */
+/** Throws JGD_FORBIDDEN if the job or schedule is privileged and the caller is not. */
 export function requireMayRerun(
   permissions: Permissions,
   kind: 'job' | 'schedule',
@@ -45,7 +45,11 @@ export function requireMayRerun(
 export function requireInstanceAllowed(owner: JobPermissions, parsed: ParsedFile): void {
   const { isPrivileged, limits, submitterLimits, secrets } = owner
   const { name, secrets: used } = parsed.spec
-  authorizeSubmit({ isPrivileged, limits, mayUseHostUnits: false, isMonitor: false }, parsed, name)
+  authorizeSubmit(
+    { isPrivileged, limits, mayUseHostUnits: false, hasMonitorScope: false },
+    parsed,
+    name,
+  )
   const submitter = submitterLimits && {
     isPrivileged,
     mayUseHostUnits: false,

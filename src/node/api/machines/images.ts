@@ -5,8 +5,8 @@ import { type ImageManifest, isImageName, isSha256 } from '../../../base/machine
 import { statusOf } from '../../../base/machines/status.ts'
 import { storedBytesOfImage } from '../../../core/netboot/boot-files.ts'
 import { bootFiles, machines, profiles, systemImages } from '../../../core/records/keyspace.ts'
-import type { BootFilesRecord } from '../../../core/records/boot-schemas.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { BootFilesRecord } from '../../../core/records/schemas/boot.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { StoredImage } from '../../assets/assets.ts'
 import { readImageRecord } from '../../assets/image-record.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -14,7 +14,7 @@ import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/
 import { type ImageNodeRow, type ImageRow, imageRowSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Route, route, uploadOf } from '../route.ts'
+import { type Route, route, asByteStream } from '../route.ts'
 import { imagesResponseSchema, removedSchema } from '../operation-response-schemas.ts'
 
 const importQuery = Type.Object({
@@ -58,7 +58,7 @@ export const imageRoutes = (context: ApiContext): Route[] => [
           'use lower-case letters, digits, dots and hyphens',
         )
       }
-      const archive = uploadOf(body)
+      const archive = asByteStream(body)
       if (archive === undefined) {
         throw badRequest('the body must be the archive, as application/octet-stream')
       }

@@ -17,7 +17,7 @@ import {
   subnetKeyPart,
   subnets,
 } from '../../../core/records/keyspace.ts'
-import type { SubnetRecord } from '../../../core/records/boot-schemas.ts'
+import type { SubnetRecord } from '../../../core/records/schemas/boot.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -145,7 +145,7 @@ async function requireChosenMode(
   if (node === undefined) return
   throw badRequest(
     `${node.value.name} is on ${subnet} itself, and would no longer look for other DHCP servers there`,
-    'add dhcp=full if there is no other server, or dhcp=proxy if another server gives the addresses',
+    'add dhcp=full if there is no other server, or dhcp=proxy if another server assigns the addresses',
   )
 }
 

@@ -132,13 +132,13 @@ async function answerStatus(
   return response
 }
 
-/** The status as the sender of a request may see it. */
+/** The status as the caller of a request may see it. */
 function renderStatusFor(
   text: StatusText,
   permissions: Permissions,
   snapshot: StatusSnapshot,
 ): Promise<Uint8Array> {
-  const audience = permissions.isMonitor ? 'monitors' : 'readers'
+  const audience = permissions.hasMonitorScope ? 'monitors' : 'readers'
   if (permissions.limits === undefined) return text.json(snapshot, audience)
   const { visible, visibleEvents } = visibleTo(permissions, snapshot.records)
   const filtered = { ...snapshot, records: visible, events: visibleEvents(snapshot.events) }

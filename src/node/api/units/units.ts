@@ -2,8 +2,8 @@
 import { JangadaError } from '../../../base/errors.ts'
 import { countsForMassLoss, hadMassLoss } from '../../../core/liveness/mass-loss.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
-import type { PlacementRecord, UnitRecord } from '../../../core/records/unit-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { PlacementRecord, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import type { Obstacle } from '../../../core/placement/constraints/list.ts'
 import { Explainer } from '../../../core/placement/explain.ts'
@@ -54,7 +54,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       const permissions = permissionsOf(caller)
       const { records, listing } = await readVisible(context, permissions)
       const units = unitRows(records.visible)
-      return { ...listing, units: permissions.isMonitor ? units.map(monitorUnitRow) : units }
+      return { ...listing, units: permissions.hasMonitorScope ? units.map(monitorUnitRow) : units }
     },
   }),
   route({

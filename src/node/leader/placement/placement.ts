@@ -6,12 +6,12 @@ import { describeError, type ErrorCode, isJangadaError } from '../../../base/err
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { crashes, machines, placements, units } from '../../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../../core/records/machine-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type {
   CrashRecord,
   PlacementRecord,
   UnitRecord,
-} from '../../../core/records/unit-schemas.ts'
+} from '../../../core/records/schemas/unit.ts'
 import { type Violation, violationsYielding } from '../../../core/placement/verify.ts'
 import type { Decision, Plan } from '../../../core/placement/decisions.ts'
 import { type Compare, maxOperationsPerTransaction } from '../../../core/store/types.ts'
@@ -20,7 +20,7 @@ import { TimeSlices } from '../../../ports/time-slices.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from '../context.ts'
+import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../context.ts'
 import { DrainDeadlines } from './drain-deadlines.ts'
 import { type MsUntilFenced, Fences } from './fence.ts'
 import { InstanceMoves, type MayMoveInstance } from './instance-moves.ts'
@@ -147,10 +147,10 @@ export class PlacementController {
     this.#rateLimiter = new ReplacementRateLimiter(context, leaderTerm)
     this.#planTask = new CoalescedTask(() => this.#run())
     const requestPlan = (): void => this.#planTask.request()
-    this.#machines = changeTrackingViewOf(context, machines, leaderTerm, requestPlan)
-    this.#units = changeTrackingViewOf(context, units, leaderTerm, requestPlan)
-    this.#placements = changeTrackingViewOf(context, placements, leaderTerm, requestPlan)
-    this.#crashes = changeTrackingViewOf(context, crashes, leaderTerm, requestPlan)
+    this.#machines = watchRecordChanges(context, machines, leaderTerm, requestPlan)
+    this.#units = watchRecordChanges(context, units, leaderTerm, requestPlan)
+    this.#placements = watchRecordChanges(context, placements, leaderTerm, requestPlan)
+    this.#crashes = watchRecordChanges(context, crashes, leaderTerm, requestPlan)
     this.#resources = new ResourceRecords(context, leaderTerm, requestPlan)
     this.#drains = new DrainDeadlines(context.clock)
     this.#fences = new Fences(this.#machines, this.#placements, msUntilFenced)

@@ -6,17 +6,17 @@ import type { MachineId, Revision, UnitName } from '../../../base/ids.ts'
 import { type Feature, features } from '../../../core/records/features.ts'
 import { clusterSettings, leavingUnits, volumes } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { ClusterSettingsRecord } from '../../../core/records/cluster-schemas.ts'
+import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluster.ts'
 import type {
   LeavingRecord,
   PlacementRecord,
   VolumeRecord,
-} from '../../../core/records/unit-schemas.ts'
+} from '../../../core/records/schemas/unit.ts'
 import type { SchedulerUnit } from '../../../core/placement/types.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
-import { changeTrackingViewOf, type ControllerContext, type LeaderTerm } from '../context.ts'
+import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../context.ts'
 
 /** Operations that are committed only if all of `compare` are true. */
 export interface GuardedWrites {
@@ -35,9 +35,9 @@ export class ResourceRecords {
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm, onChange: () => void) {
     this.#context = context
-    this.leaving = changeTrackingViewOf(context, leavingUnits, leaderTerm, onChange)
-    this.volumes = changeTrackingViewOf(context, volumes, leaderTerm, onChange)
-    this.settings = changeTrackingViewOf(context, clusterSettings, leaderTerm, onChange)
+    this.leaving = watchRecordChanges(context, leavingUnits, leaderTerm, onChange)
+    this.volumes = watchRecordChanges(context, volumes, leaderTerm, onChange)
+    this.settings = watchRecordChanges(context, clusterSettings, leaderTerm, onChange)
   }
 
   get records(): {

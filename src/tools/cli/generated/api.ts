@@ -1,4 +1,4 @@
-/** `npm run generate` writes this file from the API document. Do not edit it. */
+/** `npm run generate` writes this file from the OpenAPI document. Do not edit it. */
 
 export type RolePreference = 'auto' | 'voter' | 'worker'
 
@@ -799,7 +799,7 @@ export interface FleetMachine {
 
 /** A page of the machines. */
 export interface FleetMachinePage {
-  /** Send it to get the next page, which may be empty. */
+  /** Pass this token as `nextPageToken` to get the next page. That page may be empty. */
   nextPageToken?: string
   machines?: readonly FleetMachine[]
 }
@@ -818,7 +818,7 @@ export interface FleetSetUnitRequest {
 
 /** A unit with the options of its file. */
 export interface FleetUnit {
-  /** The state that it has reached. */
+  /** The current state of the unit. */
   currentState?: DesiredState
   /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
   desiredState: DesiredState
@@ -835,7 +835,7 @@ export interface FleetUnit {
 
 /** A page of the units. */
 export interface FleetUnitPage {
-  /** Send it to get the next page, which may be empty. */
+  /** Pass this token as `nextPageToken` to get the next page. That page may be empty. */
   nextPageToken?: string
   units?: readonly FleetUnit[]
 }
@@ -858,7 +858,7 @@ export interface FleetUnitState {
 
 /** A page of the states. */
 export interface FleetUnitStatePage {
-  /** Send it to get the next page, which may be empty. */
+  /** Pass this token as `nextPageToken` to get the next page. That page may be empty. */
   nextPageToken?: string
   states?: readonly FleetUnitState[]
 }
@@ -1380,15 +1380,15 @@ export interface LeaseRow {
   subnet: string
   /** `expired`: another machine may get the address. `declined`: another host uses it. */
   state: 'leased' | 'expired' | 'declined'
-  /** An operator has reserved the address for this card. */
+  /** An operator has reserved the address for this network card. */
   isReserved: boolean
-  /** The card belongs to an admitted machine. */
+  /** The network card belongs to an admitted machine. */
   isAdmitted: boolean
-  /** The machine that asked to join with this card; null for others. */
+  /** The machine that asked to join with this network card; null for others. */
   machineId: string | null
   /** The name of the machine. */
   machineName: string | null
-  /** When the card got the address. In Unix milliseconds. */
+  /** When the network card got the address. In Unix milliseconds. */
   boundMs: number
   /** The last recorded use; null if the address was never used. In Unix milliseconds. */
   seenMs: number | null
@@ -4361,7 +4361,7 @@ export abstract class Operations {
     })
   }
 
-  /** Lists the changes and the refused requests, with their senders. */
+  /** Lists the changes and the refused requests, with their callers. */
   readAuditLog(
     query?: Loose<{
       /**

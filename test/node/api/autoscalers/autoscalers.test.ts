@@ -1,7 +1,7 @@
 /** The permissions of autoscalers, and the settings and targets that they refuse. */
 import t from 'tap'
 import { autoscalers, secrets, units } from '../../../../src/core/records/keyspace.ts'
-import type { TokenRecord } from '../../../../src/core/records/trust-schemas.ts'
+import type { TokenRecord } from '../../../../src/core/records/schemas/trust.ts'
 import { instanceFile } from '../../../../src/core/units/sections/job-instance.ts'
 import { readScaleTarget } from '../../../../src/node/api/autoscalers/target.ts'
 import { restorePermissions } from '../../../../src/node/api/permissions.ts'
@@ -84,7 +84,7 @@ t.test("a limited token's template gets no secret, even if an admin starts it", 
   t.equal(await start({ file: unitFile('--secret payroll5 busybox true') }), 'accepted')
 })
 
-t.test('a service gets privileged instances only if a privileged sender deployed it', async (t) => {
+t.test('a service gets privileged instances only if a privileged caller deployed it', async (t) => {
   const node = await makeNode()
   const name = 'shop-web@.service'
   const deploy = (ask: Node['ask'], basedOn: number, file: string) => {

@@ -1,6 +1,6 @@
 /** The records of projects: sets of units that are deployed as one, such as the services of a Compose file. */
 import * as Type from 'typebox'
-import { count, digest, text, timeMs, version } from './fields.ts'
+import { count, digest, text, timeMs, version } from '../fields.ts'
 
 /** A deployment is a single transaction, with two operations for each unit. */
 export const projectUnitsMax = 200
@@ -58,7 +58,7 @@ export const projectSchema = Type.Object({
       createdMs: timeMs,
       blobs: Type.Array(digest),
       secrets: Type.Array(text),
-      /** The files that an unprivileged sender has submitted, as `SERVICE/HASH`. No unit of that service and file is privileged. */
+      /** The files that an unprivileged caller has submitted, as `SERVICE/HASH`. No unit of that service and file is privileged. */
       unprivilegedFiles: Type.Optional(Type.Array(text)),
       /** Set if the leader created this revision by an automatic rollback: the failure that caused it. */
       rollbackCause: Type.Optional(text),

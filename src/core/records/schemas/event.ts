@@ -1,7 +1,7 @@
 /** The record of an event. */
 import * as Type from 'typebox'
-import { cutText } from '../../base/text/text.ts'
-import { author, text, timeMs, version } from './fields.ts'
+import { cutText } from '../../../base/text/text.ts'
+import { author, text, timeMs, version } from '../fields.ts'
 
 const eventMessageMax = 4096
 
@@ -19,7 +19,7 @@ export const eventSchema = Type.Object({
   fromMachine: Type.Optional(text),
   /** The units that a deployment of a project has changed. */
   units: Type.Optional(Type.Array(text, { maxItems: 512 })),
-  /** Absent if the sender has proved no identity, and in the events of earlier releases. */
+  /** Absent if the caller has proved no identity, and in the events of earlier releases. */
   author: Type.Optional(author),
 })
 export type EventRecord = Type.Static<typeof eventSchema>
