@@ -4,7 +4,7 @@ import { ByteReader, MalformedBytesError, readWhole } from '../../src/base/encod
 import { ByteWriter } from '../../src/base/encoding/byte-writer.ts'
 import fc, { anyCodePoint } from '../support/fast-check.ts'
 
-t.test('values are read back as they were written', async (t) => {
+t.test('values are read back as they were written', async () => {
   const field = fc.record({
     number: fc.maxSafeNat(),
     word: fc.nat(0xffff_ffff),

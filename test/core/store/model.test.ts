@@ -120,7 +120,7 @@ const show = (state: Map<string, ModelItem>): string[] =>
     .map(([at, { value }]) => `${at}=${value}`)
     .toSorted((a, b) => (a.split('=')[0]! < b.split('=')[0]! ? -1 : 1))
 
-t.test('the store equals the plain model at every revision that can be read', async (t) => {
+t.test('the store equals the plain model at every revision that can be read', async () => {
   fc.assert(
     fc.property(fc.array(anyCommand, { maxLength: 60, size: 'max' }), (commands) => {
       const log = new Log()
@@ -155,7 +155,7 @@ t.test('the store equals the plain model at every revision that can be read', as
   )
 })
 
-t.test('a snapshot is point-in-time, even if commands are applied while it is read', async (t) => {
+t.test('a snapshot is point-in-time, even if commands are applied while it is read', async () => {
   const limits: HistoryLimits = { maxRevisions: 12, maxBytes: 100_000 }
   const setup = fc.record({
     before: fc.array(anyCommand, { maxLength: 50, size: 'max' }),
@@ -187,7 +187,7 @@ t.test('a snapshot is point-in-time, even if commands are applied while it is re
   )
 })
 
-t.test('a restored store continues exactly like the store that it came from', async (t) => {
+t.test('a restored store continues exactly like the store that it came from', async () => {
   const limits: HistoryLimits = { maxRevisions: 12, maxBytes: 3000 }
   fc.assert(
     fc.property(

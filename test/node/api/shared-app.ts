@@ -2,7 +2,12 @@
  * Injects requests into fastify without a socket. Registering the routes takes longer than most tests, so all nodes
  * with the same routes share an app. It passes each request to the API of the node that the request was sent to.
  */
-import type { FastifyInstance, InjectOptions, LightMyRequestResponse } from 'fastify'
+import type {
+  FastifyInstance,
+  FastifyRequest,
+  InjectOptions,
+  LightMyRequestResponse,
+} from 'fastify'
 import { assert } from '../../../src/base/assert.ts'
 import type { Api, RouteGroup } from '../../../src/node/api/api.ts'
 import type { ApiClient, ApiListener } from '../../../src/node/api/route.ts'
@@ -11,10 +16,6 @@ import { createApp, registerApi } from '../../../src/platform/http/app.ts'
 /** A client, and the API that it talks to. */
 interface Sender extends ApiClient {
   readonly api: Api
-}
-
-interface WithHeaders {
-  readonly headers: Readonly<Record<string, unknown>>
 }
 
 /** By the listener and the routes. */
@@ -51,7 +52,9 @@ export async function inject(
 export const routeListOf = ({ groups }: Api): string =>
   groups.flatMap(({ routes }) => routes.map(({ method, url }) => method + url)).join(' ')
 
-function senderOf({ headers }: WithHeaders): Sender {
+/** Routes and error handlers get fastify's request, although their types name only some of its fields. */
+function senderOf(request: object): Sender {
+  const { headers } = request as FastifyRequest
   const sender = senders.get(String(headers['x-client']))
   assert(sender !== undefined, 'the request is open')
   return sender
@@ -68,14 +71,14 @@ async function openApp(first: Api, listener: ApiListener): Promise<FastifyInstan
 }
 
 interface ApiFinder {
-  readonly ofRequest: (request: WithHeaders) => Api
+  readonly ofRequest: (request: object) => Api
   readonly ofClient: (client: ApiClient) => Api
 }
 
 /** An API with the routes of `first`. It passes each call to an API that must have the same `routeListOf`. */
 export function forwardingApi(first: Api, { ofRequest, ofClient }: ApiFinder): Api {
   const groups = first.groups.map((group, groupIndex): RouteGroup => {
-    const groupFor = (request: WithHeaders): RouteGroup => ofRequest(request).groups[groupIndex]!
+    const groupFor = (request: object): RouteGroup => ofRequest(request).groups[groupIndex]!
     return {
       ...group,
       routes: group.routes.map((route, routeIndex) => ({

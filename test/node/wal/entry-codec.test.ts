@@ -37,7 +37,7 @@ t.test('entries are decoded as they were encoded', async (t) => {
   )
 })
 
-t.test('malformed entries from a peer are refused without a crash', async (t) => {
+t.test('malformed entries from a peer are refused without a crash', async () => {
   fc.assert(
     fc.property(fc.array(entry, { maxLength: 5 }), fc.nat(), fc.nat(255), (entries, at, byte) => {
       const bytes = encodeEntries(entries).slice()
