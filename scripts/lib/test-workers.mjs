@@ -2,6 +2,7 @@
  * Runs many test files in a few processes. Most test files take less time than the start of a process with
  * tap and the modules under test.
  */
+import { existsSync, readdirSync } from 'node:fs'
 import { inRoot, pinnedNode, run } from './project.mjs'
 import { TapReader } from './tap-reader.mjs'
 
@@ -81,8 +82,10 @@ async function runWorker(next, onFile, { ownMounts, isQuick }) {
     onFile(file)
   })
   let silenceTimer
+  let pid
   const onMessage = (message, child) => {
     if (message !== 'next') return
+    pid = child.pid
     silenceTimer ??= setTimeout(() => child.kill('SIGKILL'), silenceMsMax)
     const file = next()
     if (file !== undefined) unreported.add(file)
@@ -102,9 +105,24 @@ async function runWorker(next, onFile, { ownMounts, isQuick }) {
   })
   clearTimeout(silenceTimer)
   reader.end()
+  if (code !== 0) await removeRacksOf(pid)
   for (const name of unreported) {
     const failureLines = [`not ok - the process ended with code ${code} during this file`]
     onFile({ name, ms: 0, passed: 0, failed: 1, skipped: 0, failureLines })
   }
   return code
+}
+
+/** A copy of `stateRoot` in `src/tools/rack/names.ts`, because this script cannot import TypeScript. */
+const racksDirectory = '/var/tmp/jangada-rack'
+
+/**
+ * A process that was interrupted or killed has not removed its racks, and their engines would keep running. A test names
+ * its rack with one letter and the id of its process.
+ */
+async function removeRacksOf(pid) {
+  const names = existsSync(racksDirectory) ? readdirSync(racksDirectory) : []
+  for (const name of names.filter((each) => each.slice(1) === String(pid))) {
+    await run(inRoot('dist/jangada'), ['rack', 'down', '--name', name])
+  }
 }
