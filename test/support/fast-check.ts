@@ -18,10 +18,10 @@ const surrogateCount = 0x800
 export const anyCodePoint = fc.nat(0x10ffff - surrogateCount).map(
   (index) => String.fromCodePoint(index < firstSurrogate ? index : index + surrogateCount),
   // With this inverse, fast-check also tries its dangerous strings, such as `__proto__`.
-  (text) => {
-    if (typeof text !== 'string' || !/^\P{Surrogate}$/u.test(text))
+  (value) => {
+    if (typeof value !== 'string' || !/^\P{Surrogate}$/u.test(value))
       throw new Error('not a code point')
-    const codePoint = text.codePointAt(0)!
+    const codePoint = value.codePointAt(0)!
     return codePoint < firstSurrogate ? codePoint : codePoint - surrogateCount
   },
 )

@@ -26,10 +26,10 @@ export function reusedIdentity(clusterName: string): { crypto: Crypto; entropy: 
       (results[calls++] ??= create(...args)) as Promise<Result>
   const crypto: Crypto = {
     ...real,
-    generateKey: reuse(real.generateKey),
-    createCaCertificate: reuse(real.createCaCertificate),
-    issueCertificate: reuse(real.issueCertificate),
-    seal: reuse(real.seal),
+    generateKey: reuse(real.generateKey.bind(real)),
+    createCaCertificate: reuse(real.createCaCertificate.bind(real)),
+    issueCertificate: reuse(real.issueCertificate.bind(real)),
+    seal: reuse(real.seal.bind(real)),
   }
   return { crypto, entropy: new SeededRandom(crc32(clusterName)) }
 }
