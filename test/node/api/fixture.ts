@@ -190,7 +190,7 @@ function requestFunction(api: Api): Node['ask'] {
     const type = upload === undefined ? 'application/json' : 'application/octet-stream'
     const payload = upload === undefined ? JSON.stringify(body) : Readable.from(upload)
     const response = await inject(api, client, {
-      method: method as 'GET',
+      method,
       url,
       headers: headers ?? (payload === undefined ? {} : { 'content-type': type }),
       ...(payload === undefined ? {} : { payload }),
