@@ -9,30 +9,38 @@ import {
   mergeYielding,
   sortYielding,
 } from '../../base/concurrency/parts.ts'
-import { templateOf } from './templates.ts'
+import type { Template } from './templates.ts'
 import type { SchedulerUnit } from './types.ts'
 
 /** The highest priority first, then by name. Whether a unit has a machine does not matter. */
 export const byPlacementOrder = (a: SchedulerUnit, b: SchedulerUnit): number =>
   b.rules.priority - a.rules.priority || (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)
 
-/** A unit that needs a machine. */
-interface QueueEntry {
+/** A unit, with any state that the owner of the queue keeps for it. */
+export interface QueuedUnit {
   readonly unit: SchedulerUnit
-  /** The unit is on no machine. */
-  readonly isUnplaced: boolean
+  readonly template: Template | undefined
+}
+
+/** A unit that needs a machine. The entry repeats what the order depends on, so that sorting does not read the unit. */
+export interface QueueEntry<T> {
+  readonly item: T
+  /** Entries of a lower rank come first. Among entries of equal rank, the name decides. */
+  readonly rank: number
+  readonly name: string
+  /** The name of the unit's template, or of the unit itself if it is not an instance. */
+  readonly template: string
   /** False once the unit needs no machine, or has a newer entry. */
   isWaiting: boolean
 }
 
-const isWaiting = (entry: QueueEntry): boolean => entry.isWaiting
+const isWaiting = (entry: QueueEntry<unknown>): boolean => entry.isWaiting
 
-/** Entries of a lower rank come first. Among entries of equal rank, the name decides. */
-const rankOf = ({ unit, isUnplaced }: QueueEntry): number =>
+const rankOf = (unit: SchedulerUnit, isUnplaced: boolean): number =>
   (isUnplaced ? 1 : 0) + (unit.isJobInstance ? 2 : 0) - 4 * unit.rules.priority
 
-const byQueueOrder = (a: QueueEntry, b: QueueEntry): number =>
-  rankOf(a) - rankOf(b) || byPlacementOrder(a.unit, b.unit)
+const byQueueOrder = (a: QueueEntry<unknown>, b: QueueEntry<unknown>): number =>
+  a.rank - b.rank || (a.name < b.name ? -1 : a.name === b.name ? 0 : 1)
 
 /**
  * The units that need a machine. Their order is kept from one plan to the next, and only new entries are
@@ -41,43 +49,42 @@ const byQueueOrder = (a: QueueEntry, b: QueueEntry): number =>
  * Invariant: the entry of each unit is either in `#sorted`, from `#start` on, or in `#added`. Both may also
  * contain entries of units that are no longer waiting.
  */
-export class WaitingUnits {
-  readonly #entries = new Map<SchedulerUnit, QueueEntry>()
-  #sorted: QueueEntry[] = []
+export class WaitingUnits<T extends QueuedUnit> {
+  #sorted: QueueEntry<T>[] = []
   /** The entries of `#sorted` before this position are no longer used. */
   #start = 0
-  #added: QueueEntry[] = []
-  #queue: PlacementQueue | undefined
+  #added: QueueEntry<T>[] = []
+  #queue: PlacementQueue<T> | undefined
 
-  has(unit: SchedulerUnit): boolean {
-    return this.#entries.has(unit)
+  some(holds: (unit: SchedulerUnit) => boolean): boolean {
+    const isMatch = (entry: QueueEntry<T>): boolean => entry.isWaiting && holds(entry.item.unit)
+    return this.#sorted.slice(this.#start).some(isMatch) || this.#added.some(isMatch)
   }
 
-  values(): IteratorObject<SchedulerUnit> {
-    return this.#entries.keys()
-  }
-
-  add(unit: SchedulerUnit, isUnplaced: boolean): void {
-    this.delete(unit)
-    const entry = { unit, isUnplaced, isWaiting: true }
-    this.#entries.set(unit, entry)
+  /**
+   * `isUnplaced`: the unit is on no machine. The caller must delete the returned entry before it adds the unit
+   * again.
+   */
+  add(item: T, isUnplaced: boolean): QueueEntry<T> {
+    const { unit, template } = item
+    const { name } = unit
+    const rank = rankOf(unit, isUnplaced)
+    const entry = { item, rank, name, template: template?.name ?? name, isWaiting: true }
     this.#added.push(entry)
+    return entry
   }
 
-  delete(unit: SchedulerUnit): void {
-    const entry = this.#entries.get(unit)
-    if (entry === undefined) return
+  delete(entry: QueueEntry<T>): void {
     entry.isWaiting = false
-    this.#entries.delete(unit)
   }
 
   /** The queue of one pass over the units. Use only one queue at a time. */
-  *queue(): Generator<undefined, PlacementQueue> {
+  *queue(): Generator<undefined, PlacementQueue<T>> {
     yield* this.#dropVisited()
     const added = this.#added
     this.#added = []
     if (added.length > 0) {
-      const sorted = yield* sortEntries(yield* filterYielding(added, isWaiting))
+      const sorted = yield* sortWaiting(added)
       this.#sorted = yield* mergeYielding(this.#sorted.slice(this.#start), sorted, byQueueOrder)
       this.#start = 0
     }
@@ -98,32 +105,31 @@ export class WaitingUnits {
 }
 
 /**
- * Sorts like `byQueueOrder`, but faster, because it sorts the templates first. No other name sorts between
+ * Sorts the waiting entries like `byQueueOrder`, but faster, because it sorts the templates first. No other name sorts between
  * two instances of a template: only its instances have names that begin with `TEMPLATE@`.
  */
-function* sortEntries(entries: readonly QueueEntry[]): Generator<undefined, QueueEntry[]> {
-  /** Keyed by `rankOf`, then by template. */
-  const groups = new Map<number, Map<string, QueueEntry[]>>()
+function* sortWaiting<T>(entries: readonly QueueEntry<T>[]): Generator<undefined, QueueEntry<T>[]> {
+  /** Keyed by rank, then by template. */
+  const groups = new Map<number, Map<string, QueueEntry<T>[]>>()
   yield* forEachYielding(entries, (entry) => {
-    const { name } = entry.unit
-    const rank = rankOf(entry)
+    if (!entry.isWaiting) return
+    const { rank, template } = entry
     let templates = groups.get(rank)
     if (templates === undefined) {
       templates = new Map()
       groups.set(rank, templates)
     }
-    const template = templateOf(name) ?? name
     const instances = templates.get(template)
     if (instances === undefined) templates.set(template, [entry])
     else instances.push(entry)
   })
-  const sorted: QueueEntry[] = []
+  const sorted: QueueEntry<T>[] = []
   for (const [, templates] of [...groups].toSorted(([a], [b]) => a - b)) {
     const names = yield* sortYielding([...templates.keys()], (a, b) => (a < b ? -1 : 1))
-    yield* forEachYielding(names, (template) => {
-      const instances = templates.get(template) ?? []
-      sorted.push(...(instances.length === 1 ? instances : instances.toSorted(byQueueOrder)))
-    })
+    for (const template of names) {
+      const instances = yield* sortYielding(templates.get(template) ?? [], byQueueOrder)
+      for (const entry of instances) sorted.push(entry)
+    }
   }
   return sorted
 }
@@ -132,16 +138,16 @@ function* sortEntries(entries: readonly QueueEntry[]): Generator<undefined, Queu
  * The waiting units in their order. A unit that is added later is inserted at its position, unless the queue
  * has already passed it.
  */
-export class PlacementQueue {
-  readonly #entries: readonly QueueEntry[]
+export class PlacementQueue<T> {
+  readonly #entries: readonly QueueEntry<T>[]
   #at: number
   /** All entries that were added since the queue was created. */
-  readonly #added: readonly QueueEntry[]
+  readonly #added: readonly QueueEntry<T>[]
   #nextAddedIndex = 0
-  #inserted: QueueEntry[] = []
-  #last: QueueEntry | undefined
+  #inserted: QueueEntry<T>[] = []
+  #last: QueueEntry<T> | undefined
 
-  constructor(entries: readonly QueueEntry[], from: number, added: readonly QueueEntry[]) {
+  constructor(entries: readonly QueueEntry<T>[], from: number, added: readonly QueueEntry<T>[]) {
     this.#entries = entries
     this.#at = from
     this.#added = added
@@ -152,15 +158,15 @@ export class PlacementQueue {
     return this.#at
   }
 
-  next(): SchedulerUnit | undefined {
+  next(): T | undefined {
     this.#insertAdded()
     for (;;) {
       this.#last = this.#takeNext()
-      if (this.#last === undefined || this.#last.isWaiting) return this.#last?.unit
+      if (this.#last === undefined || this.#last.isWaiting) return this.#last?.item
     }
   }
 
-  #takeNext(): QueueEntry | undefined {
+  #takeNext(): QueueEntry<T> | undefined {
     const first = this.#entries[this.#at]
     const inserted = this.#inserted.at(-1)
     if (inserted !== undefined && (first === undefined || byQueueOrder(inserted, first) < 0)) {

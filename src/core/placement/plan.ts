@@ -328,7 +328,7 @@ class PlanBuilder {
   /** Returns true when a unit was placed. */
   *#placeOthers(): Generator<undefined, boolean> {
     let hasPlaced = false
-    const queue = yield* this.#cluster.unitSets.needingMachine.queue()
+    const queue = yield* this.#cluster.waitingUnits()
     for (let unit = queue.next(); unit !== undefined && !this.#isFull; unit = queue.next()) {
       const { group } = unit.rules
       const placing =
@@ -353,7 +353,7 @@ class PlanBuilder {
    * follow immediately, so that no other unit takes their capacity.
    */
   *#placeWithGroup(unit: SchedulerUnit, group: string): Generator<undefined, boolean> {
-    const { groups, unitSets } = this.#cluster
+    const { groups } = this.#cluster
     const hasHome = (): boolean => groups.homesOf(group).length > 0
     const newHome = hasHome() ? newHomeAtVolume(group, this.#cluster) : undefined
     if (newHome !== undefined) {
@@ -367,7 +367,7 @@ class PlanBuilder {
     }
     if (!(yield* this.#placeAtRate(unit))) return newHome !== undefined
     for (const member of hasHome() ? groups.membersOf(group) : []) {
-      if (unitSets.needingMachine.has(member)) yield* this.#placeOne(member)
+      if (this.#cluster.needsMachine(member)) yield* this.#placeOne(member)
     }
     return true
   }
@@ -393,10 +393,11 @@ class PlanBuilder {
   }
 
   *result(): Generator<undefined, Plan> {
-    const { needingMachine, globals } = this.#cluster.unitSets
+    const { globals } = this.#cluster.unitSets
     yield* forEachYielding(this.#unplaced.keys(), (name) => {
       const unit = this.#cluster.unit(name)
-      const isWaiting = unit !== undefined && (needingMachine.has(unit) || globals.has(unit))
+      const isWaiting =
+        unit !== undefined && (this.#cluster.needsMachine(unit) || globals.has(unit))
       if (!isWaiting) this.#unplaced.delete(name)
     })
     return {
@@ -512,7 +513,7 @@ class PlanBuilder {
       this.#movesLeft -= 1
       this.#decisions.push({ kind: 'move', unit: unit.name, from, machine, keepsOldPlacement })
     }
-    this.#cluster.place(unit, machine)
+    this.#cluster.place(unit, state)
     this.#availability.recordPlaced(unit, machine)
     // Units that followed a replaced unit leave with it.
     if (unit.rules.replaces.length > 0) runWithoutPause(this.#removeAllBroken())

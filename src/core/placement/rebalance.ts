@@ -97,7 +97,7 @@ function findBetterMachine(unit: SchedulerUnit, cluster: SchedulerState): Move |
   }
   const to = best.machine.id
   const why = `new machine: ${describeRanking(unit, cluster, best)}; current machine: ${describeRanking(unit, cluster, current)}`
-  cluster.place(unit, to)
+  cluster.place(unit, best)
   return to === from ? undefined : { unit: unit.name, from, to, why }
 }
 

@@ -13,13 +13,7 @@ import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.t
 import { drainFor } from './constraints/drain.ts'
 import { Groups } from './constraints/group.ts'
 import { ColocatedDependents } from './constraints/machine-of.ts'
-import {
-  countByLabel,
-  TemplateInstances,
-  templateOf,
-  TemplateCounts,
-  subtract,
-} from './templates.ts'
+import { countByLabel, type Instance, subtract, type Template, Templates } from './templates.ts'
 import { type SchedulerView, type MachineState, Reservations } from './scheduler-view.ts'
 import { LeavingUnits } from './constraints/capacity.ts'
 import { MachineTable } from './index/machine-table.ts'
@@ -27,7 +21,8 @@ import { OldCopies } from './constraints/fencing.ts'
 import { PatternIndex } from './index/patterns.ts'
 import { conflictPatterns } from './constraints/list.ts'
 import { ReplacesRelation } from './constraints/replaces.ts'
-import { UnitSets } from './index/unit-sets.ts'
+import type { QueueEntry } from './order.ts'
+import { type UnitSetMember, UnitSets } from './index/unit-sets.ts'
 import type {
   ChangedPlacement,
   SchedulerLeavingUnit,
@@ -41,7 +36,7 @@ import { Volumes } from './constraints/volumes.ts'
 export class SchedulerState implements SchedulerView {
   readonly machines = new Map<MachineId, MachineState>()
   readonly machineTable: MachineTable
-  readonly unitSets = new UnitSets()
+  readonly unitSets = new UnitSets<UnitState>()
   readonly drains = new Drains()
   /** Keyed by `machine/unit`: placements whose unit or machine is unknown. */
   readonly unresolvedPlacements = new Map<string, SchedulerPlacement>()
@@ -56,8 +51,9 @@ export class SchedulerState implements SchedulerView {
   /** Machines on which a rule may be broken. */
   readonly machinesToCheck = new Set<MachineState>()
   readonly #units = new Map<UnitName, UnitState>()
-  readonly #templateCounts = new TemplateCounts()
-  readonly #instances = new TemplateInstances()
+  readonly #templates = new Templates()
+  /** The units with `Replaces=`. */
+  readonly #replacingUnits = new Set<SchedulerUnit>()
   /** Units that leave their machine once a replacement runs elsewhere. */
   readonly movingPlacements = new PlacementSet()
   /** Keyed by `machine/unit`: the placements with `SchedulerPlacement.previousNeeds`. */
@@ -68,6 +64,11 @@ export class SchedulerState implements SchedulerView {
   readonly groups = new Groups()
   /** The `Replaces=` relations between units. Undefined until they are computed again. */
   #replacesRelation: ReplacesRelation | undefined
+  /**
+   * The unit that `waitingUnits` returned last. Placing a unit reads its state several times, and a lookup among
+   * 100,000 names is slow. Invariant: undefined, or a value of `#units`.
+   */
+  #current: UnitState | undefined
 
   constructor() {
     this.machineTable = new MachineTable(this.machines)
@@ -83,9 +84,11 @@ export class SchedulerState implements SchedulerView {
    * `Replaces=` has changed.
    */
   *replacesRelationYielding(): Generator<undefined, ReplacesRelation> {
-    this.#replacesRelation ??= yield* ReplacesRelation.fromUnitsYielding(
-      [...this.#units.values()].map(({ unit }) => unit),
-    )
+    this.#replacesRelation ??= yield* ReplacesRelation.fromYielding({
+      names: this.#units.keys(),
+      replacingUnits: this.#replacingUnits,
+      dependents: this.colocatedDependents,
+    })
     return this.#replacesRelation
   }
 
@@ -94,12 +97,32 @@ export class SchedulerState implements SchedulerView {
     return this.machineTable.readyByLoad()
   }
 
+  /** One pass over the units that need a machine, in their order. Use only one pass at a time. */
+  *waitingUnits(): Generator<undefined, { next(): SchedulerUnit | undefined }> {
+    const queue = yield* this.unitSets.needingMachine.queue()
+    return {
+      next: () => {
+        this.#current = queue.next()
+        return this.#current?.unit
+      },
+    }
+  }
+
+  #find(name: string): UnitState | undefined {
+    return this.#current?.unit.name === name ? this.#current : this.#units.get(name as UnitName)
+  }
+
   unit(name: UnitName): SchedulerUnit | undefined {
     return this.#units.get(name)?.unit
   }
 
   machinesOf(unit: string): ReadonlySet<MachineId> {
-    return this.#units.get(unit as UnitName)?.machineIds ?? noMachines
+    return this.#find(unit)?.machineIds ?? noMachines
+  }
+
+  /** Whether the unit is in `UnitSets.needingMachine`. */
+  needsMachine({ name }: SchedulerUnit): boolean {
+    return this.#units.get(name)?.queueEntry !== undefined
   }
 
   /**
@@ -122,7 +145,7 @@ export class SchedulerState implements SchedulerView {
 
   /** The unit itself and, if it is an instance, all instances of its template. */
   instancesOf(name: UnitName): Iterable<UnitName> {
-    return this.#instances.instancesOf(name)
+    return this.#templates.of(name)?.instanceNames() ?? [name]
   }
 
   /** Whether any machine is draining or any unit is moving. */
@@ -139,13 +162,9 @@ export class SchedulerState implements SchedulerView {
   }
 
   instanceCounts(unit: UnitName, key: string): ReadonlyMap<string | undefined, number> {
-    const template = templateOf(unit)
+    const template = this.#templates.of(unit)
     if (template === undefined) return new Map()
-    const counts = this.#templateCounts.byValue(
-      template,
-      key,
-      this.#readyMachinesOf(this.instancesOf(unit)),
-    )
+    const counts = template.countsByValue(key, this.#readyMachinesOf(template.instanceNames()))
     return this.machinesOf(unit).size === 0
       ? counts
       : subtract(counts, countByLabel(this.#readyMachinesOf([unit]), key))
@@ -221,8 +240,8 @@ export class SchedulerState implements SchedulerView {
     for (const pattern of conflictPatterns(unit)) this.patterns.add(pattern)
     if (unitState === undefined) {
       const added = new UnitState(unit)
+      added.template = this.#templates.add(added)
       this.#units.set(unit.name, added)
-      this.#instances.add(unit.name, added.template)
       this.#resolvePlacements((placement) => placement.unit === unit.name)
       this.#updateSets(added)
     } else {
@@ -251,7 +270,8 @@ export class SchedulerState implements SchedulerView {
     this.#removeFromSets(unitState)
     for (const pattern of conflictPatterns(unitState.unit)) this.patterns.delete(pattern)
     this.#units.delete(name)
-    this.#instances.delete(name, unitState.template)
+    this.#current = undefined
+    this.#templates.delete(unitState)
     this.#reindexRelatedEndedUnits(unitState.unit)
   }
 
@@ -341,8 +361,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   /** Places the unit on the machine. The caller has checked that no rule forbids it. */
-  place(unit: SchedulerUnit, machine: MachineId): void {
-    const state = this.#stateOf(machine)
+  place(unit: SchedulerUnit, state: MachineState): void {
     assert(!state.units.has(unit.name), 'a unit is placed on a machine once')
     this.#attach(unit, state)
   }
@@ -384,7 +403,7 @@ export class SchedulerState implements SchedulerView {
     const unitState = this.#unitState(unit)
     this.#updateTemplateAndVolumeCounts(unitState, state, 'put')
     unitState.add(state.machine.id, state.singletonIdSet)
-    this.#updateSets(unitState)
+    this.#updateSets(unitState, state)
   }
 
   #detach(unit: SchedulerUnit, state: MachineState, freesCapacity: boolean): void {
@@ -402,7 +421,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   #unitState({ name }: SchedulerUnit): UnitState {
-    return assertPresent(this.#units.get(name), 'a known unit')
+    return assertPresent(this.#find(name), 'a known unit')
   }
 
   /** Every change to a machine is made here, so that `machineTable` stays sorted. */
@@ -423,41 +442,43 @@ export class SchedulerState implements SchedulerView {
     operation: 'put' | 'remove',
   ): void {
     if (machine.status !== 'ready') return
-    if (template !== undefined) this.#templateCounts[operation](template, machine)
-    this.volumes[operation === 'put' ? 'use' : 'leave'](unit, machine.id)
+    template?.count(machine, operation === 'put' ? 1 : -1)
+    if (operation === 'put') this.volumes.use(unit, machine.id)
+    else this.volumes.leave(unit, machine.id)
   }
 
-  /** Puts a unit into the sets that match its current state. */
-  #updateSets(unitState: UnitState): void {
-    const { unit, machineIds, unitSetFlags } = unitState
+  /** Puts a unit into the sets that match its current state. `known`: one of its machines, which saves a lookup. */
+  #updateSets(unitState: UnitState, known?: MachineState): void {
+    const { unit, machineIds } = unitState
     if (unit.rules.group !== undefined) {
       this.groups.set(
         unit,
-        [...machineIds].filter((id) => this.#canStayOn(unit, id)),
+        [...machineIds].filter((id) => this.#canStayOn(unit, this.#stateOf(id))),
       )
     }
     const current = {
       machineCount: machineIds.size,
-      canStay: this.isFinished(unit) || this.#canStay(unit, machineIds),
+      canStay:
+        (known !== undefined && this.#canStayOn(unit, known)) ||
+        this.isFinished(unit) ||
+        this.#canStay(unit, machineIds),
     }
-    unitState.unitSetFlags = this.unitSets.update(unit, current, unitSetFlags)
+    this.unitSets.update(unitState, current)
   }
 
   #removeFromSets(unitState: UnitState): void {
-    this.unitSets.forget(unitState.unit)
+    this.unitSets.forget(unitState)
     this.groups.delete(unitState.unit)
-    unitState.unitSetFlags = 0
   }
 
   #canStay(unit: SchedulerUnit, machineIds: ReadonlySet<MachineId>): boolean {
-    for (const id of machineIds) if (this.#canStayOn(unit, id)) return true
+    for (const id of machineIds) if (this.#canStayOn(unit, this.#stateOf(id))) return true
     return false
   }
 
-  #canStayOn(unit: SchedulerUnit, id: MachineId): boolean {
-    const { machine } = this.#stateOf(id)
+  #canStayOn(unit: SchedulerUnit, { machine }: MachineState): boolean {
     if (machine.status !== 'ready' || drainFor(unit, machine) !== 'none') return false
-    return !this.movingPlacements.has(unit.name, id)
+    return !this.movingPlacements.has(unit.name, machine.id)
   }
 
   #addUnresolved(unit: UnitName, machine: MachineId): void {
@@ -478,6 +499,8 @@ export class SchedulerState implements SchedulerView {
     const { name } = assertPresent(after ?? before, 'a unit that changes')
     const isReplacesTarget = this.#replacesRelation?.isReplacesTarget(name) === true
     this.#updateReplacements(before, after)
+    if (before !== undefined) this.#replacingUnits.delete(before)
+    if (after !== undefined && after.rules.replaces.length > 0) this.#replacingUnits.add(after)
     this.colocatedDependents.update(before, after)
     if (affectsPreemption(before, after, isReplacesTarget)) this.machineTable.invalidateChecks()
   }
@@ -541,12 +564,12 @@ export function* schedulerStateYielding(snapshot: Snapshot): Generator<undefined
 const noMachines: ReadonlySet<MachineId> = new Set()
 
 /** The state of a unit: the machines that it is on, and the sets of `UnitSets` that it is in. */
-class UnitState {
+class UnitState implements Instance, UnitSetMember<UnitState> {
   unit: SchedulerUnit
-  /** The result of `templateOf` for the unit's name. */
-  readonly template: string | undefined
-  /** The result of the last `UnitSets.update`. */
+  template: Template | undefined
+  indexInTemplate = -1
   unitSetFlags = 0
+  queueEntry: QueueEntry<UnitState> | undefined
   /**
    * Most units have exactly one placement. Such units share their machine's set, because a set for each unit
    * takes much memory.
@@ -556,7 +579,6 @@ class UnitState {
 
   constructor(unit: SchedulerUnit) {
     this.unit = unit
-    this.template = templateOf(unit.name)
   }
 
   get machineIds(): ReadonlySet<MachineId> {

@@ -59,16 +59,19 @@ export interface MachineState {
 export class Reservations {
   memoryBytes = 0
   nanoCpus = 0
-  /** Units that were taken off the machine and are not gone yet. Invariant: their needs count as reserved. */
-  readonly #leaving = new Map<UnitName, Needs>()
+  /**
+   * Units that were taken off the machine and are not gone yet. Undefined until there is one, which saves a lookup in
+   * each check of capacity. Invariant: their needs count as reserved.
+   */
+  #leaving: Map<UnitName, Needs> | undefined
   /** Keyed by port and protocol, such as `8080/tcp`. */
   readonly #ports = new Map<string, { readonly unit: UnitName; readonly ip: string }[]>()
 
   /** Reserves the needs of a unit. If the unit is still leaving, this replaces its earlier reservation. */
   reserve({ name, needs }: ReservingUnit): void {
-    const previousNeeds = this.#leaving.get(name)
+    const previousNeeds = this.#leaving?.get(name)
     if (previousNeeds !== undefined) {
-      this.#leaving.delete(name)
+      this.#leaving?.delete(name)
       this.release({ name, needs: previousNeeds })
     }
     this.memoryBytes += needs.memoryBytes
@@ -82,7 +85,9 @@ export class Reservations {
 
   /** Records that the unit is leaving. It keeps its reservation until its container is gone. */
   markLeaving({ name, needs }: ReservingUnit): void {
-    if (!reservesNothing(needs)) this.#leaving.set(name, needs)
+    if (reservesNothing(needs)) return
+    this.#leaving ??= new Map()
+    this.#leaving.set(name, needs)
   }
 
   release({ name, needs }: ReservingUnit): void {
@@ -96,11 +101,11 @@ export class Reservations {
   }
 
   isLeaving(name: UnitName): boolean {
-    return this.#leaving.has(name)
+    return this.#leaving?.has(name) === true
   }
 
   get leaving(): readonly ReservingUnit[] {
-    return [...this.#leaving].map(([name, needs]) => ({ name, needs }))
+    return [...(this.#leaving ?? [])].map(([name, needs]) => ({ name, needs }))
   }
 
   /** The unit that occupies the port; undefined if there is none, apart from the units in `ignored`. */

@@ -79,8 +79,7 @@ export class Scheduler {
   placementsToCheck(): readonly PlacementRef[] {
     const { unitSets, stoppingPlacements, hasDrainsOrMoves } = this.#cluster
     const mayFreeCapacity =
-      hasDrainsOrMoves ||
-      unitSets.needingMachine.values().some((unit) => this.#mayLackCapacity(unit))
+      hasDrainsOrMoves || unitSets.needingMachine.some((unit) => this.#mayLackCapacity(unit))
     const units = new Set([
       ...unitSets.onSeveralMachines,
       ...(mayFreeCapacity ? unitSets.withMinAvailable : []),

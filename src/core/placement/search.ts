@@ -30,7 +30,8 @@ export function bestMachineFor(
 ): MachineState | undefined {
   const requested = requestedMachines(unit, cluster) ?? volumeMachinesFor(unit, cluster)
   if (requested !== undefined) {
-    return requested.toSorted(rankingFor(unit, cluster)).find(accept)
+    const ranked = requested.length > 1 ? requested.toSorted(rankingFor(unit, cluster)) : requested
+    return ranked.find(accept)
   }
   const { machineTable } = cluster
   const eligible = machineTable.metadataIndex.eligible(unit.rules)
@@ -57,8 +58,16 @@ export function requestedMachines(
   const machineIds = peer === undefined ? noMachines : cluster.machinesOf(peer)
   if (machineId === undefined && machineIds.size > peerMachinesMax) return undefined
   const ids = machineId === undefined ? machineIds : idsOf(machineId, cluster)
-  const states = [...ids].flatMap((id) => cluster.machines.get(id) ?? [])
-  return states.filter(({ machine }) => machine.status === 'ready')
+  return readyAmong(ids, cluster)
+}
+
+function readyAmong(ids: Iterable<MachineId>, { machines }: SchedulerState): MachineState[] {
+  const states: MachineState[] = []
+  for (const id of ids) {
+    const state = machines.get(id)
+    if (state?.machine.status === 'ready') states.push(state)
+  }
+  return states
 }
 
 /** Undefined for a unit without a group, and for a unit that may choose the machine of its group. */
@@ -79,7 +88,7 @@ function homesOfGroup(
 export function newHomeAtVolume(group: string, cluster: SchedulerState): MachineId | undefined {
   const homes = cluster.groups.homesOf(group)
   for (const unit of cluster.groups.membersOf(group)) {
-    if (!cluster.unitSets.needingMachine.has(unit)) continue
+    if (!cluster.needsMachine(unit)) continue
     const holders = volumeMachinesFor(unit, cluster) ?? []
     if (holders.some(({ machine }) => homes.includes(machine.id))) continue
     const found = holders
@@ -109,8 +118,7 @@ function volumeMachinesFor(
   for (const volume of needs.volumes ?? []) {
     const holders = cluster.volumes.holdersOf(volume)
     if (holders.size === 0) continue
-    const states = [...holders.keys()].flatMap((id) => cluster.machines.get(id) ?? [])
-    return states.filter(({ machine }) => machine.status === 'ready')
+    return readyAmong(holders.keys(), cluster)
   }
   return undefined
 }
@@ -161,15 +169,14 @@ function* byFailures(
   failedOn: ReadonlyMap<MachineId, number>,
   among: BitSet,
 ): Generator<BitSet> {
-  // A copy of `among`.
-  const withoutFailures = among.and(among)
+  const withoutFailures = among.copy()
   const groups = new Map<number, BitSet>()
   for (const [id, failures] of failedOn) {
     const state = cluster.machines.get(id)
     const position = state === undefined ? -1 : cluster.machineTable.positionOf(state)
     if (position < 0 || failures === 0 || !among.has(position)) continue
     withoutFailures.delete(position)
-    const group = groups.get(failures) ?? new BitSet(cluster.machineTable.size)
+    const group = groups.get(failures) ?? BitSet.empty(cluster.machineTable.size)
     group.add(position)
     groups.set(failures, group)
   }
@@ -184,16 +191,16 @@ function* byInstanceCount(
   among: BitSet,
 ): Generator<BitSet> {
   const counts = cluster.instanceCounts(unit.name, label)
-  const byCount = new Map<number, (readonly number[])[]>()
-  for (const [value, positions] of cluster.machineTable.metadataIndex.valuesOf(label)) {
-    const count = counts.get(value) ?? 0
-    const lists = byCount.get(count)
-    if (lists === undefined) byCount.set(count, [positions])
-    else lists.push(positions)
-  }
-  for (const [, lists] of [...byCount].toSorted(([a], [b]) => a - b)) {
-    const group = new BitSet(cluster.machineTable.size)
-    for (const positions of lists) for (const position of positions) group.add(position)
+  const machinesByValue = cluster.machineTable.metadataIndex.valuesOf(label)
+  // Most units find a machine in the first group, so the others are made only on demand.
+  const withoutInstances = among.copy()
+  for (const value of counts.keys()) withoutInstances.deleteAll(machinesByValue.get(value) ?? [])
+  yield withoutInstances
+  for (const count of [...new Set(counts.values())].toSorted((a, b) => a - b)) {
+    const group = BitSet.empty(cluster.machineTable.size)
+    for (const [value, each] of counts) {
+      if (each === count) group.addAll(machinesByValue.get(value) ?? [])
+    }
     yield group.and(among)
   }
 }
@@ -208,20 +215,15 @@ function fullestMachine(
   among: BitSet,
   accept: Accept,
 ): MachineState | undefined {
-  const { shares, memoryLeft, cpusLeft } = cluster.machineTable.fullness
-  const { memoryBytes, nanoCpus } = requestedCapacity(unit, cluster)
+  const { machineTable } = cluster
+  const requested = requestedCapacity(unit, cluster)
   let best: MachineState | undefined
-  let bestShare = 0
-  among.forEach((position) => {
-    const share = shares[position] as number
-    if (share < bestShare) return
-    if (memoryBytes > (memoryLeft[position] as number) || nanoCpus > (cpusLeft[position] as number))
-      return
-    const state = cluster.machineTable.at(position)
-    if (best !== undefined && share === bestShare && state.units.size <= best.units.size) return
-    if (!accept(state)) return
+  machineTable.fullness.visitFullest(among, requested, (position, isFuller) => {
+    const state = machineTable.at(position)
+    if (!isFuller && best !== undefined && state.units.size <= best.units.size) return false
+    if (!accept(state)) return false
     best = state
-    bestShare = share
+    return true
   })
   return best
 }

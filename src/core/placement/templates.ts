@@ -15,78 +15,97 @@ export const templateOf = (unit: UnitName): string | undefined => {
 export const isSameTemplate = (a: UnitName, b: UnitName): boolean =>
   a === b || (templateOf(a) !== undefined && templateOf(a) === templateOf(b))
 
-/** The instances of each template. */
-export class TemplateInstances {
-  readonly #names = new Map<string, Set<UnitName>>()
-
-  /** The unit itself and, if it is an instance, all instances of its template. */
-  instancesOf(name: UnitName): Iterable<UnitName> {
-    return this.#names.get(templateOf(name) ?? '') ?? [name]
-  }
-
-  /** `template`: the result of `templateOf(name)`. */
-  add(name: UnitName, template: string | undefined): void {
-    if (template === undefined) return
-    const names = this.#names.get(template)
-    if (names === undefined) this.#names.set(template, new Set([name]))
-    else names.add(name)
-  }
-
-  delete(name: UnitName, template: string | undefined): void {
-    if (template === undefined) return
-    const names = this.#names.get(template)
-    names?.delete(name)
-    if (names?.size === 0) this.#names.delete(template)
-  }
+/** A unit as `Templates` lists it. */
+export interface Instance {
+  readonly unit: { readonly name: UnitName }
+  /** The index in `Template.instances`, so that the instance can be deleted without a search. */
+  indexInTemplate: number
 }
 
 /**
- * Instance counts by template and label. Counting for a label starts when it is first requested.
+ * The instances of one template, and their counts by label. Counting for a label starts when it is first requested.
  *
  * Invariants: only ready machines are counted; a count is never zero.
  */
-export class TemplateCounts {
-  /** Keyed by template, then label, then value. */
-  readonly #counts = new Map<string, Map<string, Map<string | undefined, number>>>()
+export class Template {
+  /** The result of `templateOf` for each instance. */
+  readonly name: string
+  /** In no particular order. */
+  readonly instances: Instance[] = []
+  /** Keyed by label, then by value. Undefined until a label is requested. */
+  #counts: Map<string, Map<string | undefined, number>> | undefined
 
-  put(template: string, machine: SchedulerMachine): void {
-    for (const [label, counts] of this.#counts.get(template) ?? nothing) {
-      addToCount(counts, spreadValueOf(machine, label), 1)
-    }
+  constructor(name: string) {
+    this.name = name
   }
 
-  remove(template: string, machine: SchedulerMachine): void {
-    const labels = this.#counts.get(template)
-    for (const [label, counts] of labels ?? nothing) {
-      addToCount(counts, spreadValueOf(machine, label), -1)
+  *instanceNames(): Generator<UnitName> {
+    for (const { unit } of this.instances) yield unit.name
+  }
+
+  /** Call this when an instance is placed on the machine (1), or is taken off it (-1). */
+  count(machine: SchedulerMachine, by: 1 | -1): void {
+    if (this.#counts === undefined) return
+    for (const [label, counts] of this.#counts) {
+      addToCount(counts, spreadValueOf(machine, label), by)
       // Nothing is kept for a template without placed instances. Once an instance is placed again, the
       // instances are recounted.
-      if (counts.size === 0) labels?.delete(label)
+      if (counts.size === 0) this.#counts.delete(label)
     }
-    if (labels?.size === 0) this.#counts.delete(template)
   }
 
   /**
-   * The number of units on machines with each value of `label`; values without units are left out.
-   * `machines`: the machines of the template's instances, one for each placement.
+   * The number of instances on machines with each value of `label`; values without instances are left out.
+   * `machines`: the machines of the instances, one for each placement.
    */
-  byValue(
-    template: string,
+  countsByValue(
     label: string,
     machines: Iterable<SchedulerMachine>,
   ): ReadonlyMap<string | undefined, number> {
-    const labels = this.#counts.get(template) ?? new Map<string, Map<string | undefined, number>>()
-    const cached = labels.get(label)
+    const cached = this.#counts?.get(label)
     if (cached !== undefined) return cached
     const counts = countByLabel(machines, label)
     if (counts.size === 0) return counts
-    labels.set(label, counts)
-    this.#counts.set(template, labels)
+    this.#counts ??= new Map()
+    this.#counts.set(label, counts)
     return counts
   }
 }
 
-const nothing: ReadonlyMap<string, Map<string | undefined, number>> = new Map()
+/** The templates that have instances. */
+export class Templates {
+  readonly #byName = new Map<string, Template>()
+
+  /** Undefined if the unit is not an instance, or if no instance of its template was added. */
+  of(unit: UnitName): Template | undefined {
+    return this.#byName.get(templateOf(unit) ?? '')
+  }
+
+  /** Returns the unit's template, or undefined if the unit is not an instance. */
+  add(instance: Instance): Template | undefined {
+    const name = templateOf(instance.unit.name)
+    if (name === undefined) return undefined
+    let template = this.#byName.get(name)
+    if (template === undefined) {
+      template = new Template(name)
+      this.#byName.set(name, template)
+    }
+    instance.indexInTemplate = template.instances.length
+    template.instances.push(instance)
+    return template
+  }
+
+  delete(instance: Instance): void {
+    const template = this.of(instance.unit.name)
+    const last = template?.instances.pop()
+    if (template === undefined || last === undefined) return
+    if (last !== instance) {
+      last.indexInTemplate = instance.indexInTemplate
+      template.instances[last.indexInTemplate] = last
+    }
+    if (template.instances.length === 0) this.#byName.delete(template.name)
+  }
+}
 
 /** How many of `machines` have each value of `label`. */
 export function countByLabel(

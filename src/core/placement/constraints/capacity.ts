@@ -145,6 +145,11 @@ export function capacityObstacle(
     if (holder === undefined) continue
     return { kind: 'port', port: wanted.port, by: holder, stopping: reserved.isLeaving(holder) }
   }
+  const fits =
+    needs.memoryBytes <= machine.capacity.memoryBytes - reserved.memoryBytes &&
+    needs.nanoCpus <= machine.capacity.nanoCpus - reserved.nanoCpus
+  // This is the usual case, and the loop is several times slower.
+  if (fits) return undefined
   for (const resource of amounts) {
     const free = machine.capacity[resource] - reserved[resource] + sumOf(freed, resource)
     if (needs[resource] > 0 && needs[resource] > free) {

@@ -116,7 +116,7 @@ export function refusingNeighbour<T>(
   cluster: SchedulerView,
   reasonOf: (other: SchedulerUnit) => T | undefined,
 ): { readonly by: UnitName; readonly reason: T } | undefined {
-  if (state.unitsWithConflicts.size === 0 || !cluster.patterns.matchAny(name)) return undefined
+  if (!cluster.patterns.matchAny(name)) return undefined
   let first: { readonly by: UnitName; readonly reason: T } | undefined
   for (const other of state.unitsWithConflicts) {
     if (other.name === name || (first !== undefined && first.by < other.name)) continue

@@ -33,8 +33,9 @@ export const exclusions: Constraint<ExclusionObstacle> = {
   violation({ rules }, { machine }) {
     if (rules.excludedMachineIds.some((id) => machine.id.startsWith(id)))
       return 'it excludes this machine'
-    const labels = new Map(Object.entries(machine.metadata))
-    const excluded = rules.excludedMetadata.find(({ key, value }) => labels.get(key) === value)
+    const excluded = rules.excludedMetadata.find(
+      ({ key, value }) => machine.metadata[key] === value,
+    )
     return excluded && `it excludes ${excluded.key}=${excluded.value}`
   },
 }

@@ -14,7 +14,8 @@ export const machineMetadata: Constraint<MetadataObstacle> = {
   enforced: 'always',
   titles: { metadata: 'MachineMetadata' },
   obstacle({ rules }, { machine: { metadata } }) {
-    for (const [key, wanted] of Object.entries(rules.metadata)) {
+    for (const key in rules.metadata) {
+      const wanted = rules.metadata[key] ?? []
       const has = Object.hasOwn(metadata, key) ? metadata[key] : undefined
       if (has === undefined || !wanted.includes(has)) return { kind: 'metadata', key, wanted, has }
     }
@@ -34,9 +35,8 @@ export const machineMetadata: Constraint<MetadataObstacle> = {
     return `jangada metadata ${isRestrictedLabel(key) ? machineId.slice(0, 8) : machine} ${label}`
   },
   violation({ rules }, { machine }) {
-    const labels = new Map(Object.entries(machine.metadata))
     const broken = Object.entries(rules.metadata).find(
-      ([key, wanted]) => !wanted.some((value) => labels.get(key) === value),
+      ([key, wanted]) => !wanted.some((value) => machine.metadata[key] === value),
     )
     return broken && `it requires ${broken[0]}=${broken[1].join(' or ')}`
   },

@@ -28,7 +28,7 @@ export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
     // Another instance may set the limit: `patterns` are the `conflictPatterns` of all units.
     const mayBeLimited =
       ownLimit !== undefined ||
-      (state.unitsWithConflicts.size > 0 && cluster.patterns.matchAny(unit.name))
+      (cluster.patterns.matchAny(unit.name) && state.unitsWithConflicts.size > 0)
     if (!mayBeLimited || unit.endedOn !== undefined) return undefined
     const template = templateOf(unit.name)
     if (template === undefined) return undefined

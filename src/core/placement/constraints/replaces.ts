@@ -10,6 +10,7 @@ import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import { firstMatch, PatternIndex } from '../index/patterns.ts'
 import type { SchedulerUnit } from '../types.ts'
 import { type Constraint, refusingNeighbour } from './constraint.ts'
+import { ColocatedDependents } from './machine-of.ts'
 
 interface ReplacedObstacle {
   readonly kind: 'replaced'
@@ -52,6 +53,14 @@ export function victimsOf(
   return victims.toSorted((a, b) => (a.victim.name < b.victim.name ? -1 : 1))
 }
 
+/** The facts about all units from which a `ReplacesRelation` is computed. */
+interface RelationInput {
+  readonly names: Iterable<UnitName>
+  /** The units with `Replaces=`. */
+  readonly replacingUnits: Iterable<SchedulerUnit>
+  readonly dependents: ColocatedDependents
+}
+
 /** The relation between replacing and replaced units, among all units. */
 export class ReplacesRelation {
   /** Keyed by replacing unit: its patterns. */
@@ -63,21 +72,23 @@ export class ReplacesRelation {
   cycles: ReadonlyMap<UnitName, UnitName> = new Map()
 
   static fromUnits(units: readonly SchedulerUnit[]): ReplacesRelation {
-    return runWithoutPause(ReplacesRelation.fromUnitsYielding(units))
+    const replacingUnits = units.filter(({ rules }) => rules.replaces.length > 0)
+    if (replacingUnits.length === 0) return new ReplacesRelation()
+    const dependents = new ColocatedDependents()
+    for (const unit of units) dependents.update(undefined, unit)
+    const names = units.map(({ name }) => name)
+    return runWithoutPause(ReplacesRelation.fromYielding({ names, replacingUnits, dependents }))
   }
 
-  /** Like `fromUnits`, but yields often, so that the caller can do other work. */
-  static *fromUnitsYielding(
-    units: readonly SchedulerUnit[],
-  ): Generator<undefined, ReplacesRelation> {
+  /** Yields often, so that the caller can do other work. The input must not change meanwhile. */
+  static *fromYielding(input: RelationInput): Generator<undefined, ReplacesRelation> {
     const replacesRelation = new ReplacesRelation()
-    yield* forEachYielding(units, ({ name, rules }) => {
-      if (rules.replaces.length === 0) return
+    yield* forEachYielding(input.replacingUnits, ({ name, rules }) => {
       replacesRelation.#patterns.set(name, rules.replaces)
       for (const pattern of rules.replaces) replacesRelation.#index.add(pattern)
     })
     if (!replacesRelation.isEmpty)
-      replacesRelation.cycles = yield* replacesRelation.#findCycles(units)
+      replacesRelation.cycles = yield* replacesRelation.#findCycles(input)
     return replacesRelation
   }
 
@@ -112,12 +123,11 @@ export class ReplacesRelation {
    * its patterns and to its dependents. Each pattern has edges to the units that it matches. The units of one
    * strongly connected component are in a cycle.
    */
-  *#findCycles(
-    units: readonly SchedulerUnit[],
-  ): Generator<undefined, ReadonlyMap<UnitName, UnitName>> {
-    const dependents = new Map<string, string[]>()
-    yield* forEachYielding(units, ({ name, rules }) => {
-      for (const peer of rules.machineOf) append(dependents, unitNode(peer), unitNode(name))
+  *#findCycles({
+    names: allNames,
+    dependents,
+  }: RelationInput): Generator<undefined, ReadonlyMap<UnitName, UnitName>> {
+    yield* forEachYielding(allNames, (name) => {
       for (const pattern of this.#index.matching(name)) append(this.#matches, pattern, name)
     })
     const next = (node: string): readonly string[] => {
@@ -125,7 +135,7 @@ export class ReplacesRelation {
         return (this.#matches.get(node.slice(1)) ?? []).map(unitNode)
       }
       const patterns = this.#patterns.get(node.slice(1) as UnitName) ?? []
-      const dependentNodes = dependents.get(node) ?? []
+      const dependentNodes = [...dependents.dependentsOf(node.slice(1))].map(unitNode)
       return [...patterns.map((pattern) => patternMark + pattern), ...dependentNodes]
     }
     const cycles = new Map<UnitName, UnitName>()

@@ -32,7 +32,7 @@ export class LoadOrder {
       existing.count += 1
       return
     }
-    const level = { bits: new BitSet(this.#size), count: 1 }
+    const level = { bits: BitSet.empty(this.#size), count: 1 }
     level.bits.add(position)
     this.#levels.set(load, level)
     const at = this.#loads.findIndex((other) => other > load)

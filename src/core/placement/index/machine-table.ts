@@ -5,12 +5,12 @@
  *
  * Invariants: while `#order` is defined, the position of each machine is its index in `sorted`, and `#order`
  * holds exactly the ready machines, each under its number of units. A returned value of `version` stays
- * valid: `changedSince` returns either all machines that have changed since then, or undefined.
+ * valid: `changedSince` returns at least the machines that have changed since then.
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { MetadataIndex } from './metadata-index.ts'
 import { BitSet } from './bit-set.ts'
-import { reservedShareOf } from '../ranking.ts'
+import { Fullness } from './fullness.ts'
 import type { MachineState } from '../scheduler-view.ts'
 import { LoadOrder } from './load-order.ts'
 import type { SchedulerMachine } from '../types.ts'
@@ -26,12 +26,11 @@ export class MachineTable {
   #sorted: MachineState[] = []
   #order: LoadOrder | undefined
   #metadataIndex: MetadataIndex | undefined
-  #all = new BitSet(0)
-  #lastChoices = new BitSet(0)
+  #all = BitSet.empty(0)
+  #ready = BitSet.empty(0)
+  #lastChoices = BitSet.empty(0)
   #lastChoiceCount = 0
-  #shares = new Float64Array()
-  #memoryLeft = new Float64Array()
-  #cpusLeft = new Float64Array()
+  #fullness = new Fullness(0)
   /** The positions of changed machines, in order of change. The first one has the number `#changedFrom`. */
   #changed: number[] = []
   #changedFrom = 0
@@ -62,6 +61,12 @@ export class MachineTable {
     return this.#all
   }
 
+  /** The ready machines. The caller must not change the set. */
+  get ready(): BitSet {
+    this.#ensureOrder()
+    return this.#ready
+  }
+
   /**
    * The machines with a condition that makes them the last choice; undefined if there are none. The caller must
    * not change the set.
@@ -71,17 +76,9 @@ export class MachineTable {
     return this.#lastChoiceCount === 0 ? undefined : this.#lastChoices
   }
 
-  /**
-   * Arrays indexed by position. `shares` has each machine's reserved share (`reservedShareOf`), or -1 if it is not
-   * ready. The other two have the unreserved capacity, in bytes and in billionths of a processor.
-   */
-  get fullness(): {
-    readonly shares: Float64Array
-    readonly memoryLeft: Float64Array
-    readonly cpusLeft: Float64Array
-  } {
+  get fullness(): Fullness {
     this.#ensureOrder()
-    return { shares: this.#shares, memoryLeft: this.#memoryLeft, cpusLeft: this.#cpusLeft }
+    return this.#fullness
   }
 
   at(position: number): MachineState {
@@ -125,15 +122,13 @@ export class MachineTable {
     return this.#ensureOrder().count(among)
   }
 
-  /**
-   * The positions of the machines that have changed since `since`, in ascending order. Undefined if any machine
-   * may have changed.
-   */
-  changedSince(since: number): readonly number[] | undefined {
-    const version = this.version
-    if (since < this.#changedFrom) return undefined
-    if (since === version) return []
-    return [...new Set(this.#changed.slice(since - this.#changedFrom))].toSorted((a, b) => a - b)
+  /** The machines that may have changed since `since`. */
+  changedSince(since: number): BitSet {
+    this.#ensureOrder()
+    if (since < this.#changedFrom) return this.#all
+    const changed = BitSet.empty(this.size)
+    for (const position of this.#changed.slice(since - this.#changedFrom)) changed.add(position)
+    return changed
   }
 
   /** Call this before `state` changes. */
@@ -146,7 +141,7 @@ export class MachineTable {
   afterChange(state: MachineState): void {
     if (this.#order === undefined) return
     if (state.machine.status === 'ready') this.#order.add(state.position, state.units.size)
-    this.#updateFullness(state)
+    this.#updateIndexes(state)
     if (this.#changed.length >= this.#sorted.length * changesKeptPerMachine) this.invalidateChecks()
     this.#changed.push(state.position)
   }
@@ -162,43 +157,42 @@ export class MachineTable {
   }
 
   /**
-   * After this call, `changedSince` returns undefined for every earlier value of `version`, so that all
-   * machines are checked again.
+   * After this call, `changedSince` returns all machines for every earlier value of `version`, so that they
+   * are checked again.
    */
   invalidateChecks(): void {
     this.#changedFrom += this.#changed.length + 1
     this.#changed = []
   }
 
-  #updateFullness(state: MachineState): void {
-    const { position, reserved, machine } = state
+  #updateIndexes(state: MachineState): void {
+    const { position, machine } = state
     const isLastChoice = machine.lastChoiceConditions !== undefined
     if (isLastChoice !== this.#lastChoices.has(position)) {
       this.#lastChoices[isLastChoice ? 'add' : 'delete'](position)
       this.#lastChoiceCount += isLastChoice ? 1 : -1
     }
-    this.#shares[position] = machine.status === 'ready' ? reservedShareOf(state) : -1
-    this.#memoryLeft[position] = machine.capacity.memoryBytes - reserved.memoryBytes
-    this.#cpusLeft[position] = machine.capacity.nanoCpus - reserved.nanoCpus
+    if (machine.status === 'ready') this.#ready.add(position)
+    else this.#ready.delete(position)
+    this.#fullness.update(state)
   }
 
   #ensureOrder(): LoadOrder {
     if (this.#order !== undefined) return this.#order
     const { size } = this.#machines
     const order = new LoadOrder(size)
-    this.#all = new BitSet(size)
-    this.#lastChoices = new BitSet(size)
+    this.#all = BitSet.empty(size)
+    this.#ready = BitSet.empty(size)
+    this.#lastChoices = BitSet.empty(size)
     this.#lastChoiceCount = 0
-    this.#shares = new Float64Array(size)
-    this.#memoryLeft = new Float64Array(size)
-    this.#cpusLeft = new Float64Array(size)
+    this.#fullness = new Fullness(size)
     this.#sorted = [...this.#machines.values()].toSorted((a, b) =>
       a.machine.id < b.machine.id ? -1 : 1,
     )
     for (const [position, state] of this.#sorted.entries()) {
       state.position = position
       this.#all.add(position)
-      this.#updateFullness(state)
+      this.#updateIndexes(state)
       if (state.machine.status === 'ready') order.add(position, state.units.size)
     }
     this.#order = order

@@ -3,9 +3,13 @@
  * first use and kept until the metadata of a machine changes.
  */
 import { preferenceWeight } from '../ranking.ts'
-import { BitSet } from './bit-set.ts'
+import { BitSet, type SparseBitSet, sparseBitSetOf } from './bit-set.ts'
 import type { SchedulerMachine } from '../types.ts'
-import { type PlacementRules, spreadValueOf } from '../../../base/units/placement-rules.ts'
+import {
+  eachMachine,
+  type PlacementRules,
+  spreadValueOf,
+} from '../../../base/units/placement-rules.ts'
 
 /**
  * The maximum number of entries in each cache. A full cache is cleared, so that units with many different
@@ -18,7 +22,7 @@ export class MetadataIndex {
   readonly #machines: readonly SchedulerMachine[]
   readonly #eligible = new Map<string, BitSet>()
   readonly #preferenceGroups = new Map<string, readonly BitSet[]>()
-  readonly #values = new Map<string, ReadonlyMap<string | undefined, readonly number[]>>()
+  readonly #values = new Map<string, ReadonlyMap<string | undefined, SparseBitSet>>()
 
   constructor(machines: readonly SchedulerMachine[]) {
     this.#machines = machines
@@ -29,12 +33,7 @@ export class MetadataIndex {
     const wanted = Object.entries(metadata)
     if (wanted.length === 0) return undefined
     return getOrCreate(this.#eligible, JSON.stringify(wanted), () =>
-      this.#select((machine) =>
-        wanted.every(([key, values]) => {
-          const value = Object.hasOwn(machine.metadata, key) ? machine.metadata[key] : undefined
-          return value !== undefined && values.includes(value)
-        }),
-      ),
+      wanted.map(([key, values]) => this.#withLabel(key, values)).reduce((a, b) => a.and(b)),
     )
   }
 
@@ -44,7 +43,7 @@ export class MetadataIndex {
       const groups = new Map<number, BitSet>()
       for (const [position, machine] of this.#machines.entries()) {
         const weight = preferenceWeight(prefer, machine)
-        const group = groups.get(weight) ?? new BitSet(this.#machines.length)
+        const group = groups.get(weight) ?? BitSet.empty(this.#machines.length)
         group.add(position)
         groups.set(weight, group)
       }
@@ -53,10 +52,9 @@ export class MetadataIndex {
   }
 
   /**
-   * For each value of a label, the machines that have it, as positions in `#machines`. The machines without
-   * the label are under `undefined`.
+   * For each value of a label, the machines that have it. The machines without the label are under `undefined`.
    */
-  valuesOf(label: string): ReadonlyMap<string | undefined, readonly number[]> {
+  valuesOf(label: string): ReadonlyMap<string | undefined, SparseBitSet> {
     return getOrCreate(this.#values, label, () => {
       const values = new Map<string | undefined, number[]>()
       for (const [position, machine] of this.#machines.entries()) {
@@ -65,14 +63,16 @@ export class MetadataIndex {
         if (positions === undefined) values.set(value, [position])
         else positions.push(position)
       }
-      return values
+      return new Map(values.entries().map(([value, each]) => [value, sparseBitSetOf(each)]))
     })
   }
 
-  #select(has: (machine: SchedulerMachine) => boolean): BitSet {
-    const found = new BitSet(this.#machines.length)
-    for (const [position, machine] of this.#machines.entries())
-      if (has(machine)) found.add(position)
+  /** The machines whose label `key` has one of the values. */
+  #withLabel(key: string, values: readonly string[]): BitSet {
+    const found = BitSet.empty(this.#machines.length)
+    // `valuesOf` treats `eachMachine` as a label, but no machine has it.
+    if (key === eachMachine) return found
+    for (const value of values) found.addAll(this.valuesOf(key).get(value) ?? [])
     return found
   }
 }

@@ -17,6 +17,7 @@ import { obstacleTitles, obstacleOf, type ObstacleKind } from '../constraints/li
 import { requestedMachines } from '../search.ts'
 import type { ObstacleCounts } from '../decisions.ts'
 import type { SchedulerUnit } from '../types.ts'
+import type { BitSet } from './bit-set.ts'
 
 /**
  * The limit for all cached results together. When it is reached, all are dropped. A result takes one byte.
@@ -28,6 +29,7 @@ const codes = new Map(kinds.map((kind, at) => [kind, at + 2]))
 /** Results without an obstacle: the machine may run the unit, or it is not ready. */
 const noObstacle = 0
 const notReady = 1
+const wrongMetadata = codes.get('metadata') as number
 
 /** Rules that never refuse a machine. They only affect the ranking of machines, or when a unit may leave. */
 const ignoredRules: { readonly [K in keyof PlacementRules]?: undefined } = {
@@ -171,8 +173,9 @@ export class ObstacleCache {
     const lastWait = lastWaits.get(priority)
     if (lastWait?.plan === available && lastWait.version === machineTable.version) return 'waits'
     const changed = machineTable.changedSince(noPreemptionVersion.get(priority) ?? -1)
-    const states = changed?.map((position) => machineTable.at(position)) ?? machineTable.sorted
-    const found = yield* preemptionFor(unit, this.#cluster, available, states.filter(isReady))
+    const positions = changed.and(machineTable.ready).positions()
+    const states = positions.map((position) => machineTable.at(position))
+    const found = yield* preemptionFor(unit, this.#cluster, available, states)
     if (found === undefined) noPreemptionVersion.set(priority, machineTable.version)
     if (found === 'waits')
       lastWaits.set(priority, { plan: available, version: machineTable.version })
@@ -180,8 +183,8 @@ export class ObstacleCache {
   }
 
   /**
-   * Calls `visit` with each ready machine that has changed since the last call for this global unit. `visit`
-   * returns the obstacle there, or undefined.
+   * Calls `visit` with each ready machine that has changed since the last call for this global unit, unless
+   * `MachineMetadata=` excludes the machine. `visit` returns the obstacle there, or undefined.
    */
   *visitForGlobal(
     unit: SchedulerUnit,
@@ -191,13 +194,10 @@ export class ObstacleCache {
     let cached = this.#globals.get(unit)
     if (cached?.results.length !== machineTable.size) cached = new CachedResults(machineTable.size)
     this.#globals.set(unit, cached)
+    if (cached.version === machineTable.version) return
     const changed = machineTable.changedSince(cached.version)
     cached.version = machineTable.version
-    const results = cached
-    yield* forEachYielding(changed ?? machineTable.sorted.keys(), (position) => {
-      const state = machineTable.at(position)
-      results.set(position, isReady(state) ? codeOf(visit(state)) : notReady)
-    })
+    yield* this.#check(cached, changed, unit, visit)
   }
 
   countsForGlobal(unit: SchedulerUnit): ObstacleCounts {
@@ -212,13 +212,34 @@ export class ObstacleCache {
 
   *#update(cached: CachedResults, unit: SchedulerUnit): Generator<undefined> {
     const { machineTable } = this.#cluster
+    if (cached.version === machineTable.version) return
     const changed = machineTable.changedSince(cached.version)
-    if (changed?.length === 0) return
-    yield* forEachYielding(changed ?? machineTable.sorted.keys(), (position) => {
-      const state = machineTable.at(position)
-      cached.set(position, isReady(state) ? codeOf(this.#obstacleKind(unit, state)) : notReady)
-    })
+    yield* this.#check(cached, changed, unit, (state) => this.#obstacleKind(unit, state))
     cached.version = machineTable.version
+  }
+
+  /** Stores the results of the `changed` machines. Calls `check` only where the indexes do not give the result. */
+  *#check(
+    cached: CachedResults,
+    changed: BitSet,
+    unit: SchedulerUnit,
+    check: (state: MachineState) => ObstacleKind | undefined,
+  ): Generator<undefined> {
+    const { machineTable } = this.#cluster
+    const { ready, metadataIndex } = machineTable
+    // On a ready machine, only `MachineID=` and a placement of the unit itself take precedence over the metadata.
+    const isMetadataFirst =
+      unit.rules.machineId === undefined && (unit.rules.global || !this.#isOnReadyMachine(unit))
+    const eligible = isMetadataFirst ? metadataIndex.eligible(unit.rules) : undefined
+    const toCheck: number[] = []
+    for (const position of changed.positions()) {
+      if (!ready.has(position)) cached.set(position, notReady)
+      else if (eligible?.has(position) === false) cached.set(position, wrongMetadata)
+      else toCheck.push(position)
+    }
+    yield* forEachYielding(toCheck, (position) => {
+      cached.set(position, codeOf(check(machineTable.at(position))))
+    })
   }
 
   #obstacleKind(unit: SchedulerUnit, state: MachineState): ObstacleKind | undefined {
@@ -302,8 +323,6 @@ export class ObstacleCache {
     return false
   }
 }
-
-const isReady = ({ machine }: MachineState): boolean => machine.status === 'ready'
 
 const codeOf = (kind: ObstacleKind | undefined): number =>
   kind === undefined ? noObstacle : (codes.get(kind) as number)

@@ -86,6 +86,7 @@ export class PatternIndex {
 
   /** Whether any pattern matches the name. Repeated calls with the same name cost nothing. */
   matchAny(name: string): boolean {
+    if (this.#entries.size === 0) return false
     const { name: last, version, isMatch } = this.#lastResult
     if (last === name && version === this.version) return isMatch
     const found = this.candidates(name).some((pattern) => matchesGlob(pattern, name))

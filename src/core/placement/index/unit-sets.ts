@@ -2,7 +2,7 @@
  * Sorts units into sets by what a plan has to do with them, so that each step of the plan checks only the relevant
  * units. A unit is *wanted* when it should be on a machine.
  */
-import { WaitingUnits } from '../order.ts'
+import { type QueuedUnit, type QueueEntry, WaitingUnits } from '../order.ts'
 import type { SchedulerUnit } from '../types.ts'
 
 const flags = {
@@ -14,14 +14,23 @@ const flags = {
   unwanted: 16,
   withMinAvailable: 32,
 } as const
+const queueFlags = flags.needingMachine | flags.placed
 const sets = ['globals', 'onSeveralMachines', 'unwanted', 'withMinAvailable'] as const
 
-export class UnitSets {
+/** A unit, with the fields in which `UnitSets` records its sets. This saves a lookup for each change. */
+export interface UnitSetMember<T> extends QueuedUnit {
+  /** The `flags` of the sets that the unit is in; 0 at first. */
+  unitSetFlags: number
+  /** Defined exactly while the unit is in `needingMachine`. */
+  queueEntry: QueueEntry<T> | undefined
+}
+
+export class UnitSets<T extends UnitSetMember<T>> {
   /**
    * Wanted units, not global, without a ready machine where they can stay. Units that have ended are not
    * included.
    */
-  readonly needingMachine = new WaitingUnits()
+  readonly needingMachine = new WaitingUnits<T>()
   /** Wanted global units. */
   readonly globals = new Set<SchedulerUnit>()
   /** Wanted units, not global, that are on more than one machine. */
@@ -33,14 +42,13 @@ export class UnitSets {
 
   /**
    * Puts a unit into the sets that match its current state. `machineCount`: the number of machines that the
-   * unit is on. `canStay`: the unit needs no other machine. `previousFlags`: the last result for this unit; 0
-   * at first, and after `forget`.
+   * unit is on. `canStay`: the unit needs no other machine.
    */
   update(
-    unit: SchedulerUnit,
+    member: T,
     { machineCount, canStay }: { readonly machineCount: number; readonly canStay: boolean },
-    previousFlags: number,
-  ): number {
+  ): void {
+    const { unit } = member
     const { wanted, rules } = unit
     const isGlobal = rules.global
     const needsMachine = wanted && !isGlobal && !canStay
@@ -51,21 +59,29 @@ export class UnitSets {
       (wanted && !isGlobal && machineCount > 1 ? flags.onSeveralMachines : 0) |
       (!wanted && machineCount > 0 ? flags.unwanted : 0) |
       (rules.minAvailable > 0 && machineCount > 0 ? flags.withMinAvailable : 0)
-    if (newFlags === previousFlags) return newFlags
-    if (((newFlags ^ previousFlags) & (flags.needingMachine | flags.placed)) !== 0) {
-      if (needsMachine) this.needingMachine.add(unit, machineCount === 0)
-      else this.needingMachine.delete(unit)
+    this.#setFlags(member, newFlags)
+  }
+
+  forget(member: T): void {
+    this.#setFlags(member, 0)
+  }
+
+  #setFlags(member: T, newFlags: number): void {
+    const { unit } = member
+    const changed = newFlags ^ member.unitSetFlags
+    member.unitSetFlags = newFlags
+    if ((changed & queueFlags) !== 0) {
+      if (member.queueEntry !== undefined) this.needingMachine.delete(member.queueEntry)
+      member.queueEntry =
+        (newFlags & flags.needingMachine) === 0
+          ? undefined
+          : this.needingMachine.add(member, (newFlags & flags.placed) === 0)
     }
+    if ((changed & ~queueFlags) === 0) return
     for (const set of sets) {
-      if (((newFlags ^ previousFlags) & flags[set]) === 0) continue
+      if ((changed & flags[set]) === 0) continue
       if ((newFlags & flags[set]) !== 0) this[set].add(unit)
       else this[set].delete(unit)
     }
-    return newFlags
-  }
-
-  forget(unit: SchedulerUnit): void {
-    this.needingMachine.delete(unit)
-    for (const set of sets) this[set].delete(unit)
   }
 }
