@@ -5,6 +5,8 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
 export const utf8 = (text: string): Uint8Array => encoder.encode(text)
+/** Like `utf8(text).length`, without the copy. */
+export const utf8Length = (text: string): number => Buffer.byteLength(text)
 /** Invalid sequences become U+FFFD. Use this only where that is harmless. */
 export const fromUtf8 = (bytes: Uint8Array): string => decoder.decode(bytes)
 

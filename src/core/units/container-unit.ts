@@ -110,8 +110,10 @@ function parseWith(
     if (placeholders.test(value)) diagnostics.errorOnSubmit(line, `${name}=: ${placeholderReason}`)
     const refusal = keyRefusal(section, name)
     const ignored = reasonIgnored(section, name)
-    const refuse = isSystemdKey(section, name) ? diagnostics.needsSystemd : diagnostics.error
-    if (refusal !== undefined) refuse(line, refusal)
+    if (refusal !== undefined) {
+      const refuse = isSystemdKey(section, name) ? diagnostics.needsSystemd : diagnostics.error
+      refuse(line, refusal)
+    }
     if (ignored !== undefined) diagnostics.warn(line, `${name}= has no effect: ${ignored}`)
   }
   const options = withCurrentKeyNames(written)
@@ -138,7 +140,7 @@ function parseWith(
 function firstTooLong(name: string, options: readonly LocatedOption[]): LocatedOption | undefined {
   const budget = wordBudget()
   return options.find(({ value }) => {
-    const specifiers = value.split('%').length - 1
+    const specifiers = value.includes('%') ? value.split('%').length - 1 : 0
     return !budget.spend(value.length + specifiers * name.length)
   })
 }

@@ -225,9 +225,18 @@ export interface SubmitCheck {
 
 /** Checks the `docker run` line as far as possible before a machine is chosen. */
 export function checkAtSubmit(unit: Omit<PlannedUnit, 'steps'>): SubmitCheck {
-  const digits = checkFor(unit, anyMachineIds[0], anyHostnames[0])
+  let usesMachine = false
+  const specifiersOf =
+    (machine: 0 | 1): Specifiers =>
+    (letter) => {
+      if (letter !== 'm' && letter !== 'H') return undefined
+      usesMachine = true
+      return (letter === 'm' ? anyMachineIds : anyHostnames)[machine]
+    }
+  const letters = checkFor(unit, specifiersOf(1))
+  // Without `%m` and `%H`, every machine gives the same result.
+  const digits = usesMachine ? checkFor(unit, specifiersOf(0)) : letters
   if (!digits.result.ok) return digits
-  const letters = checkFor(unit, anyMachineIds[1], anyHostnames[1])
   if (!letters.result.ok) return letters
   const run = {
     ...letters.result.run,
@@ -255,13 +264,7 @@ function differInSecrets(...checks: readonly SubmitCheck[]): boolean {
   return new Set(names).size > 1
 }
 
-function checkFor(
-  unit: Omit<PlannedUnit, 'steps'>,
-  anyMachineId: string,
-  anyHostname: string,
-): SubmitCheck {
-  const specifier: Specifiers = (letter) =>
-    letter === 'm' ? anyMachineId : letter === 'H' ? anyHostname : undefined
+function checkFor(unit: Omit<PlannedUnit, 'steps'>, specifier: Specifiers): SubmitCheck {
   const budget = wordBudget()
   const fromUnit = new Map<string, string>()
   const values: Resolver = { specifier, budget, variable: () => '' }

@@ -2,7 +2,7 @@
  * Unit names. The allowed characters and the length are those of fleet's `api/units.go` (after systemd's
  * `unit_name_is_valid`).
  */
-import { utf8 } from '../../base/encoding/bytes.ts'
+import { utf8Length } from '../../base/encoding/bytes.ts'
 import { unitName } from '../../base/ids.ts'
 import type { ParsedUnitName } from './types.ts'
 
@@ -48,7 +48,7 @@ export function parseUnitName(text: string): NameResult {
 
 function invalidNameReason(text: string): string | undefined {
   if (text === '') return 'a unit name cannot be empty'
-  if (utf8(text).length > unitNameBytesMax) {
+  if (utf8Length(text) > unitNameBytesMax) {
     return `a unit name can have at most ${unitNameBytesMax} bytes`
   }
   const bad = /[^0-9A-Za-z:\-_.\\@]/u.exec(text)

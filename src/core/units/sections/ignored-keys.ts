@@ -74,14 +74,20 @@ export const oldKeyNames: Readonly<Record<string, readonly Place[]>> = {
   ],
 }
 
+const oldKeys: ReadonlySet<string> = new Set(
+  Object.keys(oldKeyNames).map((each) => each.slice(each.indexOf('.') + 1)),
+)
+
 export const isOldKeyName = (section: string, key: string): boolean =>
-  Object.hasOwn(oldKeyNames, `${section}.${key}`)
+  oldKeys.has(key) && Object.hasOwn(oldKeyNames, `${section}.${key}`)
 
 /** Replaces older spellings of keys with the current ones. */
 export const withCurrentKeyNames = (options: readonly LocatedOption[]): readonly LocatedOption[] =>
-  options.flatMap((option) => {
-    const places = isOldKeyName(option.section, option.name)
-      ? oldKeyNames[`${option.section}.${option.name}`]
-      : undefined
-    return places?.map(([section, name]) => ({ ...option, section, name })) ?? [option]
-  })
+  options.some(({ section, name }) => isOldKeyName(section, name))
+    ? options.flatMap(withCurrentKeyName)
+    : options
+
+function withCurrentKeyName(option: LocatedOption): readonly LocatedOption[] {
+  const places = oldKeyNames[`${option.section}.${option.name}`]
+  return places?.map(([section, name]) => ({ ...option, section, name })) ?? [option]
+}

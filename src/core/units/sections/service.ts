@@ -43,12 +43,14 @@ export function valuesOfKey(
   section: string,
   key: string,
 ): readonly LocatedOption[] {
-  const all = options.filter((option) => option.section === section && option.name === key)
-  if (section !== 'X-Fleet' && section !== 'Container' && keysWithoutReset.has(key)) {
-    return all.filter(({ value }) => value !== '')
+  let values: LocatedOption[] = []
+  for (const option of options) {
+    if (option.name !== key || option.section !== section) continue
+    if (option.value !== '') values.push(option)
+    else if (section === 'X-Fleet' || section === 'Container' || !keysWithoutReset.has(key))
+      values = []
   }
-  const lastEmpty = all.findLastIndex((option) => option.value === '')
-  return all.slice(lastEmpty + 1)
+  return values
 }
 
 /**

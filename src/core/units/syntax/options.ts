@@ -4,7 +4,7 @@
  * Source: systemd.syntax(7). Unit hashes cover the same bytes that fleet writes (go-systemd `unit.Serialize`
  * in the version of fleet 1.0).
  */
-import { toHex, utf8 } from '../../../base/encoding/bytes.ts'
+import { toHex, utf8, utf8Length } from '../../../base/encoding/bytes.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
 import type { LocatedOption, UnitOption } from '../types.ts'
 
@@ -33,7 +33,7 @@ export type OptionsResult =
 
 /** Parses sections, comments (`#` and `;`), continued lines and `name=value`. Line numbers start at 1. */
 export function parseOptions(text: string): OptionsResult {
-  if (utf8(text).length > unitTextBytesMax) {
+  if (utf8Length(text) > unitTextBytesMax) {
     return fail(0, `a unit file can have at most ${unitTextBytesMax} bytes`)
   }
   const options: LocatedOption[] = []
@@ -76,8 +76,8 @@ const fail = (line: number, reason: string): OptionsResult => ({
 })
 
 function controlCharacter(text: string): string | undefined {
-  for (const character of text) {
-    const code = character.codePointAt(0) as number
+  for (let at = 0; at < text.length; at += 1) {
+    const code = text.charCodeAt(at)
     if ((code < 0x20 && code !== 0x09) || code === 0x7f) {
       return `U+${code.toString(16).toUpperCase().padStart(4, '0')}`
     }
