@@ -40,12 +40,17 @@ export const violationsOf = (snapshot: Snapshot, decisions: readonly Decision[])
   )
 
 /** The rules that the placements in `snapshot` break. Placements on lost machines are not checked. */
-export const checkPlacements = (snapshot: Snapshot): Violation[] =>
-  runWithoutPause(placementViolations(snapshot, ReplacesRelation.fromUnits(snapshot.units)))
+export function checkPlacements(snapshot: Snapshot): Violation[] {
+  const cluster = runWithoutPause(clusterIn(snapshot))
+  return runWithoutPause(placementViolations(cluster, ReplacesRelation.fromUnits(snapshot.units)))
+}
 
 /** The rules that any prefix of `decisions` would break. Also checks that each decision itself is allowed. */
-export const checkPlan = (snapshot: Snapshot, decisions: readonly Decision[]): Violation[] =>
-  runWithoutPause(planViolations(snapshot, decisions, ReplacesRelation.fromUnits(snapshot.units)))
+export function checkPlan(snapshot: Snapshot, decisions: readonly Decision[]): Violation[] {
+  const cluster = runWithoutPause(clusterIn(snapshot))
+  const replacesRelation = ReplacesRelation.fromUnits(snapshot.units)
+  return runWithoutPause(planViolations(cluster, snapshot, decisions, replacesRelation))
+}
 
 /** The snapshot as it will be once `decisions` are committed. */
 export const afterPlan = (snapshot: Snapshot, decisions: readonly Decision[]): Snapshot =>
@@ -57,9 +62,9 @@ export function* violationsYielding(
   decisions: readonly Decision[],
   replacesRelation: ReplacesRelation,
 ): Generator<undefined, Violation[]> {
-  const violations = yield* planViolations(snapshot, decisions, replacesRelation)
-  const after = yield* afterPlanYielding(snapshot, decisions)
-  return [...violations, ...(yield* placementViolations(after, replacesRelation))]
+  const cluster = yield* clusterIn(snapshot)
+  const violations = yield* planViolations(cluster, snapshot, decisions, replacesRelation)
+  return [...violations, ...(yield* placementViolations(cluster, replacesRelation))]
 }
 
 interface Cluster {
@@ -67,37 +72,43 @@ interface Cluster {
   readonly units: ReadonlyMap<UnitName, SchedulerUnit>
   /** The units on each machine, without those that are being stopped there permanently. */
   readonly unitsByMachine: Map<MachineId, Map<UnitName, SchedulerUnit>>
+  /** The units that are moving away from each machine. */
+  readonly movingByMachine: Map<MachineId, Map<UnitName, SchedulerUnit>>
 }
 
 function* clusterIn(snapshot: Snapshot): Generator<undefined, Cluster> {
   const machines = new Map<MachineId, SchedulerMachine>()
   const units = new Map<UnitName, SchedulerUnit>()
   const unitsByMachine: Cluster['unitsByMachine'] = new Map()
+  const movingByMachine: Cluster['movingByMachine'] = new Map()
   yield* forEachYielding(snapshot.machines, (machine) => machines.set(machine.id, machine))
   yield* forEachYielding(snapshot.units, (unit) => units.set(unit.name, unit))
-  yield* forEachYielding(withoutStoppingUnits(snapshot).placements, ({ unit: name, machine }) => {
-    const unit = units.get(name)
-    if (unit !== undefined) put(unitsByMachine, machine, unit)
-  })
-  return { machines, units, unitsByMachine }
+  yield* forEachYielding(
+    withoutStoppingUnits(snapshot).placements,
+    ({ unit: name, machine, isMoving }) => {
+      const unit = units.get(name)
+      if (unit === undefined) return
+      put(unitsByMachine, machine, unit)
+      if (isMoving === true) put(movingByMachine, machine, unit)
+    },
+  )
+  return { machines, units, unitsByMachine, movingByMachine }
 }
 
-/** Whether the unit may stay on the machine of this placement. */
-function canStay(
-  { unit, machine: id, isMoving }: SchedulerPlacement,
-  { machines, units }: Pick<Cluster, 'machines' | 'units'>,
-): boolean {
-  const machine = machines.get(id)
-  if (machine?.status !== 'ready' || isMoving === true) return false
-  return drainFor(units.get(unit), machine) === 'none'
+/** Whether the unit, which is placed on the machine, may stay there. */
+function canStay(unit: SchedulerUnit, machine: SchedulerMachine, cluster: Cluster): boolean {
+  const isMoving = cluster.movingByMachine.get(machine.id)?.has(unit.name) === true
+  return machine.status === 'ready' && !isMoving && drainFor(unit, machine) === 'none'
 }
 
 function* placementViolations(
-  snapshot: Snapshot,
+  cluster: Cluster,
   replacesRelation: ReplacesRelation,
 ): Generator<undefined, Violation[]> {
-  const { machines, units, unitsByMachine } = yield* clusterIn(snapshot)
+  const { machines, unitsByMachine } = cluster
   const violations: Violation[] = []
+  const duplicates: Violation[] = []
+  const placedUnits = new Set<SchedulerUnit>()
   for (const [id, unitsByName] of unitsByMachine) {
     yield undefined
     const machine = machines.get(id)
@@ -110,29 +121,32 @@ function* placementViolations(
       leaving: [],
       isVolumeElsewhere: () => false,
     }
-    for (const unit of machineUnits)
+    for (const unit of machineUnits) {
       violations.push(...violationsAt(contents, unit, { isNew: false }))
-  }
-  const placedUnits = new Set<UnitName>()
-  yield* forEachYielding(withoutStoppingUnits(snapshot).placements, (placement) => {
-    const { unit, machine: id } = placement
-    // A unit that has to leave a machine may stay there until its replacement runs.
-    if (!canStay(placement, { machines, units }) || units.get(unit)?.rules.global !== false) return
-    if (placedUnits.has(unit)) {
-      violations.push({ unit, machine: id, rule: 'duplicate', detail: 'it is on two machines' })
+      // A unit that has to leave a machine may stay there until its replacement runs.
+      if (unit.rules.global || !canStay(unit, machine, cluster)) continue
+      if (placedUnits.has(unit)) {
+        duplicates.push({
+          unit: unit.name,
+          machine: id,
+          rule: 'duplicate',
+          detail: 'it is on two machines',
+        })
+      }
+      placedUnits.add(unit)
     }
-    placedUnits.add(unit)
-  })
-  return violations
+  }
+  return [...violations, ...duplicates]
 }
 
+/** Replays the decisions. Afterwards `cluster` is as it will be once they are committed. */
 function* planViolations(
+  cluster: Cluster,
   snapshot: Snapshot,
   decisions: readonly Decision[],
   replacesRelation: ReplacesRelation,
 ): Generator<undefined, Violation[]> {
-  const cluster = yield* clusterIn(snapshot)
-  const { machines, units, unitsByMachine } = cluster
+  const { machines, units, unitsByMachine, movingByMachine } = cluster
   const violations = yield* checkOldCopies(snapshot, decisions)
   const leaving = new LeavingReservations()
   // A leaving unit that was placed on the same machine again counts as placed, not as leaving.
@@ -159,6 +173,9 @@ function* planViolations(
       violations.push({ unit: unit.name, machine: decision.machine, rule: 'wanted', detail })
       continue
     }
+    if (decision.kind === 'move' && decision.keepsOldPlacement)
+      put(movingByMachine, decision.from, unit)
+    movingByMachine.get(machine.id)?.delete(unit.name)
     const contents: MachineContents = {
       machine,
       replacesRelation,
@@ -264,14 +281,16 @@ function* checkOldCopies(
   return violations
 }
 
+const allRules = [...allConstraints].map(([rule, constraint]) => ({ rule, constraint }))
+const permanentRules = allRules.filter(({ constraint }) => constraint.enforced === 'always')
+
 function violationsAt(
   contents: MachineContents,
   unit: SchedulerUnit,
   { isNew }: { readonly isNew: boolean },
 ): Violation[] {
   const violations: Violation[] = []
-  for (const [rule, constraint] of allConstraints) {
-    if (constraint.enforced === 'atPlacement' && !isNew) continue
+  for (const { rule, constraint } of isNew ? allRules : permanentRules) {
     const detail = constraint.violation(unit, contents)
     if (detail === undefined) continue
     violations.push({ unit: unit.name, machine: contents.machine.id, rule, detail })
@@ -401,24 +420,32 @@ function* groupsIn(snapshot: Snapshot, cluster: Cluster): Generator<undefined, G
   yield* forEachYielding(snapshot.units, (unit) => groups.add(unit))
   if (groups.isEmpty) return groups
   yield* forEachYielding(snapshot.volumes ?? [], ({ name }) => groups.recordedVolumes.add(name))
-  yield* forEachYielding(withoutStoppingUnits(snapshot).placements, (placement) => {
-    if (canStay(placement, cluster)) groups.stay(placement.unit, placement.machine)
-  })
+  yield* forEachYielding(
+    withoutStoppingUnits(snapshot).placements,
+    ({ unit: name, machine: id }) => {
+      const [unit, machine] = [cluster.units.get(name), cluster.machines.get(id)]
+      if (unit && machine && canStay(unit, machine, cluster)) groups.stay(name, id)
+    },
+  )
   return groups
 }
 
 function* volumesIn(
   snapshot: Snapshot,
-  { machines, units }: Cluster,
+  { machines }: Cluster,
 ): Generator<undefined, VolumeLocations> {
   const locations = new VolumeLocations()
   yield* forEachYielding(snapshot.volumes ?? [], ({ name, machine }) =>
     locations.create(name, machine),
   )
+  const users = new Map<UnitName, SchedulerUnit>()
+  yield* forEachYielding(snapshot.units, (unit) => {
+    if (unit.needs.volumes !== undefined) users.set(unit.name, unit)
+  })
   yield* forEachYielding(
     withoutStoppingUnits(snapshot).placements,
     ({ unit: name, machine, previousNeeds }) => {
-      const unit = units.get(name)
+      const unit = users.get(name)
       if (unit?.needs.volumes === undefined || machines.get(machine)?.status !== 'ready') return
       if (previousNeeds !== undefined) locations.willCreate(unit, machine)
       else for (const volume of unit.needs.volumes) locations.create(volume, machine)
