@@ -30,7 +30,8 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
   }
 
   get(...parts: Parts): Stored<T> | undefined {
-    return this.items.get(this.kind.key(...parts))
+    // Making the key costs more than the lookup, and several kinds usually have no records.
+    return this.#items.size === 0 ? undefined : this.#items.get(this.kind.key(...parts))
   }
 
   reset(items: readonly KeyValue[], at: Revision): void {

@@ -262,10 +262,12 @@ export class SchedulerInput {
     // learn of the placement, so the unit stays where it is.
     if (unit === undefined && record !== undefined && record.desired !== 'inactive')
       return undefined
+    const usesFencing = unit?.rules.fencing === 'stop'
+    const isFenced = usesFencing || placement.fence !== undefined
     return toSchedulerPlacement(placement, {
       unitRecord: unit && record,
-      usesFencing: unit?.rules.fencing === 'stop',
-      hasStopped: this.#leader?.hasStopped(placement) === true,
+      usesFencing,
+      hasStopped: isFenced && this.#leader?.hasStopped(placement) === true,
       isStuck: this.#leader?.isStuck(placement) === true,
       wallMs,
     })
@@ -327,12 +329,12 @@ export class SchedulerInput {
       for (const name of unitsOnMachine) {
         unitNames.add(name)
         const record = this.#records.placement(id, name)
-        placements.push(...list(record && this.#toPlacement(record, wallMs)))
-        leaving.push(...list(this.#leavingAt(id, name, record)))
+        pushPresent(placements, record && this.#toPlacement(record, wallMs))
+        pushPresent(leaving, this.#leavingAt(id, name, record))
       }
     }
     const units: SchedulerUnit[] = []
-    yield* forEachYielding(unitNames, (name) => units.push(...list(this.#units.get(name))))
+    yield* forEachYielding(unitNames, (name) => pushPresent(units, this.#units.get(name)))
     return {
       machines: [...machineIds].flatMap((id) => this.#machines.get(id) ?? []),
       units,
@@ -345,7 +347,9 @@ export class SchedulerInput {
   }
 }
 
-const list = <T>(item: T | undefined): readonly T[] => (item === undefined ? [] : [item])
+function pushPresent<T>(items: T[], item: T | undefined): void {
+  if (item !== undefined) items.push(item)
+}
 
 /** Comparing JSON is sufficient: both values are plain data with their fields in the same order. */
 const isSame = (a: unknown, b: unknown): boolean =>

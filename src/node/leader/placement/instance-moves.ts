@@ -50,10 +50,15 @@ export class InstanceMoves {
     const occupied = new Set<string>()
     yield* forEachYielding(decisions, (decision) => {
       const { unit, machine } = decision
+      const mustWait = this.mustWait(decision)
+      if (!mustWait && units.size === 0) {
+        kept.push(decision)
+        return
+      }
       const record = this.#options.records.units.get(unit)?.value
       const { group, machineOf = [] } = (record && unitFileOf(record).rules) ?? {}
       const isPostponed =
-        this.mustWait(decision) ||
+        mustWait ||
         units.has(unit) ||
         machineOf.some((peer) => units.has(peer)) ||
         (group !== undefined && groups.has(group)) ||

@@ -2,13 +2,8 @@
 import { assert, assertNever, assertPresent } from '../../../base/assert.ts'
 import { type MachineId, machineId, type UnitName, unitName } from '../../../base/ids.ts'
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
-import {
-  type Needs,
-  reservesNothing,
-  needsOfEndedUnit,
-  noNeeds,
-} from '../../../base/units/resources.ts'
-import { machines, placements, units } from '../../../core/records/keyspace.ts'
+import { type Needs, reservesNothing, needsOfEndedUnit } from '../../../base/units/resources.ts'
+import { placements, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type {
   PlacementRecord,
@@ -19,6 +14,7 @@ import type { Decision } from '../../../core/placement/decisions.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
+import type { RecordView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ControllerContext } from '../context.ts'
 import { fenceOf, type Fences, deletePlacement, stopPermanently } from './fence.ts'
@@ -47,7 +43,7 @@ export class PlanWrites {
   /** The guards of a decision: the records that it depends on must not have changed. */
   guardsOf(decision: Decision): readonly Compare[] {
     const { unit, machine } = decision
-    const unitGuard = unchanged(units.key(unit), this.#records.units.get(unit))
+    const unitGuard = unchangedIn(this.#records.units, unit)
     switch (decision.kind) {
       case 'stopFirst':
         return [unitGuard]
@@ -64,7 +60,7 @@ export class PlanWrites {
             ? this.#fences.machineUnchangedGuards(decision.from, unit)
             : []),
           unitGuard,
-          unchanged(machines.key(machine), this.#records.machines.get(machine)),
+          unchangedIn(this.#records.machines, machine),
         ]
       default:
         return assertNever(decision)
@@ -88,7 +84,7 @@ export class PlanWrites {
       })
     return others.flatMap((other) => [
       unchanged(other.key, other),
-      unchanged(machines.key(other.value.machine), this.#records.machines.get(other.value.machine)),
+      unchangedIn(this.#records.machines, other.value.machine),
     ])
   }
 
@@ -96,7 +92,7 @@ export class PlanWrites {
   isOutdated(guards: readonly Compare[]): boolean {
     const views = [this.#records.units, this.#records.machines, this.#records.placements]
     return guards.some(({ target, key, to }) => {
-      const view = views.find(({ items }) => items.has(key))
+      const view = views.find(({ kind }) => key.startsWith(kind.prefix))
       return target === 'modRevision' && to !== (view?.items.get(key)?.modRevision ?? 0)
     })
   }
@@ -234,7 +230,11 @@ export class PlanWrites {
     // A machine that is not ready would not see the change, and its fencer would keep using the old placement. Do not
     // change the record.
     if (this.#records.machines.get(machine)?.value.status !== 'ready') return undefined
-    const volumeWrites = this.#records.resources.missingVolumeRecords(name, id, this.needsOf(name))
+    const volumeWrites = this.#records.resources.missingVolumeRecords(
+      name,
+      id,
+      needsOfRecord(item.value),
+    )
     const isSame =
       item.value.desired === desired &&
       item.value.hash === hash &&
@@ -255,7 +255,7 @@ export class PlanWrites {
     const { desired, hash } = item.value
     assert(desired !== 'inactive', 'a placed unit is not inactive')
     const placedMs = this.#context.clock.wallMs()
-    const needs = this.needsOf(unit) ?? noNeeds
+    const needs = needsOfRecord(item.value)
     const { memoryBytes, nanoCpus } = needs
     const ended = this.#finalStateOf(item.value, oldPlacement)
     return {
@@ -278,26 +278,33 @@ export class PlanWrites {
    * machine separately.
    */
   #finalStateOf(
-    { name, ended, hash, desired }: UnitRecord,
+    unit: UnitRecord,
     oldPlacement: PlacementRecord | undefined,
   ): FinalStateRecord | undefined {
+    const { ended, hash, desired } = unit
     if (ended !== undefined) {
       const { active, message, atMs } = ended
       return { active, message, atMs }
     }
-    const item = this.#records.units.get(name)
-    const isGlobal = item !== undefined && unitFileOf(item.value).isGlobal
-    return isGlobal && oldPlacement?.hash === hash && oldPlacement.desired === desired
-      ? oldPlacement.ended
-      : undefined
+    const isSameFile = oldPlacement?.hash === hash && oldPlacement.desired === desired
+    return isSameFile && unitFileOf(unit).isGlobal ? oldPlacement.ended : undefined
   }
 
   needsOf(unit: UnitName): Needs | undefined {
     const item = this.#records.units.get(unit)
-    if (item === undefined) return undefined
-    const { needs } = unitFileOf(item.value)
-    return item.value.ended === undefined ? needs : needsOfEndedUnit(needs)
+    return item && needsOfRecord(item.value)
   }
+}
+
+function needsOfRecord(unit: UnitRecord): Needs {
+  const { needs } = unitFileOf(unit)
+  return unit.ended === undefined ? needs : needsOfEndedUnit(needs)
+}
+
+/** The guard that the record is still as it is in the view. Shares the key with the view, because guards are many. */
+function unchangedIn<T>(view: RecordView<T, [string]>, name: string): Compare {
+  const stored = view.get(name)
+  return unchanged(stored?.key ?? view.kind.key(name), stored)
 }
 
 /** The placement is marked as moving until the unit runs elsewhere, however long that takes. */

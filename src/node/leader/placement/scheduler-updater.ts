@@ -20,7 +20,7 @@ import type {
 } from '../../../core/placement/types.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { splitKey, placementKeyOf, placementKeysOf } from '../../cluster-state/placement-keys.ts'
+import { splitKey, placementKeyOf } from '../../cluster-state/placement-keys.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import { type RecordLookup, SchedulerInput } from '../../cluster-state/scheduler-input.ts'
 import type { DrainDeadlines } from './drain-deadlines.ts'
@@ -170,7 +170,8 @@ export class SchedulerUpdater {
    */
   recordDecisions(decisions: readonly Decision[]): Generator<undefined> {
     return forEachYielding(decisions, (decision) => {
-      for (const key of placementKeysOf(decision)) this.#input.placementChanged(...splitKey(key))
+      this.#input.placementChanged(decision.machine, decision.unit)
+      if (decision.kind === 'move') this.#input.placementChanged(decision.from, decision.unit)
     })
   }
 
