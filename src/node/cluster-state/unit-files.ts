@@ -12,9 +12,9 @@ import type { SchedulerUnit } from '../../core/placement/types.ts'
 import { units } from '../../core/records/keyspace.ts'
 import type { UnitRecord } from '../../core/records/schemas.ts'
 import type { KeyValue } from '../../core/store/types.ts'
-import { parseUnitName } from '../../core/units/names.ts'
+import { parseUnitName, unitTypeOf } from '../../core/units/names.ts'
 import { createdNetworks } from '../../core/units/docker/network-create.ts'
-import type { ContainerUnitSpec } from '../../core/units/types.ts'
+import type { ContainerUnitSpec, ParseResult } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -58,7 +58,7 @@ const parsedFiles = new Map<string, { readonly hash: string; readonly file: Unit
 export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
   const cached = parsedFiles.get(name)
   if (cached?.hash === hash) return cached.file
-  const parsed = parseFile(name, file)
+  const parsed = parseOrShare(name, file)
   parsedFiles.set(name, { hash, file: parsed })
   if (parsedFiles.size > filesMax) {
     for (const oldest of parsedFiles.keys().take(1)) parsedFiles.delete(oldest)
@@ -66,8 +66,44 @@ export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
   return parsed
 }
 
-function parseFile(name: string, text: string): UnitFile {
+/** The limit for the texts in `sharedFiles` together. When it is reached, all are dropped. */
+const sharedCharactersMax = 4_000_000
+/** Keyed by text: the files that mean the same for every instance that has them. */
+const sharedFiles = new Map<string, UnitFile>()
+let sharedCharacters = 0
+
+function forgetSharedFiles(): void {
+  sharedFiles.clear()
+  sharedCharacters = 0
+}
+
+/** The instances of a template have the same text. They share one result if their names cannot affect it. */
+function parseOrShare(name: string, text: string): UnitFile {
+  if (!isIndependentOfName(name, text)) return toUnitFile(parseUnit(name, text))
+  const shared = sharedFiles.get(text)
+  if (shared !== undefined) return shared
   const parsed = parseUnit(name, text)
+  const file = toUnitFile(parsed)
+  // Whether systemd accepts a host unit also depends on the length of its name.
+  if (!parsed.ok || parsed.spec.runsAs === 'host') return file
+  if (sharedCharacters + text.length > sharedCharactersMax) forgetSharedFiles()
+  sharedFiles.set(text, file)
+  sharedCharacters += text.length
+  return file
+}
+
+/**
+ * Whether the unit is an instance of a service, and its file neither has a specifier nor names the unit itself or
+ * its template.
+ */
+function isIndependentOfName(name: string, text: string): boolean {
+  if (text.includes('%') || text.includes(name) || unitTypeOf(name) !== 'service') return false
+  const parsed = parseUnitName(name)
+  const template = parsed.ok ? parsed.name.templateName : undefined
+  return template !== undefined && !text.includes(template)
+}
+
+function toUnitFile(parsed: ParseResult): UnitFile {
   const noUses = { image: '', needs: noNeeds, secrets: [], blobs: [] }
   if (!parsed.ok) return { description: '', isGlobal: false, ...noUses, rules: undefined }
   if (parsed.spec.runsAs === 'host') {
@@ -122,6 +158,7 @@ export async function parseUnitFiles(
   const slices = new TimeSlices(clock, signal)
   if (parsedFiles.size > all.size) {
     for (const name of parsedFiles.keys()) if (!all.has(name)) parsedFiles.delete(name)
+    forgetSharedFiles()
   }
   for (const unit of all.values()) {
     unitFileOf(unit)

@@ -53,6 +53,20 @@ t.test('a file is parsed once, and again when it has changed', async (t) => {
   t.match(schedulerUnitOf(other), { rules: { conflicts: ['a@*.service'] } })
 })
 
+t.test('instances share a parsed file only if their names cannot affect it', async (t) => {
+  const parse = (name: string, rules: string) => {
+    const parsed = unitFileOf(unit(name, { file: unitFile('busybox true', `[X-Fleet]\n${rules}`) }))
+    forgetUnitFile(name)
+    return parsed
+  }
+  t.equal(parse('app@1.service', 'Priority=7'), parse('app@2.service', 'Priority=7'))
+  t.equal(parse('app@.service', 'Priority=7') === parse('app@2.service', 'Priority=7'), false)
+  t.same(parse('app@1.service', 'MachineOf=db@%i.service').rules?.machineOf, ['db@1.service'])
+  t.same(parse('app@2.service', 'MachineOf=db@%i.service').rules?.machineOf, ['db@2.service'])
+  t.ok(parse('app@2.service', 'MachineOf=app@1.service').rules)
+  t.notOk(parse('app@1.service', 'MachineOf=app@1.service').rules, 'a unit cannot follow itself')
+})
+
 t.test('the scheduler sees neither templates nor files with unknown sections', async (t) => {
   t.equal(schedulerUnitOf(unit('web@.service')), undefined)
   t.equal(schedulerUnitOf(unit('pod.service', { file: '[Pod]\nImage=busybox\n' })), undefined)
