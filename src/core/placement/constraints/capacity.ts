@@ -91,9 +91,9 @@ export const capacity: Constraint<CapacityObstacle> = {
   violation({ name, needs }, { machine, units, leaving }) {
     const presentUnits = [...units, ...leaving]
     for (const resource of amounts) {
+      if (needs[resource] <= 0) continue
       const reserved = presentUnits.reduce((sum, other) => sum + other.needs[resource], 0)
-      if (needs[resource] > 0 && reserved > machine.capacity[resource])
-        return `${resource}: ${reserved}`
+      if (reserved > machine.capacity[resource]) return `${resource}: ${reserved}`
     }
     for (const { port, ip } of needs.ports) {
       const isSamePort = (used: HostPort): boolean =>

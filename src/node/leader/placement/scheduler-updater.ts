@@ -58,6 +58,8 @@ export class SchedulerUpdater {
   readonly #outdated = new Set<string>()
   /** The last unit states that were read, by placement key. */
   #unitStates: ReadonlyMap<string, PlacementState> = new Map()
+  /** The revision of the machine records at which `hasNewlyLostMachine` was last false. */
+  #noLossAtRevision: number | undefined
 
   /**
    * `excludedUnits` maps units to record revisions. Plans skip each of these units until its revision changes.
@@ -222,9 +224,13 @@ export class SchedulerUpdater {
 
   /** Whether a machine has been lost since the last plan. Its units come before new units. */
   get hasNewlyLostMachine(): boolean {
-    return this.#records.machines.items.values().some(({ value: { id, status } }) => {
+    const { machines } = this.#records
+    if (this.#noLossAtRevision === machines.revision) return false
+    const hasLoss = machines.items.values().some(({ value: { id, status } }) => {
       return status === 'lost' && this.#input.machine(id)?.status === 'ready'
     })
+    if (!hasLoss) this.#noLossAtRevision = machines.revision
+    return hasLoss
   }
 
   /** Gives the scheduler some of the changes. Returns false when it already has all of them. */
