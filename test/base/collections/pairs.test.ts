@@ -1,0 +1,22 @@
+import t from 'tap'
+import { Pairs } from '../../../src/base/collections/pairs.ts'
+
+t.test('a name has its partners in the order in which they were added', async (t) => {
+  const pairs = new Pairs()
+  for (const second of ['b', 'b', 'a', 'c']) pairs.set('x', second, true)
+  t.same([...pairs.secondsOf('x')], ['b', 'a', 'c'])
+  t.same([...pairs.firstsOf('b')], ['x'])
+})
+
+t.test('removing a pair leaves the other pairs of its names', async (t) => {
+  const pairs = new Pairs()
+  pairs.set('x', 'a', true)
+  pairs.set('x', 'b', false)
+  t.same([...pairs.secondsOf('x')], ['a'])
+  pairs.set('x', 'b', true)
+  pairs.set('x', 'a', false)
+  t.same([...pairs.secondsOf('x')], ['b'])
+  t.same([...pairs.firstsOf('a')], [])
+  pairs.set('x', 'b', false)
+  t.same([...pairs.secondsOf('x')], [])
+})
