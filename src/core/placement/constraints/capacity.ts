@@ -91,9 +91,9 @@ export const capacity: Constraint<CapacityObstacle> = {
   findViolation({ name, needs }, { machine, units, leaving }) {
     const presentUnits = [...units, ...leaving]
     for (const resource of amounts) {
+      if (needs[resource] <= 0) continue
       const reserved = presentUnits.reduce((sum, other) => sum + other.needs[resource], 0)
-      if (needs[resource] > 0 && reserved > machine.capacity[resource])
-        return `${resource}: ${reserved}`
+      if (reserved > machine.capacity[resource]) return `${resource}: ${reserved}`
     }
     for (const { port, ip } of needs.ports) {
       const isSamePort = (used: HostPort): boolean =>
@@ -145,6 +145,11 @@ export function capacityObstacle(
     if (holder === undefined) continue
     return { kind: 'port', port: wanted.port, by: holder, stopping: reserved.isLeaving(holder) }
   }
+  const fits =
+    needs.memoryBytes <= machine.capacity.memoryBytes - reserved.memoryBytes &&
+    needs.nanoCpus <= machine.capacity.nanoCpus - reserved.nanoCpus
+  // This is the usual case, and the loop is several times slower.
+  if (fits) return undefined
   for (const resource of amounts) {
     const free = machine.capacity[resource] - reserved[resource] + sumOf(freed, resource)
     if (needs[resource] > 0 && needs[resource] > free) {

@@ -6,13 +6,12 @@
  * Invariants:
  * - While `#readyByUnitCount` is defined, it holds exactly the ready machines, bucketed by unit count, and the
  *   position of each machine is its index in `sorted`.
- * - `changedSince` accepts any earlier `version`. It returns the complete list of changes, or undefined if that
- *   list is no longer known.
+ * - `changedSince` accepts any earlier `version`. It returns at least the machines that have changed since then.
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { MetadataIndex } from './metadata-index.ts'
 import { BitSet } from './bit-set.ts'
-import { reservedShareOf } from '../ranking.ts'
+import { Fullness } from './fullness.ts'
 import type { MachineState } from '../scheduler-view.ts'
 import { LoadOrder } from './load-order.ts'
 import type { SchedulerMachine } from '../types.ts'
@@ -28,12 +27,11 @@ export class MachineTable {
   #machinesById: MachineState[] = []
   #readyByUnitCount: LoadOrder | undefined
   #metadataIndex: MetadataIndex | undefined
-  #all = new BitSet(0)
-  #lastResortMachines = new BitSet(0)
+  #all = BitSet.empty(0)
+  #ready = BitSet.empty(0)
+  #lastResortMachines = BitSet.empty(0)
   #lastResortCount = 0
-  #shares = new Float64Array()
-  #memoryLeft = new Float64Array()
-  #cpusLeft = new Float64Array()
+  #fullness = new Fullness(0)
   /** The positions of changed machines, oldest change first. */
   #changeLog: number[] = []
   #changeLogStartVersion = 0
@@ -64,6 +62,12 @@ export class MachineTable {
     return this.#all
   }
 
+  /** The ready machines. The caller must not change the set. */
+  get ready(): BitSet {
+    this.#ensureOrder()
+    return this.#ready
+  }
+
   /**
    * The machines with a condition that makes them the last resort; undefined if there are none. The caller must
    * not change the set.
@@ -73,17 +77,9 @@ export class MachineTable {
     return this.#lastResortCount === 0 ? undefined : this.#lastResortMachines
   }
 
-  /**
-   * Arrays indexed by position. `shares` has each machine's reserved share (`reservedShareOf`), or -1 if it is not
-   * ready. The other two have the unreserved capacity, in bytes and in billionths of a processor.
-   */
-  get reservations(): {
-    readonly shares: Float64Array
-    readonly memoryLeft: Float64Array
-    readonly cpusLeft: Float64Array
-  } {
+  get fullness(): Fullness {
     this.#ensureOrder()
-    return { shares: this.#shares, memoryLeft: this.#memoryLeft, cpusLeft: this.#cpusLeft }
+    return this.#fullness
   }
 
   at(position: number): MachineState {
@@ -127,17 +123,14 @@ export class MachineTable {
     return this.#ensureOrder().count(among)
   }
 
-  /**
-   * The positions of the machines that have changed since `since`, in ascending order. Undefined if any machine
-   * may have changed.
-   */
-  changedSince(since: number): readonly number[] | undefined {
-    const version = this.version
-    if (since < this.#changeLogStartVersion) return undefined
-    if (since === version) return []
-    return [...new Set(this.#changeLog.slice(since - this.#changeLogStartVersion))].toSorted(
-      (a, b) => a - b,
-    )
+  /** The machines that may have changed since `since`. */
+  changedSince(since: number): BitSet {
+    this.#ensureOrder()
+    if (since < this.#changeLogStartVersion) return this.#all
+    const changed = BitSet.empty(this.size)
+    for (const position of this.#changeLog.slice(since - this.#changeLogStartVersion))
+      changed.add(position)
+    return changed
   }
 
   /** Call this before `state` changes. */
@@ -151,7 +144,7 @@ export class MachineTable {
     if (this.#readyByUnitCount === undefined) return
     if (state.machine.status === 'ready')
       this.#readyByUnitCount.add(state.position, state.units.size)
-    this.#updateReservations(state)
+    this.#updateIndexes(state)
     if (this.#changeLog.length >= this.#machinesById.length * changesKeptPerMachine)
       this.resetChangeLog()
     this.#changeLog.push(state.position)
@@ -168,43 +161,42 @@ export class MachineTable {
   }
 
   /**
-   * After this call, `changedSince` returns undefined for every earlier value of `version`, so that all
-   * machines are checked again.
+   * After this call, `changedSince` returns all machines for every earlier value of `version`, so that they
+   * are checked again.
    */
   resetChangeLog(): void {
     this.#changeLogStartVersion += this.#changeLog.length + 1
     this.#changeLog = []
   }
 
-  #updateReservations(state: MachineState): void {
-    const { position, reserved, machine } = state
+  #updateIndexes(state: MachineState): void {
+    const { position, machine } = state
     const isLastResort = machine.lastResortConditions !== undefined
     if (isLastResort !== this.#lastResortMachines.has(position)) {
       this.#lastResortMachines[isLastResort ? 'add' : 'delete'](position)
       this.#lastResortCount += isLastResort ? 1 : -1
     }
-    this.#shares[position] = machine.status === 'ready' ? reservedShareOf(state) : -1
-    this.#memoryLeft[position] = machine.capacity.memoryBytes - reserved.memoryBytes
-    this.#cpusLeft[position] = machine.capacity.nanoCpus - reserved.nanoCpus
+    if (machine.status === 'ready') this.#ready.add(position)
+    else this.#ready.delete(position)
+    this.#fullness.update(state)
   }
 
   #ensureOrder(): LoadOrder {
     if (this.#readyByUnitCount !== undefined) return this.#readyByUnitCount
     const { size } = this.#machines
     const order = new LoadOrder(size)
-    this.#all = new BitSet(size)
-    this.#lastResortMachines = new BitSet(size)
+    this.#all = BitSet.empty(size)
+    this.#ready = BitSet.empty(size)
+    this.#lastResortMachines = BitSet.empty(size)
     this.#lastResortCount = 0
-    this.#shares = new Float64Array(size)
-    this.#memoryLeft = new Float64Array(size)
-    this.#cpusLeft = new Float64Array(size)
+    this.#fullness = new Fullness(size)
     this.#machinesById = [...this.#machines.values()].toSorted((a, b) =>
       a.machine.id < b.machine.id ? -1 : 1,
     )
     for (const [position, state] of this.#machinesById.entries()) {
       state.position = position
       this.#all.add(position)
-      this.#updateReservations(state)
+      this.#updateIndexes(state)
       if (state.machine.status === 'ready') order.add(position, state.units.size)
     }
     this.#readyByUnitCount = order

@@ -20,7 +20,7 @@ import type {
 } from '../../../core/placement/types.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { splitKey, placementKeyOf, placementKeysOf } from '../../cluster-state/placement-keys.ts'
+import { splitKey, placementKeyOf } from '../../cluster-state/placement-keys.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import { type RecordLookup, SchedulerInput } from '../../cluster-state/scheduler-input.ts'
 import type { DrainDeadlines } from './drain-deadlines.ts'
@@ -58,6 +58,8 @@ export class SchedulerUpdater {
   readonly #outdated = new Set<string>()
   /** The last unit states that were read, by placement key. */
   #unitStates: ReadonlyMap<string, PlacementState> = new Map()
+  /** The revision of the machine records at which `hasNewlyLostMachine` was last false. */
+  #noLossAtRevision: number | undefined
 
   /**
    * `excludedUnits` maps units to record revisions. Plans skip each of these units until its revision changes.
@@ -170,7 +172,8 @@ export class SchedulerUpdater {
    */
   recordDecisions(decisions: readonly Decision[]): Generator<undefined> {
     return forEachYielding(decisions, (decision) => {
-      for (const key of placementKeysOf(decision)) this.#input.placementChanged(...splitKey(key))
+      this.#input.placementChanged(decision.machine, decision.unit)
+      if (decision.kind === 'move') this.#input.placementChanged(decision.from, decision.unit)
     })
   }
 
@@ -221,9 +224,13 @@ export class SchedulerUpdater {
 
   /** Whether a machine has been lost since the last plan. Its units come before new units. */
   get hasNewlyLostMachine(): boolean {
-    return this.#records.machines.items.values().some(({ value: { id, status } }) => {
+    const { machines } = this.#records
+    if (this.#noLossAtRevision === machines.revision) return false
+    const hasLoss = machines.items.values().some(({ value: { id, status } }) => {
       return status === 'lost' && this.#input.machine(id)?.status === 'ready'
     })
+    if (!hasLoss) this.#noLossAtRevision = machines.revision
+    return hasLoss
   }
 
   /** Gives the scheduler some of the changes. Returns false when it already has all of them. */
