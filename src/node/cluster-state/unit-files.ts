@@ -92,12 +92,16 @@ function parseOrShare(name: string, text: string): UnitFile {
   return file
 }
 
+/** An escape such as `\x25` can spell a specifier. A backslash at the end of a line only continues it. */
+const specifierOrEscape = /%|\\(?!\n)/
+
 /**
  * Whether the unit is an instance of a service, and its file neither has a specifier nor names the unit itself or
  * its template.
  */
 function isIndependentOfName(name: string, text: string): boolean {
-  if (text.includes('%') || text.includes(name) || unitTypeOf(name) !== 'service') return false
+  if (specifierOrEscape.test(text) || text.includes(name)) return false
+  if (unitTypeOf(name) !== 'service') return false
   const parsed = parseUnitName(name)
   const template = parsed.ok ? parsed.name.templateName : undefined
   return template !== undefined && !text.includes(template)

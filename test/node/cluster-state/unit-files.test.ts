@@ -67,6 +67,20 @@ t.test('instances share a parsed file only if their names cannot affect it', asy
   t.notOk(parse('app@1.service', 'MachineOf=app@1.service').rules, 'a unit cannot follow itself')
 })
 
+t.test(
+  'instances get their own secrets, even if the specifier is written as an escape',
+  async (t) => {
+    for (const percent of ['%', '\\x25', '\\045', '\\u0025']) {
+      const text = unitFile(`--secret key-${percent}i busybox true`)
+      for (const instance of ['alice', 'bob']) {
+        const name = `app@${instance}.service`
+        t.same(unitFileOf(unit(name, { file: text })).secrets, [`key-${instance}`], percent)
+        forgetUnitFile(name)
+      }
+    }
+  },
+)
+
 t.test('the scheduler sees neither templates nor files with unknown sections', async (t) => {
   t.equal(schedulerUnitOf(unit('web@.service')), undefined)
   t.equal(schedulerUnitOf(unit('pod.service', { file: '[Pod]\nImage=busybox\n' })), undefined)
