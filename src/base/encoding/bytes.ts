@@ -14,9 +14,9 @@ export const fromUtf8 = (bytes: Uint8Array): string => decoder.decode(bytes)
 export const toLatin1 = (bytes: Uint8Array): string =>
   Buffer.prototype.latin1Slice.call(bytes, 0, bytes.length)
 
-/** Reverses `toLatin1`. Takes the array from `pool`, if there is one. */
-export function fromLatin1(text: string, pool?: BytePool): Uint8Array {
-  const bytes = pool?.allocate(text.length) ?? new Uint8Array(text.length)
+/** Reverses `toLatin1`. */
+export function fromLatin1(text: string): Uint8Array {
+  const bytes = new Uint8Array(text.length)
   Buffer.prototype.latin1Write.call(bytes, text, 0, text.length)
   return bytes
 }

@@ -1,7 +1,7 @@
 /** Evaluates the compares and the ranges of transactions and reads. */
 import { assert, assertNever } from '../../base/assert.ts'
 import type { Revision } from '../../base/ids.ts'
-import { type StoredItem, readPool, storedValueEquals, toKeyValue } from './stored-value.ts'
+import { type StoredItem, storedValueEquals, toKeyValue } from './stored-value.ts'
 import { rowOverheadBytes } from './types.ts'
 import type { Compare, KeyValue, RangeRequest, RangeResult } from './types.ts'
 import type { ScanBudget, Versions } from './versions.ts'
@@ -100,7 +100,7 @@ export class RangeReading {
       this.#more = true
       return false
     }
-    this.#items.push(keysOnly ? { ...item, value: noBytes } : toKeyValue(item, readPool))
+    this.#items.push(keysOnly ? { ...item, value: noBytes } : toKeyValue(item))
     this.#bytes += size
     return true
   }

@@ -11,7 +11,7 @@ import { index as toIndex, term as toTerm } from '../../base/ids.ts'
 import { faultOfCommand } from './check.ts'
 import { Deletions } from './deletions.ts'
 import { compareHolds, RangeReading } from './evaluate.ts'
-import { readPool, toKeyValue } from './stored-value.ts'
+import { toKeyValue } from './stored-value.ts'
 import { Leases } from './leases.ts'
 import { SnapshotReader } from './snapshot-reader.ts'
 import type {
@@ -108,7 +108,7 @@ export class Store {
   /** Returns the current item of a key. */
   get(key: string): KeyValue | undefined {
     const item = this.#versions.get(key)
-    return item === undefined ? undefined : toKeyValue(item, readPool)
+    return item === undefined ? undefined : toKeyValue(item)
   }
 
   /**

@@ -4,7 +4,7 @@
  * the V8 heap. With a million byte arrays, a garbage collection takes a large fraction of a second.
  * Readers get bytes in both cases.
  */
-import { BytePool, bytesEqual, fromLatin1, toLatin1 } from '../../base/encoding/bytes.ts'
+import { bytesEqual, fromLatin1, toLatin1 } from '../../base/encoding/bytes.ts'
 import type { KeyValue } from './types.ts'
 
 /** Longer values stay byte arrays: they are rare, and their size outweighs the per-object overhead. */
@@ -24,21 +24,15 @@ export function toStoredValue(value: Uint8Array): StoredValue {
   return value.byteLength === value.buffer.byteLength ? value : new Uint8Array(value)
 }
 
-export const storedValueBytes = (value: StoredValue, pool?: BytePool): Uint8Array =>
-  typeof value === 'string' ? fromLatin1(value, pool) : value
+export const storedValueBytes = (value: StoredValue): Uint8Array =>
+  typeof value === 'string' ? fromLatin1(value) : value
 
 export const storedValueEquals = (value: StoredValue, bytes: Uint8Array): boolean =>
   typeof value === 'string'
     ? value.length === bytes.length && value === toLatin1(bytes)
     : bytesEqual(value, bytes)
 
-/**
- * The pool for the values of reads. The values of one read are adjacent in it, so a reader that keeps them wastes little
- * memory. The events of commits do not use it, because each event in a watcher's queue could keep another buffer alive.
- */
-export const readPool = new BytePool()
-
-export function toKeyValue(item: StoredItem, pool?: BytePool): KeyValue {
+export function toKeyValue(item: StoredItem): KeyValue {
   const { key, value, createRevision, modRevision, version, lease } = item
-  return { key, value: storedValueBytes(value, pool), createRevision, modRevision, version, lease }
+  return { key, value: storedValueBytes(value), createRevision, modRevision, version, lease }
 }

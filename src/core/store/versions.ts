@@ -9,11 +9,10 @@
  * A reader may need these versions of a key: those from the compact revision on, and the newest one below the compact
  * revision, unless it is a deletion. This set depends only on the log, so every member returns the same results.
  */
-import type { BytePool } from '../../base/encoding/bytes.ts'
 import { assert } from '../../base/assert.ts'
 import { type Revision, revision as toRevision } from '../../base/ids.ts'
 import { OrderedMap } from './ordered-map.ts'
-import { readPool, type StoredItem, toStoredValue, toKeyValue } from './stored-value.ts'
+import { type StoredItem, toStoredValue, toKeyValue } from './stored-value.ts'
 import type { EventBatch, HistoryResponse, LeaseId, StoreEvent } from './types.ts'
 
 export interface Version {
@@ -174,9 +173,7 @@ export class Versions {
     this.#history.push({ changes, bytesUpTo: previousBytes + bytesOfChanges(changes) })
     while (this.#isTooLong())
       this.#compactRevision = toRevision(Math.max(this.#compactRevision, 1) + 1)
-    const events = changes.some(({ key }) => isWatched(key))
-      ? changes.map((each) => toEvent(each))
-      : []
+    const events = changes.some(({ key }) => isWatched(key)) ? changes.map(toEvent) : []
     this.sweep(sweptPerCommit + sweptPerChange * changes.length)
     return { revision: this.#revision, events }
   }
@@ -264,7 +261,7 @@ export class Versions {
       if (matching.length > 0)
         batches.push({
           revision: toRevision(at),
-          events: matching.map((each) => toEvent(each, readPool)),
+          events: matching.map(toEvent),
         })
     }
     return { kind: 'history', batches, next: toRevision(at) }
@@ -407,9 +404,9 @@ export function bytesOfChanges(changes: readonly Change[]): number {
   return bytes
 }
 
-const toEvent = ({ key, version }: Change, pool?: BytePool): StoreEvent =>
+const toEvent = ({ key, version }: Change): StoreEvent =>
   version.item === undefined
     ? { kind: 'delete', key, revision: version.revision }
-    : { kind: 'put', item: toKeyValue(version.item, pool) }
+    : { kind: 'put', item: toKeyValue(version.item) }
 
 const byKey = (a: Change, b: Change): number => (a.key < b.key ? -1 : 1)
