@@ -396,7 +396,8 @@ const wasEndedByEngine = ({ rules, history, status }: View): boolean =>
  * systemd stops a unit together with a unit that it requires. The stop itself is too short to be seen reliably, but the
  * other unit is then down, or has started later than this one. A job with an exit code was not stopped.
  *
- * The agent stops a unit that has a `stopReason`, and may restart before it has recorded that stop.
+ * The agent stops a unit that has a `stopReason`, and may restart before it has recorded that stop. So a service that
+ * exited by itself just before it got a `stopReason` also counts as stopped, and runs again with the unit that it requires.
  */
 function wasStoppedWithDependency(
   { desired, rules, status, systemdRequires }: View,

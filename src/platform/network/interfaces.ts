@@ -30,6 +30,9 @@ const messageBytesMax = 4096
 /** Docker's names for both ends of a container's link, until it moves one end into the container. */
 const containerLink = /^veth[0-9a-f]{7}$/
 
+/** A list can be wrong if a link was deleted while the kernel produced it. So no list is kept for longer than this. */
+const ageMsMax = 60_000
+
 let cache: InterfaceCache | undefined
 
 /**
@@ -54,6 +57,7 @@ class InterfaceCache {
   /** The last announced state of each existing link, by its index. A bridge announces itself again for each container. */
   readonly #links = new Map<number, string>()
   #interfaces: Interfaces | undefined
+  #listedMs = 0
 
   constructor(calls: SocketCalls) {
     this.#calls = calls
@@ -68,7 +72,10 @@ class InterfaceCache {
       this.#links.clear()
       this.#interfaces = undefined
     }
-    this.#interfaces ??= os.networkInterfaces()
+    if (this.#interfaces === undefined || performance.now() - this.#listedMs > ageMsMax) {
+      this.#interfaces = os.networkInterfaces()
+      this.#listedMs = performance.now()
+    }
     return this.#interfaces
   }
 
