@@ -4,7 +4,7 @@
  * builds need. `--as-binary` uses the V8 flags of a node in the binary.
  */
 import { UserError, pinnedNode, run, runMain } from './lib/project.mjs'
-import { flagsOfNode, v8Flags } from './lib/binary.mjs'
+import { daemonV8Flags, v8Flags } from './lib/binary.mjs'
 import { setUp } from './lib/setup.mjs'
 import { compileCache } from './lib/test-workers.mjs'
 
@@ -13,7 +13,7 @@ await runMain(async () => {
   const takeOption = (option) => args[0] === option && args.shift() !== undefined
   const isBuild = takeOption('--build')
   const machine = isBuild || takeOption('--machine')
-  const flags = takeOption('--as-binary') ? [...v8Flags, ...flagsOfNode] : []
+  const flags = takeOption('--as-binary') ? [...v8Flags, ...daemonV8Flags] : []
   if (args.length === 0) {
     throw new UserError('usage: node scripts/run.mjs [--machine|--build] [--as-binary] FILE ARGS…')
   }

@@ -35,8 +35,8 @@ const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
  */
 export const v8Flags = ['--max-semi-space-size=8', '--no-concurrent-marking']
 
-/** A copy of `flagsOfNode` in `src/platform/runtime/large-heap.ts`, because this script cannot import TypeScript. */
-export const flagsOfNode = [
+/** A copy of `daemonV8Flags` in `src/platform/runtime/large-heap.ts`, because this script cannot import TypeScript. */
+export const daemonV8Flags = [
   '--no-separate-gc-phases',
   '--external-memory-accounted-in-global-limit',
 ]
@@ -135,7 +135,7 @@ async function makeBundles() {
     const program = readFileSync(files[script], 'latin1')
     writeFileSync(files[script], `(function (${parameters}) {${program}\n})`)
     // Mostly nodes load the separate packages, after they have set their flags.
-    const options = name === 'main' ? { warmUp: warmUpCommand } : { flags: flagsOfNode }
+    const options = name === 'main' ? { warmUp: warmUpCommand } : { flags: daemonV8Flags }
     await writeCodeCache(script, cache, buildDirectory, options)
   }
   writeFileSync(bundleContentsFile, JSON.stringify({ outputs }))

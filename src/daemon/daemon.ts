@@ -8,7 +8,7 @@ import { finishIdentityChange, type IdentityFiles } from '../node/enrol/identity
 import { systemClock } from '../platform/clock.ts'
 import { exitInTime } from '../platform/runtime/exit-deadline.ts'
 import { raisePriority, nameProcess, systemHost } from '../platform/host/host.ts'
-import { setFlagsOfNode, shortenCollectionsOfLargeHeap } from '../platform/runtime/large-heap.ts'
+import { setDaemonV8Flags, tuneGcWhenHeapIsLarge } from '../platform/runtime/large-heap.ts'
 import { openLog } from '../platform/log.ts'
 import { version } from '../platform/version.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
@@ -49,14 +49,14 @@ const cloudConfigMsMax = 30_000
  * the machine cannot take part in the cluster at all.
  */
 export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<void> {
-  setFlagsOfNode()
+  setDaemonV8Flags()
   const { log, flush } = await openLog({ level: config.logLevel })
   const end = new AbortController()
   const signal = AbortSignal.any([stop, end.signal])
   let node: RunningNode | undefined
   exitInTime(signal, { log, flush, step: () => node?.shutdownStep ?? 'starting' })
   nameProcess('jangada')
-  shortenCollectionsOfLargeHeap()
+  tuneGcWhenHeapIsLarge()
   if (!raisePriority())
     log.warn('cannot raise the priority of this process; heartbeats may be late')
   try {

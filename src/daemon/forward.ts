@@ -23,7 +23,7 @@ import {
   encodeNonceRequest,
   isBootNonce,
   isUnusedBootNonce,
-  readNonceRequest,
+  decodeNonceRequest,
 } from '../node/enrol/boot-nonce.ts'
 import { enrol } from '../node/enrol/enrol.ts'
 import {
@@ -256,7 +256,7 @@ export class NodeForwarder {
   }
 
   async #createBootNonce(body: unknown): Promise<string> {
-    const machine = readNonceRequest(body)
+    const machine = decodeNonceRequest(body)
     if (machine === undefined) throw malformedRequestError()
     return createBootNonce(this.#options.core().enrol, machine)
   }

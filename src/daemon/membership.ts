@@ -4,7 +4,7 @@ import { fromUtf8, toHex, utf8 } from '../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../base/errors.ts'
 import type { MachineId } from '../base/ids.ts'
 import { members } from '../core/records/keyspace.ts'
-import { readNonce } from '../core/netboot/nonce.ts'
+import { parseNonce } from '../core/netboot/nonce.ts'
 import { machineIdCandidates } from '../core/trust/machine-id.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import {
@@ -209,7 +209,7 @@ export async function spendBootNonce(
   const deps = joinDeps()
   try {
     const boot = await bootArguments()
-    const expiryMs = (readNonce(boot?.nonce ?? '')?.expirySeconds ?? 0) * 1000
+    const expiryMs = (parseNonce(boot?.nonce ?? '')?.expirySeconds ?? 0) * 1000
     if (boot === undefined || deps.clock.wallMs() >= expiryMs) return false
     const addresses = boot.joinAddresses.map((address) => parseHostPort(address, config.ports.api))
     const key = await deps.crypto.importKey(files.privateKeyPem)

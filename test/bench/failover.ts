@@ -1,10 +1,10 @@
 /**
- * Twelve units run on three hosts, and the benchmark cuts the power of one host at a time. After the first cut two
- * hosts have six units each, and the third, which was off, has none. Each further cut kills six containers, and all
- * six restart on the empty host.
+ * Twelve units run on three hosts, and each round cuts the power of one host and then restores it. After the warm-up
+ * round, two hosts have six units each, and the host that was off has none. Each further round kills six containers,
+ * and all six restart on the empty host.
  *
  * Measures the time until the last of the six containers runs again. If the failed host was the leader, it also
- * measures the time until a write is committed again. Every other cut hits the leader.
+ * measures the time until a write is committed again. The cuts alternate between a follower and the leader.
  */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -12,7 +12,7 @@ import { deadlines } from '../../src/core/liveness/deadlines.ts'
 import { sleep } from '../../src/ports/clock.ts'
 import { cutPowerAndWait, canMove } from '../../src/tools/rack/demo/failover.ts'
 import {
-  expectUnits,
+  addExpectedUnits,
   hostNames,
   jangada,
   makeLeader,
@@ -23,7 +23,7 @@ import {
   votersOf,
 } from '../../src/tools/rack/demo/expected-state.ts'
 import { requestNode, containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
-import { containerStart } from '../../src/tools/rack/host/engine.ts'
+import { inspectContainerStart } from '../../src/tools/rack/host/engine.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { timeDockerOnlyStart } from './docker-only.ts'
@@ -34,7 +34,7 @@ import { withRack } from './rack.ts'
 /** How many times to measure Docker starting the containers without Jangada, before the first cut. */
 const dockerOnlyRounds = 5
 const unitCount = 12
-const lostCount = 6
+const unitsPerFailover = 6
 /** The interval between writes. */
 const writeEveryMs = 20
 const writesMax = 500
@@ -42,10 +42,13 @@ const commitTimeoutMs = 30_000
 /** The pause before each cut, so that the cluster has settled after the previous cut. */
 const settleMs = 2000
 /**
- * The goal: this build takes at most 0.65 times as long as the baseline. The baseline is the build at
+ * The goal: this build's failover overhead is at most 0.65 times that of the baseline. The baseline is the build at
  * bfd8ece, which declared a machine lost after 1.75 s.
  */
 const baselineRatioGoal = 0.65
+const failoverGoalSeconds = { median: 3, worst: 5 }
+const writeRecoveryGoalMs = { median: 350, worst: 600 }
+const noGoal = { median: Infinity, worst: Infinity }
 
 /** The template of the units that `WriteProber` creates, one for each write. They are never started. */
 const writeTemplate = `[Service]
@@ -64,11 +67,11 @@ export function benchFailover(
     const dockerOnlySeconds: number[] = []
     for (let round = 0; round < dockerOnlyRounds; round += 1) {
       dockerOnlySeconds.push(
-        (await timeDockerOnlyStart(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000,
+        (await timeDockerOnlyStart(rack, hostNames(rack)[0] ?? '', unitsPerFailover)) / 1000,
       )
     }
     progress(
-      `Docker only: ${lostCount} containers start in ${median(dockerOnlySeconds).toFixed(2)} s`,
+      `Docker only: ${unitsPerFailover} containers start in ${median(dockerOnlySeconds).toFixed(2)} s`,
     )
     const deployment = await prepare(rack)
     const failoverSeconds: number[] = []
@@ -78,8 +81,10 @@ export function benchFailover(
       const outcome = await cutOnce(deployment, cut)
       const writeText =
         outcome.writeMs === undefined ? '' : `, a write in ${outcome.writeMs.toFixed(0)} ms`
-      const lost = `${outcome.lost} containers in ${(outcome.lastStartedMs / 1000).toFixed(2)} s`
-      progress(`cut ${cut} of ${cuts}: ${outcome.victim} (${outcome.role}): ${lost}${writeText}`)
+      const failoverText = `${outcome.movedCount} containers in ${(outcome.lastStartedMs / 1000).toFixed(2)} s`
+      progress(
+        `cut ${cut} of ${cuts}: ${outcome.victim} (${outcome.role}): ${failoverText}${writeText}`,
+      )
       if (cut === 0) continue
       failoverSeconds.push(outcome.lastStartedMs / 1000)
       if (outcome.writeMs !== undefined) writeRecoveryMs.push(outcome.writeMs)
@@ -90,25 +95,26 @@ export function benchFailover(
         : await measureSwarm(deployment, swarmCutCount, failoverSeconds, progress)
     return [
       ...swarmFigures,
-      ...medianAndWorst('six containers started by Docker only', 's', dockerOnlySeconds, {
-        median: Infinity,
-        worst: Infinity,
-      }),
-      ...medianAndWorst('power cut → last of six containers elsewhere', 's', failoverSeconds, {
-        median: 3,
-        worst: 5,
-      }),
-      ...medianAndWorst('leader lost → next committed write', 'ms', writeRecoveryMs, {
-        median: 350,
-        worst: 600,
-      }),
+      ...medianAndWorst('six containers started by Docker only', 's', dockerOnlySeconds, noGoal),
+      ...medianAndWorst(
+        'power cut → last of six containers elsewhere',
+        's',
+        failoverSeconds,
+        failoverGoalSeconds,
+      ),
+      ...medianAndWorst(
+        'leader lost → next committed write',
+        'ms',
+        writeRecoveryMs,
+        writeRecoveryGoalMs,
+      ),
     ]
   })
 }
 
 /**
- * Compares two builds, which take turns on two racks. The time that Docker needs to start six containers
- * without Jangada is subtracted from both medians, so that the ratio compares only Jangada's overhead.
+ * Compares two builds, each on its own rack, in alternating rounds. The time that Docker needs to start six
+ * containers without Jangada is subtracted from both medians, so that the ratio compares only Jangada's overhead.
  */
 export function benchFailoverAgainst(
   { cuts, baseline }: { readonly cuts: number; readonly baseline: string },
@@ -147,10 +153,9 @@ export function benchFailoverAgainst(
           lastStartedSeconds.push(last)
         }
         dockerOnlySeconds.push(
-          (await timeDockerOnlyStart(rack, hostNames(rack)[0] ?? '', lostCount)) / 1000,
+          (await timeDockerOnlyStart(rack, hostNames(rack)[0] ?? '', unitsPerFailover)) / 1000,
         )
       }
-      const noGoal = { median: Infinity, worst: Infinity }
       const [overheadSeconds = NaN, baselineOverheadSeconds = NaN] = builds.map(
         ({ lastStartedSeconds }) => median(lastStartedSeconds) - median(dockerOnlySeconds),
       )
@@ -209,7 +214,6 @@ async function measureSwarm(
   )
   for (const host of hosts) await rack.stopService(host, 'jangada')
   const outcomes = await swarmCuts(rack, cuts, progress)
-  const noGoal = { median: Infinity, worst: Infinity }
   return (['follower', 'leader'] as const).flatMap((role) => {
     const samples = outcomes
       .filter((each) => each.role === role)
@@ -228,7 +232,7 @@ async function prepare(rack: Rack): Promise<ExpectedUnits> {
   const [first = ''] = hostNames(rack)
   const hello = path.join(import.meta.dirname, '../../examples/hello@.service')
   const names = Array.from({ length: unitCount }, (_, at) => `hello@${at + 1}.service`)
-  await expectUnits(deployment.units, hello, names)
+  await addExpectedUnits(deployment.units, hello, names)
   const file = path.join(rack.spec.stateDir, 'probe@.service')
   await writeFile(file, writeTemplate)
   await jangada(rack, first, 'submit', hello, file)
@@ -240,7 +244,7 @@ async function prepare(rack: Rack): Promise<ExpectedUnits> {
 interface CutOutcome {
   readonly victim: string
   readonly role: 'leader' | 'follower'
-  readonly lost: number
+  readonly movedCount: number
   /** From the power cut until an engine is asked for the first replacement. Excludes container start-up time. */
   readonly firstCreatedMs: number
   /** From the power cut until the last replacement is running. */
@@ -254,37 +258,43 @@ async function cutOnce(deployment: ExpectedUnits, cut: number): Promise<CutOutco
   const names = hostNames(rack)
   const role = cut % 2 === 0 ? 'follower' : 'leader'
   const counts = await countContainers(rack, names)
-  const fullHosts = names.filter((name) => cut === 0 || counts.get(name) === lostCount)
+  const fullHosts = names.filter((name) => cut === 0 || counts.get(name) === unitsPerFailover)
   // The two hosts with containers take turns in each role.
   const victim = fullHosts[Math.floor(cut / 2) % fullHosts.length]
-  if (victim === undefined) throw new Error(`no host has ${lostCount} containers`)
+  if (victim === undefined) throw new Error(`no host has ${unitsPerFailover} containers`)
   const others = names.filter((name) => name !== victim)
   const [survivor = ''] = others
   const leader = role === 'leader' ? victim : survivor
   await makeLeader(rack, leader, survivor)
-  // With a fixed pause, the cuts could always come at the same moment between two heartbeats.
+  // Vary the pause, so that the cuts land at different points of the heartbeat interval.
   await sleep(rack.clock, settleMs + ((cut % 5) / 5) * deadlines(names.length).agentHeartbeatMs)
   // Leadership may have moved during the pause.
   await makeLeader(rack, leader, survivor)
 
   const containers = (await containersOn(rack, [victim])).filter(isRunning)
-  const lost = containers
+  const movedUnits = containers
     .map(({ unit }) => unit)
     .filter((unit) => {
       const rules = deployment.units.get(unit)
       return rules !== undefined && canMove(rules)
     })
   const writeProber = role === 'leader' ? new WriteProber(rack, others[1] ?? '', cut) : undefined
-  const { replacements, cutAtMs } = await cutPowerAndWait(rack, victim, others, lost, (atMs) => {
-    writeProber?.stopAtFirstCommitAfter(atMs)
-  })
-  const firstCreatedMs = (await firstCreationTimeMs(rack, others, lost)) - cutAtMs
+  const { replacements, cutAtMs } = await cutPowerAndWait(
+    rack,
+    victim,
+    others,
+    movedUnits,
+    (atMs) => {
+      writeProber?.stopAtFirstCommitAfter(atMs)
+    },
+  )
+  const firstCreatedMs = (await firstCreationTimeMs(rack, others, movedUnits)) - cutAtMs
   const writtenAtMs = await writeProber?.firstCommitted()
   await recover(deployment, victim, others)
   return {
     victim,
     role,
-    lost: lost.length,
+    movedCount: movedUnits.length,
     firstCreatedMs,
     lastStartedMs: replacements.at(-1)?.afterMs ?? NaN,
     writeMs: writtenAtMs === undefined ? undefined : writtenAtMs - cutAtMs,
@@ -300,7 +310,7 @@ async function firstCreationTimeMs(
   const replacements = (await containersOn(rack, hosts)).filter(({ unit }) => units.includes(unit))
   const created = await Promise.all(
     replacements.map(async ({ id, machine }) => {
-      const { createdAt } = await containerStart(await rack.initPid(machine), id)
+      const { createdAt } = await inspectContainerStart(await rack.initPid(machine), id)
       return Date.parse(createdAt)
     }),
   )

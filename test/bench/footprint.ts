@@ -11,7 +11,7 @@ import { sleep } from '../../src/ports/clock.ts'
 import { nodeService } from '../../src/tools/rack/cluster.ts'
 import { binaryFile } from '../../src/tools/rack/demo/scripts.ts'
 import {
-  expectUnits,
+  addExpectedUnits,
   jangada,
   waitForUnits,
   type ExpectedUnits,
@@ -54,7 +54,7 @@ export async function benchFootprint(progress: (line: string) => void): Promise<
     const file = path.join(rack.spec.stateDir, 'footprint@.service')
     await writeFile(file, unitFile)
     const names = Array.from({ length: unitCount }, (_, at) => `footprint@${at + 1}.service`)
-    await expectUnits(expected.units, file, names)
+    await addExpectedUnits(expected.units, file, names)
     await jangada(rack, 'n1', 'submit', file)
     await jangada(rack, 'n1', 'start', ...names)
     const status = await waitForUnits(expected, hosts)

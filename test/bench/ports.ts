@@ -9,7 +9,13 @@ import { busyboxImage } from '../../src/tools/rack/lifecycle/images.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { until } from '../../src/tools/rack/until.ts'
 import { sleep } from '../../src/ports/clock.ts'
-import { image, pageAt, projectOn, underLoad, wait } from '../scenarios/compose-fixture.ts'
+import {
+  serviceDefaults,
+  pageAt,
+  projectOn,
+  underLoad,
+  waitOptions,
+} from '../scenarios/compose-fixture.ts'
 import { debianPrograms } from './debian-programs.ts'
 import { type Figure, median, worst } from './figures.ts'
 import { withRack } from './rack.ts'
@@ -116,7 +122,7 @@ const bareForwarding = (address: string): string => `table ip bare {
 async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): Promise<Figure> {
   const project = projectOn(rack, 'cut')
   const command = `sh -c 'hostname >/tmp/index.html; exec httpd -fp 80 -h /tmp'`
-  const file = `services: {web: {${image}, command: "${command}", ports: ["8003:80"], deploy: {mode: global}}}`
+  const file = `services: {web: {${serviceDefaults}, command: "${command}", ports: ["8003:80"], deploy: {mode: global}}}`
   await project.write('compose.yaml', file)
   await project.run('jangada compose up')
   const hosts = ['n1', 'n2', 'n3']
@@ -126,7 +132,7 @@ async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): P
     const others = hosts.filter((host) => host !== victim)
     await until(
       rack.clock,
-      wait('three containers run'),
+      waitOptions('three containers run'),
       async () =>
         (await project.containers()).filter(({ active }) => active === 'active').length === 3 ||
         undefined,

@@ -34,7 +34,7 @@ t.test('a boot node without the boot key asks the voters in turn for a nonce', a
   })
   const core = {
     memberId: 0,
-    enrol: { clusterKeys: { bootKey: async () => undefined } },
+    enrol: { clusterKeys: { nonceKey: async () => undefined } },
     knownMembers: () =>
       ['old', 'good', 'third'].map((each, at) => ({ id: at + 1, machineId: each })),
     connections: { callStreamTo },

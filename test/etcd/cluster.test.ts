@@ -28,11 +28,11 @@ const byRole = (): Promise<readonly [NodeHost, NodeHost, NodeHost]> =>
 const put = async (host: NodeHost, words: string): Promise<number> =>
   JSON.parse(await host.output(`etcdctl put ${words} -w json`)).header.revision
 
-const succeeds = (host: NodeHost, script: string): Promise<unknown> =>
+const retryUntilSuccess = (host: NodeHost, script: string): Promise<unknown> =>
   eventually(script, async () => (await host.sh(script)).code === 0)
 
 t.test(
-  "every machine serves the same keys, and a worker still cannot read the system's",
+  'every machine serves the same keys, and a worker cannot access the keys under /jangada/',
   async (t) => {
     await put(worker, 'from worker')
     t.equal(await n2.output('etcdctl get from --print-value-only'), 'worker')
@@ -97,10 +97,10 @@ t.test(
     const abandoned = leader.start('etcdctl', 'lock', '--ttl', '8', 'l/abandoned')
     await abandoned.waitFor(/l\/abandoned/)
     await Promise.all([leader.node.kill(), abandoned.kill()])
-    await succeeds(follower, 'etcdctl endpoint health')
+    await retryUntilSuccess(follower, 'etcdctl endpoint health')
     await put(follower, 'l/during 1')
     const lease = /l\/renewed\/(\w+)/.exec(renewed.output)?.[1]
-    // A short TTL would test the speed of the machine. The time that is left grows only with a renewal.
+    // Detect a renewal by the remaining TTL going up. Outliving a short TTL would be flaky on slow machines.
     let leastSeconds = Infinity
     await eventually('the new leader has renewed the lease', async () => {
       const { stdout } = await worker.sh(`etcdctl lease timetolive ${lease}`)
@@ -144,7 +144,7 @@ t.test('a watch that cannot resume after a compaction says so', async (t) => {
   await put(leader, 'c 2')
   await worker.output(`etcdctl compaction ${await put(leader, 'c 3')}`)
   await follower.up()
-  await succeeds(follower, 'etcdctl endpoint health')
+  await retryUntilSuccess(follower, 'etcdctl endpoint health')
   watch.signal('SIGCONT')
   t.not(await watch.exited, 0)
   t.match(
@@ -160,7 +160,7 @@ t.test('without a quorum, only serializable reads succeed', async (t) => {
   await watch.waitFor(/PUT/)
   for (const { node } of [leader, follower]) node.signal('SIGSTOP')
   await watch.exited
-  t.pass('a watch that requires a leader ends')
+  t.pass('losing the leader cancels a watch that requires one')
   const gateway = (path: string, body: string) =>
     survivor.output(`curl -s -w ' %{http_code}' 127.0.0.1:2379/${path} ${body && `-d '${body}'`}`)
   const [written, read, renewed, health] = await Promise.all([
@@ -175,63 +175,69 @@ t.test('without a quorum, only serializable reads succeed', async (t) => {
   t.equal(health, '{"health":"false"} 503')
   t.equal(await survivor.output('etcdctl get q --consistency s --print-value-only'), '1')
   for (const { node } of [leader, follower]) node.signal('SIGCONT')
-  await succeeds(survivor, 'etcdctl put q 3')
+  await retryUntilSuccess(survivor, 'etcdctl put q 3')
 })
 
-t.test('with etcd=tls, clients need a token or a certificate until it is revoked', async (t) => {
-  await byRole()
-  const localWatch = worker.start(
-    'curl',
-    '-sN',
-    '127.0.0.1:2379/v3/watch',
-    '-d',
-    '{"create_request":{}}',
-  )
-  await localWatch.waitFor(/created/)
-  await setEtcd(hosts, 'tls')
-  await localWatch.exited
-  const { token, id } = await n1.api<TokenCreated>('POST', '/v1/tokens', { role: 'deploy' })
-  await n1.jangada('user add alice --scope read')
-  const via = ({ address }: NodeHost): string =>
-    `etcdctl --endpoints https://${address}:2379 --cacert state/ca.pem`
-  const [asToken, asAlice] = [`--user any:${token}`, '--cert alice.pem --key alice.pem']
-  for (const host of [n2, worker]) {
-    await succeeds(n1, `${via(host)} ${asToken} put tls ${host.name}`)
-    t.match((await n1.sh(`${via(host)} get tls`)).stdout, /user name is empty/)
-    t.match((await n1.sh(`${via(host)} --user any:guess get tls`)).stdout, /authentication failed/)
-  }
-  t.equal(await n1.output(`${via(n1)} ${asAlice} get tls --print-value-only`), 'n4')
-  t.match((await n1.sh(`${via(n1)} ${asAlice} put tls x`)).stdout, /permission denied/)
-  t.match((await n1.sh(`${via(worker)} ${asAlice} get tls`)).stdout, /user name is empty/)
-  const asMachine = '--cert state/machine-cert.pem --key state/machine-key.pem'
-  t.match((await n1.sh(`${via(n1)} ${asMachine} get tls`)).stdout, /user name is empty/)
-  const urls = (await n1.output(`${via(n1)} ${asAlice} member list`)).match(/https:[^,]+/g)
-  t.same(
-    urls?.toSorted(),
-    voters.map(({ address }) => `https://${address}:2379`),
-  )
-  t.match(await n1.jangada('audit --json'), /via 10.77.0.4[^}]*\/v3\/kv\/put\?key=tls/)
-  const watches = [`${via(worker)} ${asToken}`, `${via(n1)} ${asAlice}`].map((client) =>
-    n1.start(...client.split(' '), 'watch', 'revoked'),
-  )
-  await eventually('the watches have started', async () => {
-    await n1.output(`${via(n1)} ${asToken} put revoked 1`)
-    return watches.every(({ output }) => output.includes('PUT'))
-  })
-  await n1.api('DELETE', `/v1/tokens/${id}`)
-  await n1.api('DELETE', '/v1/users/alice')
-  for (const watch of watches) t.not(await watch.exited, 0, 'the watch ends')
-})
+t.test(
+  'with etcd=tls, clients need a token or a certificate, and revoking it ends their access',
+  async (t) => {
+    await byRole()
+    const localWatch = worker.start(
+      'curl',
+      '-sN',
+      '127.0.0.1:2379/v3/watch',
+      '-d',
+      '{"create_request":{}}',
+    )
+    await localWatch.waitFor(/created/)
+    await setEtcd(hosts, 'tls')
+    await localWatch.exited
+    const { token, id } = await n1.api<TokenCreated>('POST', '/v1/tokens', { role: 'deploy' })
+    await n1.jangada('user add alice --scope read')
+    const via = ({ address }: NodeHost): string =>
+      `etcdctl --endpoints https://${address}:2379 --cacert state/ca.pem`
+    const [asToken, asAlice] = [`--user any:${token}`, '--cert alice.pem --key alice.pem']
+    for (const host of [n2, worker]) {
+      await retryUntilSuccess(n1, `${via(host)} ${asToken} put tls ${host.name}`)
+      t.match((await n1.sh(`${via(host)} get tls`)).stdout, /user name is empty/)
+      t.match(
+        (await n1.sh(`${via(host)} --user any:guess get tls`)).stdout,
+        /authentication failed/,
+      )
+    }
+    t.equal(await n1.output(`${via(n1)} ${asAlice} get tls --print-value-only`), 'n4')
+    t.match((await n1.sh(`${via(n1)} ${asAlice} put tls x`)).stdout, /permission denied/)
+    t.match((await n1.sh(`${via(worker)} ${asAlice} get tls`)).stdout, /user name is empty/)
+    const asMachine = '--cert state/machine-cert.pem --key state/machine-key.pem'
+    t.match((await n1.sh(`${via(n1)} ${asMachine} get tls`)).stdout, /user name is empty/)
+    const urls = (await n1.output(`${via(n1)} ${asAlice} member list`)).match(/https:[^,]+/g)
+    t.same(
+      urls?.toSorted(),
+      voters.map(({ address }) => `https://${address}:2379`),
+    )
+    t.match(await n1.jangada('audit --json'), /via 10.77.0.4[^}]*\/v3\/kv\/put\?key=tls/)
+    const watches = [`${via(worker)} ${asToken}`, `${via(n1)} ${asAlice}`].map((client) =>
+      n1.start(...client.split(' '), 'watch', 'revoked'),
+    )
+    await eventually('the watches have started', async () => {
+      await n1.output(`${via(n1)} ${asToken} put revoked 1`)
+      return watches.every(({ output }) => output.includes('PUT'))
+    })
+    await n1.api('DELETE', `/v1/tokens/${id}`)
+    await n1.api('DELETE', '/v1/users/alice')
+    for (const watch of watches) t.not(await watch.exited, 0, 'the watch ends')
+  },
+)
 
-t.test('a port that is taken is a warning, and is used once it is free', async (t) => {
+t.test('if the port is in use, the node warns, and binds it once it is free', async (t) => {
   await n1.api('PATCH', '/v1/settings', { settings: { etcd: 'off' } })
-  await succeeds(n1, '! ss -Hltn | grep -E ":(2379|4001) "')
+  await retryUntilSuccess(n1, '! ss -Hltn | grep -E ":(2379|4001) "')
   const other = n1.start('etcd')
   await other.waitFor(/serving insecure client requests/)
   await n1.api('PATCH', '/v1/settings', { settings: { etcd: 'local' } })
   await n1.node.waitFor(/"warn".*"port":2379.*EADDRINUSE/)
-  await succeeds(n1, 'etcdctl --endpoints 127.0.0.1:4001 get tls | grep n4')
+  await retryUntilSuccess(n1, 'etcdctl --endpoints 127.0.0.1:4001 get tls | grep n4')
   await other.kill()
-  await succeeds(n1, 'etcdctl get tls | grep n4')
+  await retryUntilSuccess(n1, 'etcdctl get tls | grep n4')
   t.pass()
 })

@@ -48,7 +48,7 @@ const steps = new Steps({
   print: (text) => process.stdout.write(text),
   isTerminal: process.stdout.isTTY,
   logFile,
-  planned: 9,
+  totalSteps: 9,
   errorDetails: async () => (await running?.logs('n1')) ?? '',
 })
 let running: Rack | undefined

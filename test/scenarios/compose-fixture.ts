@@ -7,8 +7,8 @@ import { until } from '../../src/tools/rack/until.ts'
 import { readHostFile } from './rack-fixture.ts'
 import type { RequestsReport } from './steady-requests.ts'
 
-export const image = 'image: "busybox:jangada", stop_grace_period: 0s'
-export const wait = (what: string) => ({ what, timeoutMs: 90_000, pollMs: 250 })
+export const serviceDefaults = 'image: "busybox:jangada", stop_grace_period: 0s'
+export const waitOptions = (what: string) => ({ what, timeoutMs: 90_000, pollMs: 250 })
 
 export type Project = ReturnType<typeof projectOn>
 
@@ -40,7 +40,7 @@ export function projectOn(rack: Rack, name: string) {
     waitUntilReported: (...services: readonly string[]) =>
       until(
         rack.clock,
-        wait(`the cluster reports ${services.join(' and ')} as running`),
+        waitOptions(`the cluster reports ${services.join(' and ')} as running`),
         async () => {
           const rows = (await containers()).filter(({ service }) => services.includes(service))
           return (rows.length > 0 && rows.every(({ active }) => active === 'active')) || undefined
@@ -52,7 +52,7 @@ export function projectOn(rack: Rack, name: string) {
 
 /** Requests the URL from the host `client`, and resolves with the page once it matches. */
 export const pageAt = (rack: Rack, client: string, url: string, pattern: RegExp): Promise<string> =>
-  until(rack.clock, wait(`${url} answers ${pattern}`), async () => {
+  until(rack.clock, waitOptions(`${url} answers ${pattern}`), async () => {
     const { stdout } = await rack.exec(client, ['curl', '-s', '-m', '2', url])
     return pattern.test(stdout) ? stdout : undefined
   })
@@ -80,7 +80,7 @@ export async function underLoad(
   load.catch(() => undefined)
   try {
     if (answersFirst !== undefined) {
-      await until(rack.clock, wait(`${answersFirst} different responses`), async () => {
+      await until(rack.clock, waitOptions(`${answersFirst} different responses`), async () => {
         const count = Number(await readHostFile(rack, client, `${stopFile}.responses`))
         return count >= answersFirst || undefined
       })

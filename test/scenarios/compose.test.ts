@@ -4,7 +4,7 @@ import type { ProjectRow } from '../../src/node/api/projects/response-schemas.ts
 import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
 import { readyMachines, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { image, pageAt, type Project, projectOn, wait } from './compose-fixture.ts'
+import { serviceDefaults, pageAt, type Project, projectOn, waitOptions } from './compose-fixture.ts'
 import { startRack } from './rack-fixture.ts'
 
 t.setTimeout(900_000)
@@ -25,7 +25,7 @@ const page = (host: string, port: number, pattern: RegExp): Promise<string> =>
  * starts.
  */
 const logsWith = ({ run }: Project, service: string, text: string): Promise<string> =>
-  until(rack.clock, { ...wait(`${service} prints ${text}`), pollMs: 1000 }, async () => {
+  until(rack.clock, { ...waitOptions(`${service} prints ${text}`), pollMs: 1000 }, async () => {
     const logs = await run(`jangada compose logs ${service}`)
     return logs.includes(text) ? logs : undefined
   })
@@ -41,12 +41,12 @@ await t.test('services start in order, find each other by name, and keep their d
   await shop.write(
     'compose.yaml',
     `services:
-  store: {${image}, container_name: one-store, networks: [back], volumes: ["./data:/d"], ${far},
+  store: {${serviceDefaults}, container_name: one-store, networks: [back], volumes: ["./data:/d"], ${far},
     command: "sh -c 'echo x >>/d/index.html; sleep 1; exec httpd -fp 9000 -h /d'",
     healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1:9000/"], interval: 500ms, retries: 60}}
-  migrate: {${image}, networks: [back], volumes: ["log:/log"], depends_on: {store: {condition: service_healthy}},
+  migrate: {${serviceDefaults}, networks: [back], volumes: ["log:/log"], depends_on: {store: {condition: service_healthy}},
     command: "sh -c 'wget -qO- http://one-store:9000/ >>/log/migrations'"}
-  web: {${image}, restart: always, networks: [front, back], ports: ["8080:80"], volumes: ["log:/log:ro"],
+  web: {${serviceDefaults}, restart: always, networks: [front, back], ports: ["8080:80"], volumes: ["log:/log:ro"],
     depends_on: {migrate: {condition: service_completed_successfully}},
     command: "sh -c 'while :; do wget -qO /tmp/index.html http://store:9000/; sleep 1; done & exec httpd -fp 80 -h /tmp'"}
 networks: {front: , back: {internal: true}}
@@ -66,7 +66,7 @@ volumes: {log: }`,
   )
 
   await rack.powerOff(host)
-  await until(rack.clock, wait('the machine is lost'), async () =>
+  await until(rack.clock, waitOptions('the machine is lost'), async () =>
     (await shop.containers()).some(({ sub }) => sub === 'lost') ? true : undefined,
   )
   t.match(await jangada('why', 'shop-store@1'), /its volume shop_data-\w+ is on/)
@@ -112,7 +112,7 @@ await t.test('files, variables, secrets and a built image move with the project'
   await site.write(
     'compose.yaml',
     `services:
-  site: {${image}, command: httpd -fp 80 -h /www, ports: ["8081:80"], env_file: site.env, ${far},
+  site: {${serviceDefaults}, command: httpd -fp 80 -h /www, ports: ["8081:80"], env_file: site.env, ${far},
     volumes: ["./www:/www:ro"], configs: [{source: robots, target: /etc/robots.txt, mode: 0440}], secrets: [pin]}
   app: {build: {context: ./app, args: {WORD: "\${WORD:-first}"}}, stop_grace_period: 0s, command: "sh -c 'cat /word; sleep 99999'"}
 configs: {robots: {content: "Disallow: \${HIDE:-/}"}}
@@ -168,9 +168,9 @@ t.test('a service shares the network of another, and restarts with it', async (t
   await vpn.write(
     'compose.yaml',
     `services:
-  tunnel: {${image}, restart: always, command: sleep 99999, ports: ["8090:80"]}
-  site: {${image}, command: "sh -c 'echo up >/tmp/index.html; exec httpd -fp 80 -h /tmp'", network_mode: "service:tunnel"}
-  worker: {${image}, command: "sh -c 'wget -qO- http://tunnel/ && sleep 99999'", restart: on-failure, depends_on: [site]}`,
+  tunnel: {${serviceDefaults}, restart: always, command: sleep 99999, ports: ["8090:80"]}
+  site: {${serviceDefaults}, command: "sh -c 'echo up >/tmp/index.html; exec httpd -fp 80 -h /tmp'", network_mode: "service:tunnel"}
+  worker: {${serviceDefaults}, command: "sh -c 'wget -qO- http://tunnel/ && sleep 99999'", restart: on-failure, depends_on: [site]}`,
   )
   await vpn.run('jangada compose up --no-spread')
   const host = await vpn.host()
@@ -181,7 +181,7 @@ t.test('a service shares the network of another, and restarts with it', async (t
       .map(({ containerId }) => containerId)
   const [[tunnel = ''], [site]] = [await idsOf('tunnel'), await idsOf('site')]
   await rack.sh(host, ['docker', 'kill', tunnel])
-  await until(rack.clock, wait('site has a new container'), async () => {
+  await until(rack.clock, waitOptions('site has a new container'), async () => {
     const [id] = await idsOf('site')
     return id !== undefined && id !== site ? true : undefined
   })
@@ -196,7 +196,7 @@ t.test('a service shares the network of another, and restarts with it', async (t
   })
   await vpn.run('jangada compose restart worker')
   await vpn.run('jangada compose down')
-  await until(rack.clock, wait('the unused network is removed'), async () =>
+  await until(rack.clock, waitOptions('the unused network is removed'), async () =>
     (await rack.sh(host, ['docker', 'network', 'ls'])).includes('vpn_default') ? undefined : true,
   )
 })
@@ -206,7 +206,7 @@ t.test('replicas are updated one by one, and a failed update is rolled back', as
   await api.write(
     'compose.yaml',
     `services:
-  api: {${image}, command: "sh -c 'echo $$V >/tmp/index.html; test $$V != bad && exec httpd -fp 80 -h /tmp'",
+  api: {${serviceDefaults}, command: "sh -c 'echo $$V >/tmp/index.html; test $$V != bad && exec httpd -fp 80 -h /tmp'",
     environment: [V], healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1/"], interval: 500ms, retries: 60},
     deploy: {replicas: 3, update_config: {monitor: 1s, failure_action: rollback}}}`,
   )
@@ -247,7 +247,7 @@ t.test('"up" says what has failed', async (t) => {
   await broken.write(
     'compose.yaml',
     `services:
-  job: {${image}, command: "sh -c 'echo no database; exit 3'", healthcheck: {test: "false", interval: 1h}}`,
+  job: {${serviceDefaults}, command: "sh -c 'echo no database; exit 3'", healthcheck: {test: "false", interval: 1h}}`,
   )
   t.match(await broken.shell('jangada compose up --no-spread'), {
     code: 1,

@@ -11,7 +11,7 @@ import {
 } from '../../src/tools/rack/cluster.ts'
 import {
   exampleFiles,
-  expectUnits,
+  addExpectedUnits,
   hostNames,
   jangada,
   leaderOf,
@@ -82,7 +82,7 @@ export async function startExamples(rack: Rack): Promise<ExpectedUnits> {
   const files = await exampleFiles()
   for (const [name, file] of files) {
     const names = [1, 2, 3, 4, 5, 6].map((number) => `hello@${number}.service`)
-    await expectUnits(expected.units, file, name === 'hello@.service' ? names : [name])
+    await addExpectedUnits(expected.units, file, name === 'hello@.service' ? names : [name])
   }
   await jangada(rack, first, 'submit', ...files.values())
   const plain = [...files.keys()].filter((name) => !name.includes('@'))

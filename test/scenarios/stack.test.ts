@@ -2,7 +2,14 @@
 import t from 'tap'
 import { jangadaPath, nodeService, startNode } from '../../src/tools/rack/cluster.ts'
 import { until } from '../../src/tools/rack/until.ts'
-import { image, machinesOf, pageAt, projectOn, underLoad, wait } from './compose-fixture.ts'
+import {
+  serviceDefaults,
+  machinesOf,
+  pageAt,
+  projectOn,
+  underLoad,
+  waitOptions,
+} from './compose-fixture.ts'
 import { startRack } from './rack-fixture.ts'
 
 t.setTimeout(900_000)
@@ -29,15 +36,15 @@ await t.test(
     await shop.write(
       'compose.yaml',
       `services:
-  db: {${image}, container_name: one-store, hostname: vault, networks: [back], deploy: {${on('n1')}},
+  db: {${serviceDefaults}, container_name: one-store, hostname: vault, networks: [back], deploy: {${on('n1')}},
     volumes: ["data:/d", "./whoami:/d/cgi-bin/whoami:ro"], ports: ["8070:9000", "127.0.0.1:8071:9000"],
     command: "sh -c 'echo x >>/d/n; head -c 200000 /dev/zero >/d/big; sleep 2; exec httpd -fp 0.0.0.0:9000 -h /d'",
     healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1:9000/n"], interval: 500ms, retries: 100}}
-  migrate: {${image}, networks: [back], depends_on: {db: {condition: service_healthy}}, deploy: {${on('n2')}},
+  migrate: {${serviceDefaults}, networks: [back], depends_on: {db: {condition: service_healthy}}, deploy: {${on('n2')}},
     command: "wget -qO- http://one-store:9000/n"}
-  app: {${image}, networks: [back, front], depends_on: {migrate: {condition: service_completed_successfully}},
+  app: {${serviceDefaults}, networks: [back, front], depends_on: {migrate: {condition: service_completed_successfully}},
     deploy: {${on('n3')}}, command: sleep 99999}
-  edge: {${image}, networks: [front], deploy: {${on('n1')}}, command: sleep 99999,
+  edge: {${serviceDefaults}, networks: [front], deploy: {${on('n1')}}, command: sleep 99999,
     x-cluster-socket: true, volumes: ["/var/run/docker.sock:/var/run/docker.sock"]}
 networks: {front: , back: {driver: overlay, internal: true}}
 volumes: {data: }`,
@@ -84,7 +91,7 @@ volumes: {data: }`,
       async (t) => {
         const socket = `/proc/$(docker inspect -f {{.State.Pid}} $(docker ps -qf name=shop-edge))/root/.jangada/docker.sock`
         const list = `curl -s --unix-socket ${socket} http://docker/containers/json`
-        const names = await until(rack.clock, wait('the socket lists app'), async () => {
+        const names = await until(rack.clock, waitOptions('the socket lists app'), async () => {
           const { stdout } = await shop.shell(list)
           return stdout.includes('shop-app-1') ? stdout : undefined
         })
@@ -164,7 +171,7 @@ volumes: {data: }`,
     )
 
     const other = projectOn(rack, 'other')
-    await other.write('compose.yaml', `services: {web: {${image}, ports: ["8070:80"]}}`)
+    await other.write('compose.yaml', `services: {web: {${serviceDefaults}, ports: ["8070:80"]}}`)
     t.match(
       (await other.shell('jangada compose up --spread')).stderr,
       /shop already publishes 8070\/tcp/,
@@ -177,7 +184,7 @@ await t.test('the other machines forward the port of a project that is not sprea
   const blog = projectOn(rack, 'blog')
   await blog.write('www/cgi-bin/whoami', whoami)
   await blog.run('chmod +x www/cgi-bin/whoami')
-  const web = `{${image}, command: httpd -fp 0.0.0.0:80 -h /www, volumes: ["./www:/www:ro"], ports: ["8080:80"]}`
+  const web = `{${serviceDefaults}, command: httpd -fp 0.0.0.0:80 -h /www, volumes: ["./www:/www:ro"], ports: ["8080:80"]}`
   await blog.write('compose.yaml', `services: {web: ${web}}`)
   await blog.run('jangada compose up')
   for (const host of hosts) {
@@ -208,7 +215,7 @@ await t.test(
     const healthyIds = async () =>
       (await app.containers()).flatMap((row) => (row.health === 'healthy' ? row.containerId : []))
     const threeHealthy = (what: string, isWanted: (ids: readonly unknown[]) => boolean) =>
-      until(rack.clock, wait(what), async () => {
+      until(rack.clock, waitOptions(what), async () => {
         const ids = await healthyIds()
         return ids.length === 3 && isWanted(ids) ? ids : undefined
       })
@@ -230,7 +237,7 @@ await t.test('no request fails while a service is updated, scaled and drained', 
     'compose.yaml',
     `services:
   api:
-    {${image}, ports: ["8083:80"],
+    {${serviceDefaults}, ports: ["8083:80"],
     command: "sh -c 'echo \${WORD}-$$(hostname) >/tmp/index.html; sleep 1; \${RUN:-exec} httpd -fp 80 -h /tmp'",
     healthcheck: {test: "wget -qO- http://127.0.0.1/", interval: 1s, retries: 60},
     deploy: {replicas: 2, placement: {constraints: [node.labels.zone == a], max_replicas_per_node: 3},
@@ -268,11 +275,11 @@ await t.test('workers find their hub again when its machine loses power', async 
   await grid.write(
     'compose.yaml',
     `services:
-  hub: {${image}, command: httpd -fvvp 4444 -h /tmp, ports: ["4442-4444:4442-4444"],
+  hub: {${serviceDefaults}, command: httpd -fvvp 4444 -h /tmp, ports: ["4442-4444:4442-4444"],
     deploy: {placement: {constraints: [node.labels.zone == a]}}}
-  worker: {${image}, links: [hub], deploy: {replicas: 3},
+  worker: {${serviceDefaults}, links: [hub], deploy: {replicas: 3},
     command: "sh -c 'while :; do timeout 2 wget -qO- http://hub:4444/worker-$$(hostname); sleep 1; done'"}
-  agent: {${image}, hostname: "{{.Node.Hostname}}", deploy: {mode: global},
+  agent: {${serviceDefaults}, hostname: "{{.Node.Hostname}}", deploy: {mode: global},
     command: "sh -c 'hostname >/tmp/index.html; exec httpd -fp 9100 -h /tmp'", ports: [{target: 9100, published: 9100, mode: host}]}`,
   )
   await jangada('drain', 'n2')
@@ -284,7 +291,7 @@ await t.test('workers find their hub again when its machine loses power', async 
   const waitForWorkers = (machine: string) =>
     until(
       rack.clock,
-      { ...wait(`three workers have called the hub on ${machine}`), pollMs: 500 },
+      { ...waitOptions(`three workers have called the hub on ${machine}`), pollMs: 500 },
       async () => {
         if ((await machinesOf(grid, 'hub')).join() !== machine) return undefined
         const { stdout } = await grid.shell('jangada compose logs hub')

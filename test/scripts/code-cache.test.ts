@@ -3,12 +3,12 @@ import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
 import t from 'tap'
-import { flagsOfNode } from '../../src/platform/runtime/large-heap.ts'
+import { daemonV8Flags } from '../../src/platform/runtime/large-heap.ts'
 
 const library = path.join(import.meta.dirname, '../../scripts/lib/binary.mjs')
 const { writeCodeCache, ...build } = (await import(pathToFileURL(library).href)) as {
   readonly v8Flags: readonly string[]
-  readonly flagsOfNode: readonly string[]
+  readonly daemonV8Flags: readonly string[]
   readonly writeCodeCache: (script: string, cache: string, directory: string) => Promise<void>
 }
 
@@ -42,5 +42,5 @@ t.test(
 )
 
 t.test('the build knows the flags that a node sets', async (t) => {
-  t.same(build.flagsOfNode, flagsOfNode)
+  t.same(build.daemonV8Flags, daemonV8Flags)
 })

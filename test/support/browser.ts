@@ -4,7 +4,7 @@ import { createRequire } from 'node:module'
 import path from 'node:path'
 import { type Browser, defaultArgs, launch, type Page } from 'puppeteer-core'
 
-/** The wrapper in `/usr/bin` does not pass SIGTERM on. */
+/** Use the real binary: Debian's wrapper script in `/usr/bin` does not forward SIGTERM. */
 const executablePath = '/usr/lib/chromium/chromium-headless-shell'
 export const screenshotDirectory = path.join(import.meta.dirname, '../../.cache/screenshots')
 
@@ -14,8 +14,8 @@ export const screens = {
 } as const
 
 /**
- * The browser accepts the certificates of any test cluster. `prefix` is a command that runs the browser, for example in
- * the network of a rack.
+ * The browser ignores certificate errors. `prefix` is a wrapper command, for example to enter the network namespace
+ * of a rack.
  */
 export async function launchBrowser(prefix: readonly string[] = []): Promise<Browser> {
   // Chromium's sandbox does not run as root.

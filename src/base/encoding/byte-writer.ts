@@ -75,7 +75,7 @@ export class ByteWriter {
     this.raw(bytes)
   }
 
-  /** Writes a byte string that is stored as text with one character for each byte. */
+  /** Writes a Latin-1 string (one byte per character), with a length prefix. */
   latin1(text: string): void {
     this.varint(text.length)
     this.#reserve(text.length)
@@ -83,7 +83,7 @@ export class ByteWriter {
     this.#length += text.length
   }
 
-  /** Writes well-formed text as UTF-8. A lone surrogate would be changed by the encoding. */
+  /** Writes text as UTF-8. Asserts that it has no lone surrogates, which UTF-8 cannot represent. */
   text(text: string): void {
     if (text.length > shortTextLength || !this.#tryWriteAscii(text)) {
       assert(text.isWellFormed(), 'the text is well-formed Unicode')

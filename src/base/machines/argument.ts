@@ -4,7 +4,7 @@
  * Returns the machine's name, or the beginning of its id if the name is not a plain word. Each machine chooses its
  * own name, so root on a worker could use a shell command as the name, and wait for an operator to paste it.
  */
-export const machineArgument = ({
+export const shellSafeMachineName = ({
   id,
   name,
 }: {

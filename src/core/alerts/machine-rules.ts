@@ -1,5 +1,5 @@
 /** The alert rules about machines. */
-import { machineArgument } from '../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import type { ConditionType, MachineRecord } from '../records/schemas/machine.ts'
 import type { ClusterFacts, Problem, AlertRule } from './rule.ts'
@@ -26,7 +26,7 @@ const lossOf = (machine: MachineRecord): Problem => ({
   description:
     `${machine.name} (${machine.address}) sends no heartbeats. Its units start on other machines, where their rules ` +
     'allow it. Next: check its power and its network, and run "journalctl -u jangada" there. If it does not come ' +
-    `back: jangada leave ${machineArgument(machine)}`,
+    `back: jangada leave ${shellSafeMachineName(machine)}`,
   ...(machine.drain !== undefined && { forMs: maintenanceMs }),
 })
 

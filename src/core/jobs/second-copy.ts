@@ -1,5 +1,5 @@
 /** Chooses the machine for the second copy of a job's results while no second member is ready. */
-import { machineArgument } from '../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 
 /** One attempt asks at most this many machines with a disk, and this many without. */
@@ -36,7 +36,7 @@ export function chooseSecondCopy(others: readonly Machine[], turn: number): Seco
 
 function whyUnable(machine: Machine): string {
   const { name, status, power } = machine
-  const argument = machineArgument(machine)
+  const argument = shellSafeMachineName(machine)
   if (status === 'ready')
     return `${name} runs a release without jobs. Next: upgrade it, or run "jangada leave ${argument}"`
   if (power?.state === 'waking') return `${name} is being woken. Next: wait until it is ready`

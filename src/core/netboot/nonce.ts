@@ -85,7 +85,7 @@ export function verifyNonce(
   keys: readonly Uint8Array[],
   nonce: string,
 ): NonceCheck {
-  const claims = readNonce(nonce)
+  const claims = parseNonce(nonce)
   if (claims === undefined) return { kind: 'refused', reason: 'malformed' }
   const dot = nonce.lastIndexOf('.')
   const signed = signedBytes(nonce.slice(0, dot))
@@ -99,7 +99,7 @@ export function verifyNonce(
 }
 
 /** Returns the claims of a nonce without checking its HMAC; undefined when it is malformed. */
-export function readNonce(nonce: string): NonceClaims | undefined {
+export function parseNonce(nonce: string): NonceClaims | undefined {
   if (!noncePattern.test(nonce)) return undefined
   const [, macHex = '', uuidHex = '', addressHex = '', expiry = ''] = nonce.split('.')
   const mac = parseMac(macHex.replace(/..(?!$)/g, '$&:'))

@@ -4,7 +4,7 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { machineArgument } from '../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import { staysForResultText, staysToFinishText } from '../../base/text/reasons.ts'
 import { rankingFor, describeRanking } from './ranking.ts'
 import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
@@ -136,7 +136,7 @@ function reasonsFor(
     if (obstacle !== undefined) {
       const remedy = remedyFor(obstacle, {
         unit: unit.name,
-        machine: machineArgument({ id: machine, name: nameOf?.(machine) ?? '' }),
+        machine: shellSafeMachineName({ id: machine, name: nameOf?.(machine) ?? '' }),
         machineId: machine,
       })
       return {

@@ -1,6 +1,6 @@
 /** The reasons for which a machine is not switched off. Each text follows "MACHINE stays on: ". */
 import { isIn, parseIpv4, parseSubnet } from '../../base/network/ipv4.ts'
-import { machineArgument } from '../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
 import { bootAddressesOf } from './wake-senders.ts'
@@ -50,7 +50,7 @@ export interface Reason {
 export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
   const { machine, isMember, job, upgrade, isUpgraded } = facts
   if (isMember) {
-    const hint = `run "jangada members demote ${machineArgument(machine)}" first`
+    const hint = `run "jangada members demote ${shellSafeMachineName(machine)}" first`
     return { text: 'it runs a member of the Raft group', hint }
   }
   if (job !== undefined) {

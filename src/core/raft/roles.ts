@@ -74,8 +74,8 @@ export function becomeLeader(state: RaftState): void {
   // change may begin until they are all applied: two parallel changes can have majorities that do
   // not overlap.
   state.pendingConfigIndex = state.log.lastIndex
-  // This entry begins the term. Earlier entries are committed together with it, never by counting
-  // their copies.
+  // Append the term's no-op entry. Entries of earlier terms are committed together with it, never
+  // by counting replicas (Raft paper, section 5.4.2).
   appendToLog(state, [{ kind: 'normal', data: new Uint8Array(0) }])
   state.check()
   state.trace('info', () => `${state.id} became leader at term ${state.term}`)

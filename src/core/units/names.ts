@@ -10,7 +10,7 @@ const unitNameBytesMax = 256
 /** The maximum number of names that one `{a..b}` may expand to. */
 const expandedNamesMax = 1000
 
-/** The types of units that can be submitted. All but services are host units. */
+/** The types of units that can be submitted. Every type except `service` is always a host unit. */
 const unitTypes = ['service', 'timer', 'socket', 'path', 'mount', 'automount'] as const
 export type UnitType = (typeof unitTypes)[number]
 
@@ -21,12 +21,12 @@ export const unitTypeOf = (name: string): UnitType | undefined =>
 /** The name without its type: `web@3` for `web@3.service`. */
 export const stemOf = (name: string): string => name.slice(0, name.lastIndexOf('.'))
 
-export type NameResult =
+export type ParseNameResult =
   | { readonly ok: true; readonly name: ParsedUnitName }
   | { readonly ok: false; readonly reason: string }
 
 /** Parses `web.service`, `web@3.service` (an instance) or `web@.service` (a template). */
-export function parseUnitName(text: string): NameResult {
+export function parseUnitName(text: string): ParseNameResult {
   const reason = invalidNameReason(text)
   if (reason !== undefined) return { ok: false, reason }
   const stem = stemOf(text)
@@ -74,7 +74,7 @@ export const withServiceSuffix = (text: string): string =>
     ? text
     : `${text}.service`
 
-export type NamesResult =
+export type ExpandNamesResult =
   | { readonly ok: true; readonly names: readonly string[] }
   | { readonly ok: false; readonly reason: string }
 
@@ -83,7 +83,7 @@ export type NamesResult =
  * keeps the leading zero, `{3..1}` counts down. Text without braces is one name. Does not check the names.
  * Refuses a range of more than 1,000.
  */
-export function expandNames(text: string): NamesResult {
+export function expandNames(text: string): ExpandNamesResult {
   if (!/[{}]/.test(text)) return { ok: true, names: [text] }
   const match = /^([^{}]*)\{(\d{1,9})\.\.(\d{1,9})\}([^{}]*)$/.exec(text)
   if (match === null) {

@@ -93,7 +93,7 @@ export async function maintainDiskBoot(
     if (signal.aborted) return
     try {
       if (clock.monotonicMs() - confirmedMs >= confirmEveryMs) {
-        await slots.confirmStart()
+        await slots.markBootSuccessful()
         confirmedMs = clock.monotonicMs()
       }
       await slots.update()

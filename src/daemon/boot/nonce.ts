@@ -3,7 +3,7 @@
  * nonce proves that this machine booted from a boot node.
  */
 import { describeError } from '../../base/errors.ts'
-import { nonceInScript, readNonce } from '../../core/netboot/nonce.ts'
+import { nonceInScript, parseNonce } from '../../core/netboot/nonce.ts'
 import { fetchText } from '../../platform/http/plain-http.ts'
 import type { Log } from '../../ports/log.ts'
 import type { BootArguments } from '../machine/machine.ts'
@@ -18,7 +18,7 @@ export async function requestBootNonce(
   log: Log,
   serial: string | undefined,
 ): Promise<string | undefined> {
-  const machine = readNonce(nonce)
+  const machine = parseNonce(nonce)
   if (machine === undefined) return undefined
   const { mac, uuid } = machine
   const query = new URLSearchParams({

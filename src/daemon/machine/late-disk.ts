@@ -1,18 +1,18 @@
 /**
  * A disk may take minutes after boot to become ready, for example behind a RAID controller. The machine then has no
- * state, and asks for admission with a new key. Without a quorum nobody can admit it, and its own vote may be the one
- * that the quorum lacks. So the node looks for its disk while it waits.
+ * state, and asks for admission with a new key. This can deadlock: admission needs a quorum, and the quorum may need
+ * the voter whose state is on that disk. So the node keeps looking for its disk while it waits for admission.
  */
 import { runCommand } from '../../platform/commands.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 
 const searchEveryMs = 60_000
 /** Exceeds systemd's timeout for `jangada-late-disk.service`. */
-const searchMsMax = 11 * 60_000
+const mountTimeoutMs = 11 * 60_000
 
 /**
- * Runs `join`, and `search` every minute. Resolves to undefined when `search` has found the disk first; `join` is
- * then cancelled. `search` never runs after this function has ended, and must not reject.
+ * Runs `join` once, and meanwhile calls `search` every minute. Resolves to undefined when `search` has found the disk
+ * first; `join` is then cancelled. `search` never runs after this function has returned, and must not reject.
  */
 export async function joinUnlessDiskAppears<T>(
   join: (signal: AbortSignal) => Promise<T>,
@@ -20,29 +20,29 @@ export async function joinUnlessDiskAppears<T>(
   clock: Clock,
   signal: AbortSignal,
 ): Promise<T | undefined> {
-  const end = new AbortController()
-  const ended = AbortSignal.any([signal, end.signal])
-  const searching = searchUntil(ended, search, clock).finally(() => end.abort())
+  const stopController = new AbortController()
+  const stopSignal = AbortSignal.any([signal, stopController.signal])
+  const searching = searchUntil(stopSignal, search, clock).finally(() => stopController.abort())
   try {
-    return await join(ended)
+    return await join(stopSignal)
   } catch (error) {
-    end.abort()
+    stopController.abort()
     if (await searching) return undefined
     throw error
   } finally {
-    end.abort()
+    stopController.abort()
     await searching
   }
 }
 
 async function searchUntil(
-  ended: AbortSignal,
+  stopSignal: AbortSignal,
   search: () => Promise<boolean>,
   clock: Clock,
 ): Promise<boolean> {
   for (;;) {
-    await sleep(clock, searchEveryMs, ended)
-    if (ended.aborted) return false
+    await sleep(clock, searchEveryMs, stopSignal)
+    if (stopSignal.aborted) return false
     if (await search()) return true
   }
 }
@@ -51,7 +51,7 @@ async function searchUntil(
 export async function mountLateDisk(): Promise<void> {
   try {
     await runCommand('systemctl', ['start', 'jangada-late-disk.service'], {
-      timeoutMs: searchMsMax,
+      timeoutMs: mountTimeoutMs,
     })
   } catch {
     // The systemd unit's log has the reason. The node tries again.

@@ -11,7 +11,7 @@ import type { Stored } from '../../core/records/record.ts'
 import { type EventWriter, putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   readRecord,
   type RecordReader,
   unchanged,
@@ -71,7 +71,7 @@ export async function saveReceiver(
   requireValid(name, settings)
   // The sealed content has the name, so that it cannot be stored under the name of another receiver.
   const plain = utf8(JSON.stringify({ name, settings: withoutUnknownFields(settings) }))
-  return commitAndAwaitLocal(store, async () => {
+  return commitAndAwaitApplied(store, async () => {
     const ca = await readCa(store)
     const all = await listRecords(store, receivers, 'linearizable')
     const found = all.find(({ value }) => value.name === name)
@@ -137,7 +137,7 @@ function requireValid(name: string, settings: ReceiverSettings): void {
 
 /** Notifications that still wait for the receiver are dropped. Rejects with JGD_NOT_FOUND. */
 export function deleteReceiver(context: Context, name: string): Promise<void> {
-  return commitAndAwaitLocal(context.store, async () => {
+  return commitAndAwaitApplied(context.store, async () => {
     const found = await requireReceiver(context.store, name)
     const message = `the receiver ${name} was removed`
     return {

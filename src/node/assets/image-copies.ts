@@ -22,7 +22,7 @@ import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
 import { follow } from '../cluster-state/follow.ts'
-import { commitAndAwaitLocal, readRecord, unchanged } from '../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, readRecord, unchanged } from '../cluster-state/record-access.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
@@ -247,7 +247,7 @@ export class ImageCopies {
   ): Promise<void> {
     const { assets, store } = this.#options
     const { name } = manifest
-    await commitAndAwaitLocal(store, async () => {
+    await commitAndAwaitApplied(store, async () => {
       const stored = await readRecord(store, systemImages, name)
       const text = JSON.stringify(manifest)
       const record = { v: 1, sha256, manifest: text, importedMs } as const

@@ -11,7 +11,7 @@ import { parseMac, parseUuid } from '../../core/netboot/hardware.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
 import { isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
 import type { Ipv4 } from '../../base/network/ipv4.ts'
-import { readNonce } from '../../core/netboot/nonce.ts'
+import { parseNonce } from '../../core/netboot/nonce.ts'
 import { isAssetName } from '../../core/netboot/profiles/profile.ts'
 import type { AfterWait, ScriptWriter } from '../../core/netboot/scripts/boot-script.ts'
 import { type GrubTemplates, createGrubWriter } from '../../core/netboot/scripts/grub.ts'
@@ -146,7 +146,7 @@ async function bootingMachine(
   const mac = boots.machineAt(remote, bindings)?.mac
   if (mac !== undefined && boots.isInProgress(mac)) return mac
   const nonce = query.get('nonce') ?? ''
-  const claims = readNonce(nonce)
+  const claims = parseNonce(nonce)
   if (claims === undefined || claims.address !== remote) return undefined
   try {
     return (await isUnusedNonce(nonce)) ? claims.mac : undefined

@@ -66,7 +66,7 @@ export const decideAndCommit = async <T>(
  * As `decideAndCommit`, but resolves only when this node's own copy has the write, so that the next local
  * read on this node finds it. A follower applies a write a little later than the leader acknowledges it.
  */
-export async function commitAndAwaitLocal<T>(
+export async function commitAndAwaitApplied<T>(
   store: RecordStore & Pick<StoreAccess, 'view'>,
   decide: () => Promise<Decision<T>>,
 ): Promise<T> {

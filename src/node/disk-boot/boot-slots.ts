@@ -60,7 +60,7 @@ export class BootSlots {
    * machine-specific kernel arguments for the next boot; undefined keeps the current ones. Does nothing before
    * the first version is stored.
    */
-  async confirmStart(machineArguments: readonly string[] | undefined): Promise<void> {
+  async markBootSuccessful(machineArguments: readonly string[] | undefined): Promise<void> {
     const state = await this.state()
     if (state === undefined) return
     const { machineArguments: previousArguments } = state

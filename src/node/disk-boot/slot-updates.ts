@@ -18,14 +18,14 @@ import type { BootSlots } from './boot-slots.ts'
 import type { SlotImages } from './slot-images.ts'
 
 export interface SlotUpdatesOptions {
-  readonly slots: Pick<BootSlots, 'store' | 'confirmStart'>
+  readonly slots: Pick<BootSlots, 'store' | 'markBootSuccessful'>
   readonly images: () => SlotImages
   /** The digest of the running root image. */
   readonly rootImage: string
   readonly isFromDisk: boolean
   /** The result of `repeatedArguments`. */
   readonly kernelArguments: readonly string[]
-  /** See `BootSlots.confirmStart`. */
+  /** See `BootSlots.markBootSuccessful`. */
   readonly machineArguments: () => readonly string[] | undefined
   readonly binary: () => Promise<NodeBinary>
   /** Called whenever the disk has a complete boot slot, and GRUB. */
@@ -49,8 +49,8 @@ export class SlotUpdates {
   }
 
   /** Records that the node runs. */
-  confirmStart(): Promise<void> {
-    return this.#change(() => this.#confirmStart())
+  markBootSuccessful(): Promise<void> {
+    return this.#change(() => this.#markBootSuccessful())
   }
 
   /** Stores the image that the machine should start, if that has changed. Rejects like `BootSlots.store`. */
@@ -113,16 +113,16 @@ export class SlotUpdates {
       return { ...stream, chunks: readSlowly(stream.chunks, clock, signal) }
     }
     const isWritten = await slots.store(version, open, { mayRetrySlot })
-    await this.#confirmStart()
+    await this.#markBootSuccessful()
     this.#stored = rootImage
     this.#options.onStored()
     if (isWritten) log.info('this machine can start from its disk', { image: imageVersion })
     return true
   }
 
-  #confirmStart(): Promise<void> {
+  #markBootSuccessful(): Promise<void> {
     const { slots, machineArguments } = this.#options
-    return slots.confirmStart(machineArguments())
+    return slots.markBootSuccessful(machineArguments())
   }
 
   /** Runs one change of the slots after the other. */

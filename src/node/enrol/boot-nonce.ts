@@ -1,13 +1,13 @@
 /**
  * Creates the nonces for boot scripts. With its nonce, a blank machine proves that a boot node gave it the
- * script. Only voters have the key for nonces. Other boot nodes send the call `boot.nonce` to a voter for
- * each script.
+ * script. Only voters have the key for nonces. A boot node that is not a voter gets each nonce from a
+ * voter, through the `boot.nonce` RPC.
  */
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { parseMac, parseUuid } from '../../core/netboot/hardware.ts'
 import { formatIpv4, parseIpv4 } from '../../base/network/ipv4.ts'
-import { makeNonce, type NonceRequest, readNonce, verifyNonce } from '../../core/netboot/nonce.ts'
+import { makeNonce, type NonceRequest, parseNonce, verifyNonce } from '../../core/netboot/nonce.ts'
 import { bindingsByAddress, nonces } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { BindingRecord } from '../../core/records/schemas/boot.ts'
@@ -16,9 +16,11 @@ import type { EnrolContext } from './context.ts'
 
 /**
  * Creates a nonce for the booting `machine`. Rejects with JGD_NOT_LEADER when this node does not have the key for
- * nonces; the caller then asks another node. Rejects with JGD_CONFLICT when the address is supposed to come from this
- * cluster's DHCP but is not bound to the machine. For an address from another DHCP server, the voter has to trust the
- * boot node. This gives no new power to the node: it may vote, so it could also write a binding.
+ * nonces: that code tells the caller to ask another node, which need not be the leader. Rejects with JGD_CONFLICT when
+ * the address is supposed to come from this cluster's DHCP but is not bound to the machine.
+ *
+ * For an address from another DHCP server (`hasForeignAddress`), the voter has to trust the boot node. This is safe: a
+ * boot node has the role ceiling `voter`, so it could write a binding itself anyway.
  */
 export async function createBootNonce(
   {
@@ -29,7 +31,7 @@ export async function createBootNonce(
   }: Pick<EnrolContext, 'clusterKeys' | 'store' | 'crypto' | 'clock'>,
   machine: NonceRequest,
 ): Promise<string> {
-  const key = await clusterKeys.bootKey()
+  const key = await clusterKeys.nonceKey()
   if (key === undefined) throw missingKeyError()
   if (!machine.hasForeignAddress) await requireBinding(store, machine)
   return makeNonce(crypto, key, machine, Math.floor(clock.wallMs() / 1000))
@@ -49,7 +51,7 @@ export async function isUnusedBootNonce(
   }: Pick<EnrolContext, 'clusterKeys' | 'store' | 'crypto' | 'clock'>,
   nonce: string,
 ): Promise<boolean> {
-  const key = await clusterKeys.bootKey()
+  const key = await clusterKeys.nonceKey()
   if (key === undefined) throw missingKeyError()
   // Accept only the current key, because a former voter still has the old keys.
   const check = verifyNonce(crypto, [key], nonce)
@@ -87,7 +89,7 @@ export const encodeNonceRequest = (request: NonceRequest) => ({
 })
 
 /** Undefined when the body is malformed. */
-export function readNonceRequest(body: unknown): NonceRequest | undefined {
+export function decodeNonceRequest(body: unknown): NonceRequest | undefined {
   const fields = (body ?? {}) as Record<string, unknown>
   const text = (value: unknown): string => (typeof value === 'string' ? value : '')
   const mac = parseMac(text(fields['mac']))
@@ -101,4 +103,4 @@ export function readNonceRequest(body: unknown): NonceRequest | undefined {
 }
 
 export const isBootNonce = (response: unknown): response is string =>
-  typeof response === 'string' && readNonce(response) !== undefined
+  typeof response === 'string' && parseNonce(response) !== undefined

@@ -87,7 +87,7 @@ async function checkNonce(
   nonce: string,
   joining: JoiningMachine,
 ): Promise<CheckedProof | Refusal> {
-  const keys = (await context.clusterKeys.bootKeys()) ?? []
+  const keys = (await context.clusterKeys.nonceKeys()) ?? []
   const claims = readNonceClaims(context, keys, nonce)
   if (claims === undefined || !isForMachine(claims, joining)) {
     return refuse('JGD_NONCE_INVALID', 'this boot nonce belongs to another cluster or machine')
@@ -127,10 +127,10 @@ async function checkNonce(
 /** The claims of a nonce from a boot node of this cluster, even if the nonce has expired. */
 function readNonceClaims(
   { crypto }: EnrolContext,
-  bootKeys: readonly Uint8Array[],
+  nonceKeys: readonly Uint8Array[],
   nonce: string,
 ): NonceClaims | undefined {
-  const result = verifyNonce(crypto, bootKeys, nonce)
+  const result = verifyNonce(crypto, nonceKeys, nonce)
   return result.kind === 'genuine' ? result.claims : undefined
 }
 

@@ -30,7 +30,13 @@ import {
 import { checker } from '../replica/wire-schemas.ts'
 import { createCa, readCa } from './ca.ts'
 import type { EnrolContext } from './context.ts'
-import { bootKeyBytes, caKeyBytes, recipientOf, sealFor, type ClusterKeyName } from './secrets.ts'
+import {
+  encodeNonceKeys,
+  caKeyBytes,
+  recipientOf,
+  sealFor,
+  type ClusterKeyName,
+} from './secrets.ts'
 
 const nonceKeyBytes = 32
 
@@ -80,9 +86,9 @@ export const rotateCa = (
     const record = rotatedRecord(found.value, { certificatePem, linkPem }, clock.wallMs())
     const copies = await sealForHolders(context, {
       'ca-key': caKeyBytes(next.key, ca.key),
-      'boot-key': bootKeyBytes(
+      'boot-key': encodeNonceKeys(
         context.entropy.bytes(nonceKeyBytes),
-        (await clusterKeys.bootKeys()) ?? [],
+        (await clusterKeys.nonceKeys()) ?? [],
       ),
     })
     const message = `the CA of the cluster was rotated; the hash of its new key is ${next.key.keyHash}`

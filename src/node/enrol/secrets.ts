@@ -1,5 +1,5 @@
 /**
- * The cluster's secrets: the CA's key and the key for boot nonces. A holder is a machine that has them.
+ * The cluster keys: the CA's key and the key for boot nonces. A holder is a machine that has them.
  * The store has one sealed copy for each holder; only holders have them unsealed, in memory.
  */
 import { assert } from '../../base/assert.ts'
@@ -46,22 +46,22 @@ const nonceKeyBytes = 32
  */
 const readsMax = 3
 
-interface OpenedCa {
+interface UnsealedCa {
   /** The unsealed PEM of the keys. `ca` and `previousKey` were read from it and from `certificate`. */
-  readonly plain: Uint8Array
+  readonly plaintext: Uint8Array
   readonly certificate: Stored<CaCertificateRecord>
   readonly ca: ClusterCa
   readonly previousKey: KeyPair | undefined
 }
 
-/** This machine's copies of the secrets. They are unsealed again only after a rotation of the CA. */
+/** This machine's copies of the cluster keys. Unsealed keys are cached until the CA is rotated. */
 export class ClusterKeys {
   readonly #options: ClusterKeysOptions
-  readonly #opened = new Map<
+  readonly #unsealed = new Map<
     ClusterKeyName,
-    { readonly record: string; readonly plain: Uint8Array }
+    { readonly sealedBase64: string; readonly plaintext: Uint8Array }
   >()
-  #ca: OpenedCa | undefined
+  #ca: UnsealedCa | undefined
 
   constructor(options: ClusterKeysOptions) {
     this.#options = options
@@ -84,19 +84,22 @@ export class ClusterKeys {
     })
   }
 
-  async #readCa(): Promise<OpenedCa | undefined> {
+  async #readCa(): Promise<UnsealedCa | undefined> {
     const { store, crypto } = this.#options
     for (let reads = 0; reads < readsMax; reads += 1) {
-      const plain = await this.copyOf('ca-key')
-      if (plain === undefined) return undefined
+      const plaintext = await this.unsealedKey('ca-key')
+      if (plaintext === undefined) return undefined
       const certificate = await readLocalRecord(store, caCertificate, 'authority')
       if (certificate === undefined) return undefined
       const known = this.#ca
-      if (known?.plain === plain && known.certificate.modRevision === certificate.modRevision) {
+      if (
+        known?.plaintext === plaintext &&
+        known.certificate.modRevision === certificate.modRevision
+      ) {
         return known
       }
       const [key, previousKey] = await Promise.all(
-        fromUtf8(plain)
+        fromUtf8(plaintext)
           .split(keySeparator)
           .map((pem) => crypto.importKey(pem)),
       )
@@ -104,7 +107,7 @@ export class ClusterKeys {
       // If the key does not belong to the certificate, the CA was rotated between the reads: try again.
       if (key?.keyHash === crypto.keyHashOf(certificatePem)) {
         const ca = { key, certificatePem, chainPem: issuerChain(certificate.value) }
-        this.#ca = { plain, certificate, ca, previousKey }
+        this.#ca = { plaintext, certificate, ca, previousKey }
         return this.#ca
       }
     }
@@ -116,44 +119,45 @@ export class ClusterKeys {
    * a while to re-encrypt unit secrets and registry credentials. Undefined for data that was encrypted for any other
    * key. Rejects like `requireCa`.
    */
-  async decrypt(box: Uint8Array): Promise<Uint8Array | undefined> {
+  async decrypt(ciphertext: Uint8Array): Promise<Uint8Array | undefined> {
     const { crypto } = this.#options
     const { key } = await this.requireCa()
-    const plain = await crypto.unseal(key, box)
+    const plaintext = await crypto.unseal(key, ciphertext)
     const previousKey = this.#ca?.previousKey
-    return plain ?? (previousKey && crypto.unseal(previousKey, box))
+    return plaintext ?? (previousKey && crypto.unseal(previousKey, ciphertext))
   }
 
   /** The 32-byte key for new boot nonces. Undefined when this machine is not a holder. */
-  async bootKey(): Promise<Uint8Array | undefined> {
-    return (await this.bootKeys())?.[0]
+  async nonceKey(): Promise<Uint8Array | undefined> {
+    return (await this.nonceKeys())?.[0]
   }
 
   /** The key for new boot nonces, followed by the keys that the last rotations of the CA replaced. */
-  async bootKeys(): Promise<NonceKeys | undefined> {
-    const plain = await this.copyOf('boot-key')
-    if (plain === undefined) return undefined
+  async nonceKeys(): Promise<NonceKeys | undefined> {
+    const plaintext = await this.unsealedKey('boot-key')
+    if (plaintext === undefined) return undefined
     const earlier: Uint8Array[] = []
-    for (let at = nonceKeyBytes; at < plain.length; at += nonceKeyBytes) {
-      earlier.push(plain.subarray(at, at + nonceKeyBytes))
+    for (let at = nonceKeyBytes; at < plaintext.length; at += nonceKeyBytes) {
+      earlier.push(plaintext.subarray(at, at + nonceKeyBytes))
     }
-    return [plain.subarray(0, nonceKeyBytes), ...earlier]
+    return [plaintext.subarray(0, nonceKeyBytes), ...earlier]
   }
 
   /**
-   * This machine's copy of a secret, unsealed. Undefined when this machine is not a holder. Returns the same
+   * This machine's copy of a cluster key, unsealed. Undefined when this machine is not a holder. Returns the same
    * object as long as the record stays the same.
    */
-  async copyOf(name: ClusterKeyName): Promise<Uint8Array | undefined> {
+  async unsealedKey(name: ClusterKeyName): Promise<Uint8Array | undefined> {
     const { store, crypto, machineId, key } = this.#options
     const record = await readLocalRecord(store, sealedKeys, name, machineId)
     if (record === undefined) return undefined
-    const opened = this.#opened.get(name)
-    if (opened?.record === record.value.sealed) return opened.plain
-    const box = fromBase64(record.value.sealed)
-    const plain = box && (await crypto.unseal(key, box))
-    if (plain !== undefined) this.#opened.set(name, { record: record.value.sealed, plain })
-    return plain
+    const cached = this.#unsealed.get(name)
+    if (cached?.sealedBase64 === record.value.sealed) return cached.plaintext
+    const ciphertext = fromBase64(record.value.sealed)
+    const plaintext = ciphertext && (await crypto.unseal(key, ciphertext))
+    if (plaintext !== undefined)
+      this.#unsealed.set(name, { sealedBase64: record.value.sealed, plaintext })
+    return plaintext
   }
 }
 
@@ -163,15 +167,15 @@ export interface Recipient {
   readonly publicKeySpki: Uint8Array
 }
 
-/** Both secrets, sealed to one machine. */
+/** Both cluster keys, sealed to one machine. */
 export async function sealFor(
   crypto: Crypto,
   recipient: Recipient,
-  secrets: Readonly<Record<ClusterKeyName, Uint8Array>>,
+  keys: Readonly<Record<ClusterKeyName, Uint8Array>>,
 ): Promise<Operation[]> {
   const operations: Operation[] = []
   for (const name of ['ca-key', 'boot-key'] as const) {
-    operations.push(await sealOne(crypto, recipient, name, secrets[name]))
+    operations.push(await sealOne(crypto, recipient, name, keys[name]))
   }
   return operations
 }
@@ -180,10 +184,10 @@ async function sealOne(
   crypto: Crypto,
   { machineId, keyHash, publicKeySpki }: Recipient,
   name: ClusterKeyName,
-  plain: Uint8Array,
+  plaintext: Uint8Array,
 ): Promise<Operation> {
-  const box = await crypto.seal(publicKeySpki, plain)
-  const record: SealedRecord = { v: 1, name, machineId, keyHash, sealed: toBase64(box) }
+  const ciphertext = await crypto.seal(publicKeySpki, plaintext)
+  const record: SealedRecord = { v: 1, name, machineId, keyHash, sealed: toBase64(ciphertext) }
   return sealedKeys.put(record, name, machineId)
 }
 
@@ -194,10 +198,10 @@ export const caKeyBytes = (key: KeyPair, previous?: KeyPair): Uint8Array =>
   utf8([key, ...(previous ? [previous] : [])].map((each) => each.privateKeyPem).join(keySeparator))
 
 /** The form in which the keys for boot nonces are sealed. The new key comes first. */
-export const bootKeyBytes = (key: Uint8Array, earlier: readonly Uint8Array[]): Uint8Array =>
+export const encodeNonceKeys = (key: Uint8Array, earlier: readonly Uint8Array[]): Uint8Array =>
   concat([key, ...earlier.slice(0, previousCasMax)])
 
-/** Undefined unless the machine has joined and has a public key to seal the secrets to. */
+/** Undefined unless the machine has joined and has a public key to seal the cluster keys to. */
 export function recipientOf(admission: AdmissionRecord | undefined): Recipient | undefined {
   const publicKeySpki = fromBase64(admission?.publicKey ?? '')
   if (admission?.state !== 'joined' || publicKeySpki === undefined) return undefined
@@ -206,7 +210,7 @@ export function recipientOf(admission: AdmissionRecord | undefined): Recipient |
 }
 
 /**
- * Seals both secrets for a machine that becomes a voter, from this holder's copies. The transaction must be
+ * Seals both cluster keys for a machine that becomes a voter, from this holder's copies. The transaction must be
  * committed before the machine becomes a voter. Rejects with JGD_NOT_LEADER when this machine is not a
  * holder, with JGD_KEY_UNKNOWN when there is no record of an admitted key of that machine, and with
  * JGD_FORBIDDEN when the machine may not vote.
@@ -217,11 +221,11 @@ export async function sealClusterKeysFor(
 ): Promise<Decision<undefined>> {
   const ca = await readCa(context.store)
   await context.clusterKeys.requireCa()
-  const [caKey, bootKey] = [
-    await context.clusterKeys.copyOf('ca-key'),
-    await context.clusterKeys.copyOf('boot-key'),
+  const [caKey, nonceKey] = [
+    await context.clusterKeys.unsealedKey('ca-key'),
+    await context.clusterKeys.unsealedKey('boot-key'),
   ]
-  assert(caKey !== undefined && bootKey !== undefined, 'a machine with one secret has both')
+  assert(caKey !== undefined && nonceKey !== undefined, 'a machine with one secret has both')
   const admission = await readRecord(context.store, admissions, machineId)
   const recipient = recipientOf(admission?.value)
   if (recipient === undefined) {
@@ -230,13 +234,12 @@ export async function sealClusterKeysFor(
   if (admission?.value.roleCeiling !== 'voter') {
     throw new JangadaError('JGD_FORBIDDEN', `machine ${machineId} was admitted as a worker`)
   }
-  const copies = await sealFor(context.crypto, recipient, { 'ca-key': caKey, 'boot-key': bootKey })
+  const copies = await sealFor(context.crypto, recipient, { 'ca-key': caKey, 'boot-key': nonceKey })
   return {
     value: undefined,
     compare: [unchanged(ca.key, ca)],
-    // A rotation of the CA seals the new keys for all holders that it has listed. This transaction writes the
-    // CA's record again, unchanged. That makes a rotation fail if it listed the holders before the new holder was
-    // added. The rotation then lists them again and retries.
+    // Rewrite the CA's record unchanged, to bump its revision. A concurrent rotation of the CA that missed this new
+    // holder then fails its compare and retries, so it seals the new keys for this holder too.
     then: [...copies, caCertificate.put(ca.value, 'authority')],
   }
 }

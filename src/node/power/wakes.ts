@@ -1,6 +1,6 @@
 /** The part of the power controller that wakes machines. */
 import { type MachineId, machineId, type UnitName } from '../../base/ids.ts'
-import { machineArgument } from '../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import type { WakeSenders } from '../../core/power/wake-senders.ts'
 import { type WakePlan, wakePlanYielding } from '../../core/placement/wake-plan.ts'
 import { nextWakeStep } from '../../core/power/next-step.ts'
@@ -178,7 +178,7 @@ export class Wakes {
     const machine = stored.value
     const message =
       `${machine.name} is not ready ${timeoutMs / 1000} s after Wake-on-LAN, and now counts as lost. ` +
-      `Next: check its power, and Wake-on-LAN in its firmware, and run "jangada power on ${machineArgument(machine)}"`
+      `Next: check its power, and Wake-on-LAN in its firmware, and run "jangada power on ${shellSafeMachineName(machine)}"`
     const event = { kind: 'machine.wake-failed', severity: 'alarm', message } as const
     const value = { ...machine, statusSinceMs: clock.wallMs(), wakeFailed: true as const }
     if (!(await this.#records.write({ ...stored, value }, undefined, event))) return
@@ -190,7 +190,7 @@ export class Wakes {
     const { context, leaderTerm } = this.#options
     const message =
       `several machines in a row did not wake, so the leader wakes no other for ${pauseMs / 60_000} minutes. ` +
-      `Next: check the boot nodes and the network, and run "jangada power on ${machineArgument(last)}"`
+      `Next: check the boot nodes and the network, and run "jangada power on ${shellSafeMachineName(last)}"`
     const then = [putEvent(context, { kind: 'machine.waking-paused', severity: 'alarm', message })]
     await context.store.transact({ compare: [], then, otherwise: [], term: leaderTerm.term })
   }

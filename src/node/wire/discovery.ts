@@ -1,8 +1,8 @@
 /**
  * Lets machines find each other after all their addresses have changed at the same time. A machine that has
  * lost contact with its cluster broadcasts a search message on its links, and members that receive it connect
- * to the machine. The message proves nothing and is not trusted. The connection is authenticated by key like
- * any other, and shows each side the address of the other.
+ * to the machine. The message proves nothing and is not trusted. The connection is authenticated by key as
+ * usual, and both sides learn each other's new address.
  */
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
@@ -12,20 +12,21 @@ import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
 
 /** Longer than an election takes, so that a cluster that is briefly without a leader does not search. */
-const contactLostMs = 2000
+const contactTimeoutMs = 2000
 const checkEveryMs = 1000
 /**
  * The pause between two search messages. It doubles up to the maximum, so that a large cluster does not flood its links.
  */
-const searchEveryMs = 1000
-const searchEveryMsMax = 16_000
+const searchIntervalMsMin = 1000
+const searchIntervalMsMax = 16_000
 /**
- * The maximum number of connections that search messages may cause at a time. A machine that gets no response
- * sends another message.
+ * The maximum number of connections that search messages may cause at a time. A member replies to a search
+ * message by connecting to its sender. A machine that gets no reply sends another message.
  */
-const responsesMax = 16
-/** The same address is not answered again for this long. */
-const answerAgainMs = 1000
+const concurrentRepliesMax = 16
+/** The minimum time between two replies to the same address. */
+const replyCooldownMs = 1000
+/** The search message: `jangada-call 1 CLUSTER-ID MACHINE-ID`. */
 const searchPattern = /^jangada-call 1 ([0-9a-f]{32}) ([0-9a-f]{32})$/
 
 export interface DiscoveryOptions {
@@ -34,7 +35,7 @@ export interface DiscoveryOptions {
   readonly port: number
   readonly clusterId: string
   readonly machineId: string
-  /** Only members answer: a machine that knows one member finds all other machines. */
+  /** Only members reply: a machine that knows one member finds all other machines. */
   readonly isMember: () => boolean
   /** The time since the leader last answered this machine. */
   readonly msWithoutContact: () => number
@@ -47,8 +48,8 @@ export interface DiscoveryOptions {
 
 export class Discovery {
   readonly #options: DiscoveryOptions
-  /** Addresses that were answered lately. Invariant: at most `responsesMax`. */
-  readonly #answered = new Set<string>()
+  /** Addresses with a reply in progress or in its cooldown. Invariant: at most `concurrentRepliesMax`. */
+  readonly #repliedTo = new Set<string>()
 
   constructor(options: DiscoveryOptions) {
     this.#options = options
@@ -72,20 +73,20 @@ export class Discovery {
   async #searchWhileContactIsLost(socket: BroadcastSocket, signal: AbortSignal): Promise<void> {
     const { clusterId, machineId, msWithoutContact, clock, entropy, log } = this.#options
     const message = utf8(`jangada-call 1 ${clusterId} ${machineId}`)
-    let pauseMs = searchEveryMs
+    let pauseMs = searchIntervalMsMin
     while (!signal.aborted) {
-      if (msWithoutContact() < contactLostMs) {
-        pauseMs = searchEveryMs
+      if (msWithoutContact() < contactTimeoutMs) {
+        pauseMs = searchIntervalMsMin
         await sleep(clock, checkEveryMs, signal)
         continue
       }
-      if (pauseMs === searchEveryMs)
+      if (pauseMs === searchIntervalMsMin)
         log.info(
           'no contact with the cluster: searching for members by broadcast on the local links',
         )
       socket.send(message)
       await sleep(clock, pauseMs + entropy.integer(0, pauseMs), signal)
-      pauseMs = Math.min(searchEveryMsMax, pauseMs * 2)
+      pauseMs = Math.min(searchIntervalMsMax, pauseMs * 2)
     }
   }
 
@@ -93,8 +94,8 @@ export class Discovery {
     const { clusterId, machineId, isMember, connect, clock, log } = this.#options
     const [, cluster, machine] = searchPattern.exec(fromUtf8(message.subarray(0, 128))) ?? []
     if (cluster !== clusterId || machine === machineId || !isMember()) return
-    if (this.#answered.has(from) || this.#answered.size >= responsesMax) return
-    this.#answered.add(from)
+    if (this.#repliedTo.has(from) || this.#repliedTo.size >= concurrentRepliesMax) return
+    this.#repliedTo.add(from)
     try {
       log.info('connected to a machine that was searching for members', {
         machine: await connect(from),
@@ -106,6 +107,6 @@ export class Discovery {
         cause: describeError(error),
       })
     }
-    clock.after(answerAgainMs, () => this.#answered.delete(from))
+    clock.after(replyCooldownMs, () => this.#repliedTo.delete(from))
   }
 }

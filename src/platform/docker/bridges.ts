@@ -8,7 +8,7 @@ export const bridgeNameOption = 'com.docker.network.bridge.name'
  * The name prefix of the bridges that the agent creates. The firewall has rules for all such names, so it
  * guards a new network before its first container starts.
  */
-export const ownBridgePrefix = 'jgd-'
+export const jangadaBridgePrefix = 'jgd-'
 
 /**
  * Each network of the `bridge` driver has one interface on the host, a bridge. A bridge that is also

@@ -3,7 +3,7 @@ import type Docker from 'dockerode'
 import type { NetworkSpec } from '../../base/units/container-spec.ts'
 import type { Networks } from '../../ports/engine/networks.ts'
 import { sha256OfText } from '../crypto/digest.ts'
-import { bridgeNameOption, ownBridgePrefix } from './bridges.ts'
+import { bridgeNameOption, jangadaBridgePrefix } from './bridges.ts'
 import type { DockerConnection } from './connection.ts'
 import { isAbsent, statusOf } from './errors.ts'
 
@@ -40,6 +40,6 @@ export function dockerNetworks(connection: DockerConnection): Networks {
 
 function withBridgeName(spec: NetworkSpec): NetworkSpec {
   if (spec.Driver !== 'bridge') return spec
-  const name = `${ownBridgePrefix}${sha256OfText(spec.Name)}`.slice(0, interfaceNameMax)
+  const name = `${jangadaBridgePrefix}${sha256OfText(spec.Name)}`.slice(0, interfaceNameMax)
   return { ...spec, Options: { [bridgeNameOption]: name, ...spec.Options } }
 }

@@ -4,13 +4,13 @@
  * its containers sent the packet, and only the sending machine can block it.
  *
  * The rules apply to packets that enter through the bridges of the container engine. They name the addresses
- * of the cluster's machines, so that containers can use the same ports of all other hosts. Packets to this
- * machine itself pass INPUT; packets to other machines pass DOCKER-USER, which the engine leaves to its
- * users.
+ * of the cluster's machines, so that containers can still reach those ports on hosts outside the cluster.
+ * Packets to this machine go through the INPUT chain. Packets to other machines go through DOCKER-USER,
+ * Docker's chain for custom rules.
  */
 import { overlayLinkPrefix } from '../../base/network/overlay.ts'
 import { runCommand } from '../commands.ts'
-import { ownBridgePrefix } from '../docker/bridges.ts'
+import { jangadaBridgePrefix } from '../docker/bridges.ts'
 
 /** The input for the rules. All addresses are IPv4, because the listeners use only IPv4. */
 export interface ContainerFirewallConfig {
@@ -21,9 +21,9 @@ export interface ContainerFirewallConfig {
   readonly machines: readonly string[]
   /** The addresses of the machines that serve DHCP and TFTP. */
   readonly bootNodes: readonly string[]
-  /** This machine serves DHCP and TFTP. Otherwise, a unit may publish their ports. */
+  /** Whether this machine serves DHCP and TFTP. If false, a unit may publish those ports. */
   readonly servesBoot: boolean
-  /** DHCP relays forward packets to the boot nodes. */
+  /** Whether DHCP relays forward packets to the boot nodes. */
   readonly hasRelays: boolean
 }
 
@@ -64,7 +64,7 @@ export class ContainerFirewall {
       ['INPUT', 'JANGADA-INPUT'],
       [forwardHook, 'JANGADA-FORWARD'],
     ].filter(([hook, chain]) => !existing.includes(`-A ${hook} -j ${chain}`))
-    // `iptables -S` normalizes the rules that it prints, so only their number is compared.
+    // `iptables -S` normalizes the rules that it prints, so compare only the rule count.
     const isComplete =
       existing.filter((line) => line.startsWith('-A JANGADA-')).length === rules.length
     const text = rules.join('\n')
@@ -87,7 +87,7 @@ export class ContainerFirewall {
 const isInterfaceName = (name: string): boolean => /^[\w.:-]{1,15}$/.test(name)
 
 /**
- * The engine forwards no packets between its bridges, or from other machines to a container. These rules allow them for
+ * Docker drops traffic between its bridges, and from other machines to a container. These rules allow that traffic for
  * the overlay and its service ports. `overlay/rules.ts` decides which packets get this far.
  */
 const overlayRules = [
@@ -98,16 +98,17 @@ const overlayRules = [
 
 function rulesFor(config: ContainerFirewallConfig): readonly string[] {
   const { peerPort, machines, bootNodes, servesBoot, hasRelays } = config
-  // A machine that has lost contact with the cluster sends UDP broadcasts to the peer port.
+  // Block UDP too: discovery broadcasts use the peer port.
   const peer = [`-p tcp --dport ${peerPort}`, `-p udp --dport ${peerPort}`]
   const boot = ['-p udp --dport 67', '-p udp --dport 69', '-p udp --dport 4011']
-  // A relay hides the sender of a packet. ISC's dhcrelay forwards every packet to port 67 that passes it, whatever its
-  // destination. Replies from a DHCP server in a container still pass, because they belong to established connections.
+  // With relays, drop all new traffic to port 67: ISC's dhcrelay picks up any such packet, whatever its destination,
+  // and hides the original sender. Replies from a DHCP server in a container are still allowed, because they
+  // belong to established connections.
   const toRelays = hasRelays ? ['-p udp --dport 67 -m conntrack --ctstate NEW'] : []
-  const others = config.bridges.filter(
-    (name) => isInterfaceName(name) && !name.startsWith(ownBridgePrefix),
+  const unmanagedBridges = config.bridges.filter(
+    (name) => isInterfaceName(name) && !name.startsWith(jangadaBridgePrefix),
   )
-  const bridgeRules = [...others, `${ownBridgePrefix}+`].flatMap((bridge) => [
+  const bridgeRules = [...unmanagedBridges, `${jangadaBridgePrefix}+`].flatMap((bridge) => [
     ...[...peer, ...(servesBoot ? boot : toRelays)].map(
       (match) => `-A JANGADA-INPUT -i ${bridge} ${match} -j DROP`,
     ),

@@ -14,31 +14,32 @@ const checkMs = 5000
  * - `--external-memory-accounted-in-global-limit`, the default from V8 14.8 on: otherwise each new array buffer
  *   may have to wait for a step of marking, and a transaction creates hundreds of them.
  */
-export const flagsOfNode = [
+export const daemonV8Flags = [
   '--no-separate-gc-phases',
   '--external-memory-accounted-in-global-limit',
 ]
 
 /**
- * Call this at the start of a node, before V8 begins its first marking. The binary does not start with these
- * flags, because they make V8 reject the code cache of Node's built-in modules.
+ * Call this when the daemon starts, before V8 begins its first marking. The flags are set at run time, because
+ * passing them at launch makes V8 reject the code cache of the built-in modules of Node.js.
  */
-export function setFlagsOfNode(): void {
-  for (const flag of flagsOfNode) setFlagsFromString(flag)
+export function setDaemonV8Flags(): void {
+  for (const flag of daemonV8Flags) setFlagsFromString(flag)
 }
 
 /**
- * V8 rereads these flags on each use, so they can be set at run time. A small heap keeps the defaults, because they
- * save memory.
- * - `--heap-growing-percent=100`: V8 collects garbage when the heap has doubled. By default, it also lowers this
- *   limit while the process does little. If a large heap is then far above the limit, V8 marks it in one pause.
+ * V8 rereads these flags on each use, so they can be set at run time. A small heap keeps V8's defaults, which
+ * use less memory.
+ * - `--heap-growing-percent=100`: V8 collects garbage when the heap has doubled. Without this flag, V8 lowers the GC
+ *   threshold while the process is mostly idle. If a large heap is then far above the threshold, V8 marks it in
+ *   one pause.
  * - `--no-memory-reducer-favors-memory`: V8 keeps freed memory for later. Otherwise it returns this memory to the
  *   kernel when the process becomes idle, also in one pause: 160 ms for 500 MB.
  */
 export const flagsOfLargeHeap = ['--heap-growing-percent=100', '--no-memory-reducer-favors-memory']
 
 /** Changes V8's settings as soon as the heap of this process is large. */
-export function shortenCollectionsOfLargeHeap(): void {
+export function tuneGcWhenHeapIsLarge(): void {
   const timer = setInterval(() => {
     if (getHeapStatistics().total_heap_size < largeHeapBytes) return
     clearInterval(timer)

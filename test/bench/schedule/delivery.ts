@@ -19,7 +19,7 @@ import { createFirstMember } from '../../../src/node/replica/local-replica.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { directoryDisk } from '../../../src/platform/files/disk.ts'
 import { kernelEntropy } from '../../../src/platform/crypto/entropy.ts'
-import { shortenCollectionsOfLargeHeap } from '../../../src/platform/runtime/large-heap.ts'
+import { tuneGcWhenHeapIsLarge } from '../../../src/platform/runtime/large-heap.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { type SingleMember, openSingleMember } from '../../support/single-member.ts'
 import { makeCluster } from './cluster.ts'
@@ -193,7 +193,7 @@ async function measure(directory: string, count: number, seed: number): Promise<
   }
 }
 
-shortenCollectionsOfLargeHeap()
+tuneGcWhenHeapIsLarge()
 const [units, seed, parent] = process.argv.slice(2)
 const directory = mkdtempSync(path.join(parent ?? '', 'jangada-delivery-'))
 try {

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines, web } from './helpers.ts'
+import { compose, lines, composeWeb } from './helpers.ts'
 
 t.test('restart and restart_policy set the restart policy', (t) => {
   for (const [keys, expected] of [
@@ -10,7 +10,7 @@ t.test('restart and restart_policy set the restart policy', (t) => {
     ['deploy: {restart_policy: {delay: 2s}}', { policy: 'always', delayMs: 2000 }],
     ['restart: always, deploy: {restart_policy: {condition: none}}', { policy: 'no' }],
   ] as const)
-    t.strictSame(web(keys).service().restart, expected, keys)
+    t.strictSame(composeWeb(keys).service().restart, expected, keys)
   t.end()
 })
 
@@ -43,7 +43,7 @@ t.test('an optional dependency counts only if its profile is active', (t) => {
 t.test('placement and reservations become rules of the unit', (t) => {
   const rulesOf = (keys: string): unknown =>
     /\[X-Fleet\]\n(.*?)\n\n/s
-      .exec(web(`deploy: {${keys}}`, { spread: false }).unitFile())?.[1]
+      .exec(composeWeb(`deploy: {${keys}}`, { spread: false }).unitFile())?.[1]
       ?.split('\n')
       .filter((line) => line !== 'KeepAnonymousVolumes=true')
   t.same(rulesOf('mode: global'), ['Global=true'])
@@ -67,7 +67,9 @@ t.test('constraints with != exclude labels and machines', (t) => {
     'node.hostname != n1',
     'node.id != x',
   ]
-  const { service, unitFile } = web(`deploy: {placement: {constraints: [${constraints.join()}]}}`)
+  const { service, unitFile } = composeWeb(
+    `deploy: {placement: {constraints: [${constraints.join()}]}}`,
+  )
   t.same(service().excluded.machines, ['n1', 'x'])
   t.same(unitFile().match(/^(?:Exclude|Machine).*/gm), [
     `ExcludeMachineID=${'0'.repeat(32)}`,
@@ -108,8 +110,8 @@ t.test(
 
 t.test('on one machine, only one replica runs if the service publishes a fixed port', (t) => {
   const [fixed, any] = [
-    web('scale: 3, ports: ["80:80"]', { spread: false }),
-    web('scale: 3, ports: [80]', { spread: false }),
+    composeWeb('scale: 3, ports: ["80:80"]', { spread: false }),
+    composeWeb('scale: 3, ports: [80]', { spread: false }),
   ]
   t.same([fixed.service().replicas, any.service().replicas], [1, 3])
   t.match(lines(fixed.warnings), /only 1 of 3 replicas runs/)

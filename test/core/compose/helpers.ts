@@ -107,7 +107,7 @@ export function compose(text: string, setup: Setup = {}): Outcome {
 }
 
 /** A project whose only service is `web`. `keys` are its keys besides `image`, in YAML's flow style. */
-export const web = (keys: string, setup?: Setup, topLevel = ''): Outcome =>
+export const composeWeb = (keys: string, setup?: Setup, topLevel = ''): Outcome =>
   compose(`services: {web: {image: nginx, ${keys}}}\n${topLevel}`, setup)
 
 function containerOf(unit: string, file: string): ContainerSpec {

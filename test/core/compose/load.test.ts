@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines, web } from './helpers.ts'
+import { compose, lines, composeWeb } from './helpers.ts'
 
 t.test('COMPOSE_PROJECT_NAME expands to the project name, whatever its source', (t) => {
   const shell = { COMPOSE_PROJECT_NAME: 'shell' }
@@ -12,10 +12,13 @@ t.test('COMPOSE_PROJECT_NAME expands to the project name, whatever its source', 
     ['name: a', { files: { '.env': 'COMPOSE_PROJECT_NAME=file' }, shell }, 'shell'],
     ['name: a', { shell, load: { projectName: 'flag' } }, 'flag'],
   ] as const) {
-    const { plan, flags } = web('hostname: $COMPOSE_PROJECT_NAME', setup, topLevel)
+    const { plan, flags } = composeWeb('hostname: $COMPOSE_PROJECT_NAME', setup, topLevel)
     t.same([plan.name, ...flags('hostname')], [name, name])
   }
-  t.match(lines(web('', { load: { projectName: 'A b' } }).errors), /not a name for a project/)
+  t.match(
+    lines(composeWeb('', { load: { projectName: 'A b' } }).errors),
+    /not a name for a project/,
+  )
   t.end()
 })
 
@@ -25,10 +28,12 @@ t.test('variables come from the shell, and then from .env or --env-file', (t) =>
     shell: { A: 'shell' },
   }
   const userWith = (envFiles: string[]): unknown =>
-    web('user: "$A $B ${C:-}"', { ...setup, load: { envFiles } }).flags('user')
+    composeWeb('user: "$A $B ${C:-}"', { ...setup, load: { envFiles } }).flags('user')
   t.same(userWith([]), ['shell file '])
   t.same(userWith(['one', 'two']), ['shell one one-two'])
-  t.same(web('', { load: { envFiles: ['lost'] } }).errors, ['lost:0: the file does not exist'])
+  t.same(composeWeb('', { load: { envFiles: ['lost'] } }).errors, [
+    'lost:0: the file does not exist',
+  ])
   t.end()
 })
 
@@ -38,8 +43,8 @@ t.test('COMPOSE_FILE in .env chooses the files, unless --file does', (t) => {
     'production.yaml': 'services: {web: {user: production}}',
     'compose.override.yaml': 'services: {web: {user: development}}',
   }
-  t.same(web('', { files }).flags('user'), ['production'])
-  t.same(web('', { files, load: { files: ['compose.yaml'] } }).flags('user'), [])
+  t.same(composeWeb('', { files }).flags('user'), ['production'])
+  t.same(composeWeb('', { files, load: { files: ['compose.yaml'] } }).flags('user'), [])
   t.end()
 })
 

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, web } from './helpers.ts'
+import { compose, composeWeb } from './helpers.ts'
 
 t.test('an override file changes a service as in Docker Compose', (t) => {
   for (const [base, override, expected] of [
@@ -35,7 +35,7 @@ t.test('an override file changes a service as in Docker Compose', (t) => {
   ] as const) {
     const files = { 'compose.override.yaml': `services: {web: {${override}}}` }
     t.strictSame(
-      web(base, { files }).merged['web'],
+      composeWeb(base, { files }).merged['web'],
       { image: 'nginx', ...expected },
       `${base}, then ${override}`,
     )
@@ -43,7 +43,7 @@ t.test('an override file changes a service as in Docker Compose', (t) => {
   t.end()
 })
 
-t.test('a service with the name "test" is merged like any other', (t) => {
+t.test('a service named "test" is not mistaken for healthcheck.test', (t) => {
   const files = { 'compose.override.yaml': 'services: {test: {user: b}}' }
   t.same(compose('services: {test: {image: a}}', { files }).merged, {
     test: { image: 'a', user: 'b' },
@@ -56,7 +56,7 @@ t.test(
   (t) => {
     const override = `services: {web: {volumes: ["/dev/b:/x/"], devices: ["/dev/b:/dev/x:r"],
     secrets: [{source: b, target: /run/secrets/a}], ports: [{target: 80, published: 80}]}}`
-    const { flags, service } = web(
+    const { flags, service } = composeWeb(
       'volumes: ["/dev/a:/x"], devices: ["/dev/a:/dev/x"], secrets: [a], ports: ["80:80"]',
       { files: { 'compose.override.yaml': override }, shell: { A: 'a' } },
       'secrets: {a: {environment: A}, b: {environment: A}}',

@@ -1,8 +1,8 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
-import { compose, lines, type Outcome, type Setup, web } from './helpers.ts'
+import { compose, lines, type Outcome, type Setup, composeWeb } from './helpers.ts'
 
-const mount = (text: string, setup?: Setup): Outcome => web(`volumes: [${text}]`, setup)
+const mount = (text: string, setup?: Setup): Outcome => composeWeb(`volumes: [${text}]`, setup)
 /** Clusters keep data under this name, so no release may change it. */
 const dataVolume = 'shop_data-40d0a5'
 
@@ -74,7 +74,7 @@ t.test('an anonymous volume gets a name for each replica, so that it survives an
 
 t.test('a declared volume has the name that Docker Compose gives it', (t) => {
   const declared = (keys: string): Outcome =>
-    web('volumes: ["db:/d:ro"]', {}, `volumes: {db: ${keys}}`)
+    composeWeb('volumes: ["db:/d:ro"]', {}, `volumes: {db: ${keys}}`)
   t.same(declared('null').flags('volume'), ['shop_db:/d:ro'])
   t.same(declared('{name: other}').flags('volume'), ['other:/d:ro'])
   t.same(declared('{external: true}').flags('volume'), ['db:/d:ro'])
@@ -137,7 +137,7 @@ t.test('volumes_from mounts the same volumes, even in a cycle', (t) => {
 })
 
 t.test('a config is uploaded, and a secret is stored outside the unit file', (t) => {
-  const { service, unitFile, flags } = web(
+  const { service, unitFile, flags } = composeWeb(
     'configs: [{source: motd, target: /etc/motd, mode: 0440, uid: "7"}], secrets: [pin, {source: token, target: t}, key]',
     { files: { 'pin.txt': 'hunter2' }, shell: { TOKEN: 'hunter3' } },
     'configs: {motd: {content: hello}}\nsecrets: {pin: {file: pin.txt}, token: {environment: TOKEN}, key: {external: true}}',

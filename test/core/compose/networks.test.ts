@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines, web } from './helpers.ts'
+import { compose, lines, composeWeb } from './helpers.ts'
 
 t.test(
   'a service name, its container name and its links become aliases on the project network',
@@ -16,7 +16,7 @@ t.test(
 )
 
 t.test('a service joins its networks in the order of their priority', (t) => {
-  const { container, service } = web(
+  const { container, service } = composeWeb(
     'networks: {front: null, back: {priority: 5, ipv4_address: 10.1.0.2}}',
     {},
     'networks: {front: {driver: overlay}, back: {internal: true, ipam: {config: [{subnet: 10.1.0.0/24, aux_addresses: {nas: 10.1.0.9}}]}}}',
@@ -32,14 +32,17 @@ t.test('a service joins its networks in the order of their priority', (t) => {
 })
 
 t.test('projects that share a network are one group', (t) => {
-  t.equal(web('networks: [edge]', {}, 'networks: {edge: {external: true}}').service().group, 'edge')
-  t.equal(web('networks: [edge]', {}, 'networks: {edge: null}').service().group, 'shop')
+  t.equal(
+    composeWeb('networks: [edge]', {}, 'networks: {edge: {external: true}}').service().group,
+    'edge',
+  )
+  t.equal(composeWeb('networks: [edge]', {}, 'networks: {edge: null}').service().group, 'shop')
   t.end()
 })
 
 t.test('a network named in network_mode is created on first use', (t) => {
-  t.match(web('network_mode: lab').unitFile(), /^ExecStartPre=-.* network create lab$/m)
-  t.notMatch(web('network_mode: host').unitFile(), 'network create')
+  t.match(composeWeb('network_mode: lab').unitFile(), /^ExecStartPre=-.* network create lab$/m)
+  t.notMatch(composeWeb('network_mode: host').unitFile(), 'network create')
   t.end()
 })
 
@@ -60,7 +63,7 @@ t.test('each form of a port is published', (t) => {
     ['{target: 80}', 'any->80/tcp'],
     ['{target: 80, published: "81", host_ip: "::", mode: host}', ':::81->80/tcp'],
   ] as const)
-    t.same(web(`ports: [${text}]`).service().ports, [shown], text)
+    t.same(composeWeb(`ports: [${text}]`).service().ports, [shown], text)
   t.end()
 })
 

@@ -1,9 +1,10 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { parseEnvironmentFile } from '../../../src/core/units/syntax/environment.ts'
-import { lines, type Outcome, web } from './helpers.ts'
+import { lines, type Outcome, composeWeb } from './helpers.ts'
 
-const withCommand = (text: string): Outcome => web('command: "$TEXT"', { shell: { TEXT: text } })
+const withCommand = (text: string): Outcome =>
+  composeWeb('command: "$TEXT"', { shell: { TEXT: text } })
 
 t.test('a command is split into words as in Docker Compose', (t) => {
   for (const [text, words] of [
@@ -30,15 +31,15 @@ t.test('a command ends at a shell operator, with a warning', (t) => {
 })
 
 t.test('the words of the entry point come before those of the command', (t) => {
-  const { Entrypoint, Cmd } = web('entrypoint: sh -c, command: ["a b"]').container()
+  const { Entrypoint, Cmd } = composeWeb('entrypoint: sh -c, command: ["a b"]').container()
   t.same([Entrypoint, Cmd], [['sh'], ['-c', 'a b']])
-  t.same(web('entrypoint: [], command: a').warnings, [])
-  t.match(lines(web('entrypoint: []').warnings), /also removes the command of the image/)
+  t.same(composeWeb('entrypoint: [], command: a').warnings, [])
+  t.match(lines(composeWeb('entrypoint: []').warnings), /also removes the command of the image/)
   t.end()
 })
 
 t.test('a variable without a value comes from the shell, or stays unset', (t) => {
-  t.same(web('environment: [A, B, C=]', { shell: { A: 'shell' } }).container().Env, [
+  t.same(composeWeb('environment: [A, B, C=]', { shell: { A: 'shell' } }).container().Env, [
     'A=shell',
     'C=',
   ])
@@ -51,7 +52,7 @@ t.test('the values of env_file become a secret, and are not in the unit file', (
     '../b.env': 'URL=$HOST/$MODE/$LEVEL\nHOST=b',
     'raw.env': 'RAW="$A"',
   }
-  const { service, unitFile, container, warnings } = web(
+  const { service, unitFile, container, warnings } = composeWeb(
     'env_file: [a.env, ~/b.env, {path: raw.env, format: raw}, {path: lost, required: false}], environment: {MODE: own, LEVEL: 3}',
     { files },
   )
@@ -68,7 +69,7 @@ t.test('the values of env_file become a secret, and are not in the unit file', (
 })
 
 t.test('a variable of env_file that cannot be a secret gets a warning', (t) => {
-  const { container, warnings } = web('env_file: a.env', {
+  const { container, warnings } = composeWeb('env_file: a.env', {
     files: { 'a.env': 'db.password=hunter2' },
   })
   t.same(container().Env, ['db.password=hunter2'])
@@ -87,12 +88,12 @@ t.test('each form of a health check is passed on to the container', (t) => {
     ['test: [NONE], interval: 1s', { Test: ['NONE'] }],
     ['test: a, disable: true', { Test: ['NONE'] }],
   ] as const)
-    t.strictSame(web(`healthcheck: {${keys}}`).container().Healthcheck, expected, keys)
+    t.strictSame(composeWeb(`healthcheck: {${keys}}`).container().Healthcheck, expected, keys)
   t.end()
 })
 
 t.test('simple keys become settings of the container', (t) => {
-  const { container } = web(
+  const { container } = composeWeb(
     'user: "1:2", read_only: true, privileged: "false", mem_limit: 64m, cap_drop: [ALL], tmpfs: /t, ulimits: {nofile: {soft: 1, hard: 2}}, sysctls: [net.a=1], hostname: ""',
   )
   t.has(container(), {

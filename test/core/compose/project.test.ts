@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines, type Setup, web } from './helpers.ts'
+import { compose, lines, type Setup, composeWeb } from './helpers.ts'
 
 t.test('profiles and names choose the services, and dependencies come first', (t) => {
   const text = `services:
@@ -84,7 +84,7 @@ const mappings = [
 t.test('an unknown key is refused at every depth', (t) => {
   for (const keys of mappings)
     t.match(
-      lines(web(keys.replace('@', 'unknown: 1')).errors),
+      lines(composeWeb(keys.replace('@', 'unknown: 1')).errors),
       /\.unknown: Compose has no such key/,
       keys,
     )

@@ -1,13 +1,13 @@
 import t from 'tap'
-import { compose, lines, web } from './helpers.ts'
+import { compose, lines, composeWeb } from './helpers.ts'
 
 t.test('a project is spread if it uses multi-machine features', async (t) => {
   for (const keys of ['scale: 2', 'deploy: {mode: global}', 'deploy: {update_config: {delay: 1s}}'])
-    t.ok(web(keys).plan.isSpread, keys)
-  t.ok(web('', {}, 'networks: {default: {driver: overlay}}').plan.isSpread)
-  t.notOk(web('deploy: {replicas: 1, resources: {limits: {memory: 1G}}}').plan.isSpread)
-  t.ok(web('', { spread: true }).plan.isSpread)
-  t.notOk(web('scale: 2', { spread: false }).plan.isSpread)
+    t.ok(composeWeb(keys).plan.isSpread, keys)
+  t.ok(composeWeb('', {}, 'networks: {default: {driver: overlay}}').plan.isSpread)
+  t.notOk(composeWeb('deploy: {replicas: 1, resources: {limits: {memory: 1G}}}').plan.isSpread)
+  t.ok(composeWeb('', { spread: true }).plan.isSpread)
+  t.notOk(composeWeb('scale: 2', { spread: false }).plan.isSpread)
 })
 
 t.test('a stack stays on one machine if a part of it works only there', async (t) => {
@@ -16,7 +16,8 @@ t.test('a stack stays on one machine if a part of it works only there', async (t
     ['', '{default: {driver: macvlan}}', /driver macvlan/, false],
     ['networks: {default: {ipv4_address: 10.5.0.5}}', '{}', /fixed address/, false],
   ] as const) {
-    const plan = (spread?: true) => web(`scale: 2, ${keys}`, { spread }, `networks: ${networks}`)
+    const plan = (spread?: true) =>
+      composeWeb(`scale: 2, ${keys}`, { spread }, `networks: ${networks}`)
     t.notOk(plan().plan.isSpread)
     t.match(lines(plan().warnings), reason)
     t.equal(plan(true).errors.length === 0, isPossible, `--spread with ${reason}`)
@@ -25,16 +26,16 @@ t.test('a stack stays on one machine if a part of it works only there', async (t
 
 t.test('a spread service stays inside the overlay if all its networks are internal', async (t) => {
   const plan = (networks: string) =>
-    web(`scale: 2, networks: ${networks}`, {}, 'networks: {front: , back: {internal: true}}')
+    composeWeb(`scale: 2, networks: ${networks}`, {}, 'networks: {front: , back: {internal: true}}')
   t.match(plan('[back]').unitFile(), 'OverlayInternal=true')
   t.match(lines(plan('[back]').warnings), /all spread containers can reach this network by address/)
   t.notMatch(plan('[front, back]').unitFile(), 'OverlayInternal')
 })
 
 t.test('only a spread service that restarts is replaced when it is unhealthy', async (t) => {
-  t.match(web('scale: 2, restart: always').unitFile(), 'RestartUnhealthy=true')
-  t.notMatch(web('scale: 2').unitFile(), 'RestartUnhealthy')
-  t.notMatch(web('restart: always').unitFile(), 'RestartUnhealthy')
+  t.match(composeWeb('scale: 2, restart: always').unitFile(), 'RestartUnhealthy=true')
+  t.notMatch(composeWeb('scale: 2').unitFile(), 'RestartUnhealthy')
+  t.notMatch(composeWeb('restart: always').unitFile(), 'RestartUnhealthy')
 })
 
 t.test(
@@ -46,7 +47,7 @@ t.test(
     ) => {
       const otherNetworks =
         isEdgeSpread === undefined ? [] : [{ name: 'edge', isSpread: isEdgeSpread }]
-      const outcome = web(
+      const outcome = composeWeb(
         keys,
         { otherNetworks, spread },
         'networks: {default: {external: true, name: edge}}',
@@ -90,7 +91,7 @@ t.test('a proxy that reads labels gets the cluster socket', async (t) => {
     'image: "traefik:plain"',
   ])
     t.equal(socketOf(keys), '/var/run/docker.sock:/tmp/docker.sock:ro', keys)
-  const stack = web(
+  const stack = composeWeb(
     'scale: 2, x-cluster-socket: true, volumes: ["/run/docker.sock:/run/docker.sock"]',
   )
   t.match(stack.unitFile(), 'ClusterSocket=/run/docker.sock')
@@ -118,11 +119,14 @@ t.test('a stack whose proxy would miss containers stays on one machine', async (
 t.test('ports are service ports unless they belong to one machine', async (t) => {
   const ports =
     '["80:8000", "127.0.0.1:81:81", "10.0.0.1:82:82", 83, {target: 84, published: 84, mode: host}]'
-  const spread = web(`scale: 2, ports: ${ports}`)
+  const spread = composeWeb(`scale: 2, ports: ${ports}`)
   t.same(spread.service().servicePorts, ['80:8000', '127.0.0.1:81:81'])
   t.same(spread.flags('publish'), ['10.0.0.1:82:82', '83', '84:84/tcp'])
-  t.match(web('ports: ["80:80"]').unitFile(), 'ForwardPorts=true')
-  t.notMatch(web('ports: [{target: 84, published: 84, mode: host}]').unitFile(), 'ForwardPorts')
+  t.match(composeWeb('ports: ["80:80"]').unitFile(), 'ForwardPorts=true')
+  t.notMatch(
+    composeWeb('ports: [{target: 84, published: 84, mode: host}]').unitFile(),
+    'ForwardPorts',
+  )
 })
 
 t.test(
@@ -147,7 +151,7 @@ volumes: {one: , two: }`
 
 t.test('start-first is used where two containers can run side by side', async (t) => {
   const keys = 'ports: ["80:80"], deploy: {update_config: {order: start-first}}'
-  t.match(web(keys).unitFile(), 'UpdateOrder=start-first')
-  t.notMatch(web(keys).unitFile(), 'KeepAnonymousVolumes', 'two containers would share them')
-  t.match(lines(web(keys, { spread: false }).warnings), /cannot publish the same port/)
+  t.match(composeWeb(keys).unitFile(), 'UpdateOrder=start-first')
+  t.notMatch(composeWeb(keys).unitFile(), 'KeepAnonymousVolumes', 'two containers would share them')
+  t.match(lines(composeWeb(keys, { spread: false }).warnings), /cannot publish the same port/)
 })

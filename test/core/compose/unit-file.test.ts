@@ -1,11 +1,11 @@
 import t from 'tap'
 import fc, { anyCodePoint } from '../../support/fast-check.ts'
-import { compose, lines, web } from './helpers.ts'
+import { compose, lines, composeWeb } from './helpers.ts'
 
 t.test('a service becomes a unit file that does not depend on the number of replicas', (t) => {
   const keys = 'restart: always, stop_grace_period: 1m, ports: [80], command: [echo, "5% of $$A"]'
   t.equal(
-    web(keys).unitFile(),
+    composeWeb(keys).unitFile(),
     `[Unit]
 Description=Service web of the project shop
 StartLimitIntervalSec=0
@@ -31,7 +31,7 @@ Project=shop
 Service=web
 `,
   )
-  t.equal(web(`${keys}, scale: 3`).unitFile(), web(keys, { spread: true }).unitFile())
+  t.equal(composeWeb(`${keys}, scale: 3`).unitFile(), composeWeb(keys, { spread: true }).unitFile())
   t.end()
 })
 
@@ -61,7 +61,9 @@ t.test('any text reaches the container unchanged', (t) => {
   const keys =
     'environment: {A: "$TEXT"}, labels: {a: "$TEXT"}, command: ["$TEXT", b, "$TEXT"], healthcheck: {test: "$TEXT"}'
   const isPassedUnchanged = (text: string): boolean => {
-    const { Env, Labels, Cmd, Healthcheck } = web(keys, { shell: { TEXT: text } }).container()
+    const { Env, Labels, Cmd, Healthcheck } = composeWeb(keys, {
+      shell: { TEXT: text },
+    }).container()
     const expected = [[`A=${text}`], text, [text, 'b', text], ['CMD-SHELL', text]]
     return JSON.stringify([Env, Labels?.['a'], Cmd, Healthcheck?.Test]) === JSON.stringify(expected)
   }
@@ -74,7 +76,7 @@ t.test('any text reaches the container unchanged', (t) => {
 
 t.test('a value that a unit file cannot hold is refused, and not shown in the error', (t) => {
   for (const escape of ['\\0', '\\uE000']) {
-    const { errors } = web(`environment: {A: "hunter2${escape}"}`)
+    const { errors } = composeWeb(`environment: {A: "hunter2${escape}"}`)
     t.match(lines(errors), /^compose.yaml:1: services.web/, escape)
     t.notMatch(lines(errors), /hunter2/)
   }
@@ -92,7 +94,7 @@ t.test('no value can inject a line or a rule into the unit file', (t) => {
     [`deploy: {placement: {constraints: ['node.labels.a == b" "c=d']}}`, '', /without quotes/],
     ['', `networks: {unused: {name: "a${line}"}}`, /is not a name for a network/],
   ] as const)
-    t.match(lines(web(keys, {}, topLevel).errors), message)
+    t.match(lines(composeWeb(keys, {}, topLevel).errors), message)
   t.match(
     lines(compose(`services: {"a${line}": {image: a}}`).errors),
     /the name of a service has only/,
@@ -103,7 +105,7 @@ t.test('no value can inject a line or a rule into the unit file', (t) => {
 t.test(
   "Swarm's templates are replaced in the host name and in variables, but not in the command",
   (t) => {
-    const { Hostname, Env, Cmd } = web(
+    const { Hostname, Env, Cmd } = composeWeb(
       'hostname: "{{.Node.Hostname}}", environment: ["A={{ .Task.Slot }} {{.Other}}"], command: ["{{.Node.ID}}"]',
     ).container()
     t.same([Hostname, Env, Cmd], ['n1', ['A=1 {{.Other}}'], ['{{.Node.ID}}']])

@@ -1,9 +1,9 @@
 import t from 'tap'
 import { toYaml } from '../../../src/core/compose/yaml.ts'
-import { compose, lines, web } from './helpers.ts'
+import { compose, lines, composeWeb } from './helpers.ts'
 
 t.test('unquoted values are interpreted as in Docker Compose', (t) => {
-  const { Env } = web(
+  const { Env } = composeWeb(
     'environment: {A: 1.10, B: 0123, C: 0x1F, D: True, E: no, F: "0123", G: 12345678901234567890, H: 22:22}',
   ).container()
   t.same(Env, [

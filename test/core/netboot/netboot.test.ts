@@ -5,7 +5,7 @@ import { sameMachineUuid, uuidFromOption97 } from '../../../src/core/netboot/har
 import type { Mac, Uuid } from '../../../src/core/netboot/hardware.ts'
 import { broadcastAddress, formatIpv4, isHostIn } from '../../../src/base/network/ipv4.ts'
 import { networkAddress, parseIpv4 } from '../../../src/base/network/ipv4.ts'
-import { makeNonce, readNonce, verifyNonce } from '../../../src/core/netboot/nonce.ts'
+import { makeNonce, parseNonce, verifyNonce } from '../../../src/core/netboot/nonce.ts'
 import { nonceLifetimeSeconds } from '../../../src/core/netboot/nonce.ts'
 import { chooseAddress, defaultPool, makePool } from '../../../src/core/netboot/pool.ts'
 import { poolSize } from '../../../src/core/netboot/pool.ts'
@@ -100,7 +100,7 @@ t.test('a nonce is valid for one machine, until its expiry, under our key', (t) 
     t.equal(verify(bad), 'malformed')
   }
   const withoutUuid = makeNonce(crypto, key, { ...machine, uuid: undefined }, 1000)
-  t.equal(readNonce(withoutUuid)?.uuid, undefined)
+  t.equal(parseNonce(withoutUuid)?.uuid, undefined)
   t.match(nonce, /^[0-9A-Za-z.]+$/, 'fits a kernel command line')
   t.end()
 })

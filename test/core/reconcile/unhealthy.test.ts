@@ -7,26 +7,26 @@ import { TestMachine } from './helpers.ts'
 function startWeb(rules: Partial<UnitRules> = {}, machine = new TestMachine()) {
   machine.place('web.service', { rules: { restartsUnhealthy: true, ...rules } })
   machine.settle()
-  const setHealth = (status: Health): void => {
+  const setHealthOfAll = (status: Health): void => {
     const health = { status, output: 'no response' }
     machine.containers = machine.containers.map((each) => ({ ...each, health }))
   }
   /** Applies each health result, advances the clock past any restart delay, and returns the action kinds. */
   const applyHealth = (...results: readonly Health[]): readonly string[] =>
     results.flatMap((status) => {
-      setHealth(status)
+      setHealthOfAll(status)
       const actions = machine.settle()
       machine.nowMs = machine.lastResult?.nextReconcileMs ?? machine.nowMs
       return [...actions, ...machine.settle()].map(({ kind }) => kind)
     })
   const state = () => machine.lastResult?.unitStates.get('web.service' as UnitName)
-  return { machine, setHealth, applyHealth, state }
+  return { machine, setHealthOfAll, applyHealth, state }
 }
 
 t.test('a container that was healthy is replaced, and that counts as a restart', async (t) => {
-  const { machine, setHealth, applyHealth, state } = startWeb()
+  const { machine, setHealthOfAll, applyHealth, state } = startWeb()
   t.same(applyHealth('starting', 'healthy'), [])
-  setHealth('unhealthy')
+  setHealthOfAll('unhealthy')
   machine.reconcile()
   t.has(state(), {
     active: 'deactivating',
@@ -56,11 +56,11 @@ t.test('the restart delay grows when each replacement fails soon after its start
 t.test(
   'a crash loop is reported even if stopping takes longer than the restart delay',
   async (t) => {
-    const { machine, setHealth, applyHealth, state } = startWeb({
+    const { machine, setHealthOfAll, applyHealth, state } = startWeb({
       startLimit: { burst: 1, resetAfterMs: 60_000 },
     })
     applyHealth('healthy')
-    setHealth('unhealthy')
+    setHealthOfAll('unhealthy')
     const [removal] = machine.reconcile()
     machine.nowMs += 2000
     machine.carryOut(removal!)
@@ -78,16 +78,20 @@ t.test('the replacement does not wait for a dependency again', async (t) => {
     machine,
   )
   t.same(applyHealth('healthy'), ['start'])
-  t.same(applyHealth('healthy', 'unhealthy'), ['remove', 'start'], 'the database is unhealthy too')
+  t.same(
+    applyHealth('healthy', 'unhealthy'),
+    ['remove', 'start'],
+    'restarts although its dependency is unhealthy too',
+  )
 })
 
 t.test(
   'an unhealthy container is still replaced if the agent restarts before or during the replacement',
   async (t) => {
     for (const healthBeforeRestart of ['healthy', 'unhealthy'] as const) {
-      const { machine, setHealth, applyHealth } = startWeb()
+      const { machine, setHealthOfAll, applyHealth } = startWeb()
       applyHealth('healthy')
-      setHealth(healthBeforeRestart)
+      setHealthOfAll(healthBeforeRestart)
       machine.reconcile()
       machine.restartAgent()
       t.same(applyHealth('unhealthy'), ['remove', 'start'])

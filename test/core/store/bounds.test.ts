@@ -8,11 +8,11 @@ import {
   maxRowsPerRange,
   rowOverheadBytes,
 } from '../../../src/core/store/types.ts'
-import { compact, deletion, get, Log, put, transaction } from './fixture.ts'
+import { compact, deletion, get, TestStore, put, transaction } from './fixture.ts'
 import { countScannedKeys } from './scanned-keys.ts'
 
 /** Writes `count` keys `k00000`, `k00001` and so on, in transactions of the maximum length. */
-function fill(log: Log, count: number, value = ''): void {
+function fill(log: TestStore, count: number, value = ''): void {
   for (let from = 0; from < count; from += maxOperationsPerTransaction) {
     const length = Math.min(maxOperationsPerTransaction, count - from)
     log.write(...Array.from({ length }, (_, i) => put(keyAt(from + i), value)))
@@ -21,7 +21,7 @@ function fill(log: Log, count: number, value = ''): void {
 
 const keyAt = (n: number): string => `k${String(n).padStart(5, '0')}`
 
-function readRanges(log: Log, ...operations: Operation[]): RangeResult[] {
+function readRanges(log: TestStore, ...operations: Operation[]): RangeResult[] {
   const { result } = log.apply(transaction(operations))
   if (result.kind !== 'transaction') throw new Error(`the result is ${result.kind}`)
   return result.results.flatMap((operationResult) =>
@@ -32,7 +32,7 @@ function readRanges(log: Log, ...operations: Operation[]): RangeResult[] {
 t.test(
   'a range in a transaction has a bounded number of rows, and says when there are more',
   async (t) => {
-    const log = new Log()
+    const log = new TestStore()
     fill(log, maxRowsPerRange + 1)
     const rangeWithLargeLimit = { key: 'k', rangeEnd: 'l', limit: 5000 }
     for (const operation of [
@@ -50,7 +50,7 @@ t.test(
 )
 
 t.test('each row has an overhead, and all ranges of a transaction share one bound', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   fill(log, 2000, 'x'.repeat(200))
   const gets = Array.from({ length: maxOperationsPerTransaction }, () => get('k', 'l'))
   const results = readRanges(log, ...gets)
@@ -60,7 +60,7 @@ t.test('each row has an overhead, and all ranges of a transaction share one boun
 })
 
 t.test('a range without a limit is bounded by the cost of its rows', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   fill(log, 40_000)
   t.match(log.store.range({ key: 'k', rangeEnd: 'l' }), {
     result: { more: true, items: { length: Math.floor(maxRangeBytes / (6 + rowOverheadBytes)) } },
@@ -79,7 +79,7 @@ const repeated = (n: number, operation: Operation): Operation[] =>
   Array.from({ length: n }, () => operation)
 
 t.test('keys skipped by a read at an old revision count toward the shared bound', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   log.write(put('a'), put('z'))
   fill(log, maxKeysExamined + 1000)
   let results: RangeResult[] = []
@@ -98,7 +98,7 @@ t.test('keys skipped by a read at an old revision count toward the shared bound'
 })
 
 t.test('versions skipped by a read at an old revision count toward the bound too', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   log.write(put('a', 'first'), put('b', 'first'))
   for (let n = 0; n <= maxKeysExamined; n += 1) log.write(put('a', String(n)))
   const [first, second, third] = readRanges(log, get('a', undefined, 1), get('b', 'c', 1), get('b'))
@@ -114,7 +114,7 @@ t.test('versions skipped by a read at an old revision count toward the bound too
 t.test('a sweep of compacted revisions changes no response', async (t) => {
   // In the first log, transactions sweep some of the compacted revisions. In the second, an open snapshot
   // prevents all sweeping. The third is swept completely.
-  const logs = [new Log(), new Log(), new Log()] as const
+  const logs = [new TestStore(), new TestStore(), new TestStore()] as const
   const responses = logs.map((log, n) => {
     fill(log, 25_000)
     const pinned = log.store.snapshotChunks()
@@ -135,7 +135,7 @@ t.test('a sweep of compacted revisions changes no response', async (t) => {
 })
 
 t.test('compacted keys that are not yet swept are examined a few times at most', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   fill(log, 25_000)
   for (let at = 0; at < 5; at += 1) log.write(deletion(keyAt(at * 5000), keyAt(at * 5000 + 5000)))
   log.write(put('other'))
@@ -145,7 +145,7 @@ t.test('compacted keys that are not yet swept are examined a few times at most',
 })
 
 t.test('overlapping deletes examine each key once', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   fill(log, 10_000)
   for (const from of [0, 5000]) log.write(deletion(keyAt(from), keyAt(from + 5000)))
   log.write(put(keyAt(3)), put(keyAt(4)), put(keyAt(7000)), put('z'))

@@ -42,7 +42,7 @@ export const revoke = (id: string, inTerm?: number): Command => ({
   term: inTerm === undefined ? undefined : term(inTerm),
 })
 
-export class Log {
+export class TestStore {
   readonly store: Store
   #index = 0
   constructor(limits?: HistoryLimits) {

@@ -15,7 +15,7 @@ import {
   deletion,
   readableStateOf,
   grant,
-  Log,
+  TestStore,
   put,
   read,
   revoke,
@@ -123,21 +123,21 @@ const show = (state: Map<string, ModelItem>): string[] =>
 t.test('the store equals the plain model at every revision that can be read', async () => {
   fc.assert(
     fc.property(fc.array(anyCommand, { maxLength: 60, size: 'max' }), (commands) => {
-      const log = new Log()
+      const testStore = new TestStore()
       const model = new Model()
       for (const command of commands) {
-        log.apply(command)
+        testStore.apply(command)
         model.apply(command)
       }
-      strictEqual(log.store.revision, model.states.length - 1)
-      strictEqual(log.store.compactRevision, model.compactRevision)
+      strictEqual(testStore.store.revision, model.states.length - 1)
+      strictEqual(testStore.store.compactRevision, model.compactRevision)
       for (let at = 1; at < model.states.length; at += 1) {
         const expected = at < model.compactRevision ? 'compacted' : show(model.states[at]!)
-        deepStrictEqual(read(log.store, '\0', '\uffff', at), expected)
+        deepStrictEqual(read(testStore.store, '\0', '\uffff', at), expected)
       }
       // Replaying the retained events on the state just before the compact revision must produce the current state.
       const replayed = new Map(model.states[Math.max(0, model.compactRevision - 1)])
-      const response = log.store.history(revision(model.compactRevision), '\0', '\uffff')
+      const response = testStore.store.history(revision(model.compactRevision), '\0', '\uffff')
       if (response.kind !== 'history') throw new Error('cannot read from the compact revision on')
       for (const { events } of response.batches) {
         for (const event of events) {
@@ -165,10 +165,10 @@ t.test('a snapshot is point-in-time, even if commands are applied while it is re
   })
   fc.assert(
     fc.property(setup, ({ before, during, chunkBytes, pieceBytes }) => {
-      const log = new Log(limits)
-      for (const command of before) log.apply(command)
-      const stateAtStart = readableStateOf(log.store)
-      const reader = log.store.snapshotChunks(chunkBytes)
+      const testStore = new TestStore(limits)
+      for (const command of before) testStore.apply(command)
+      const stateAtStart = readableStateOf(testStore.store)
+      const reader = testStore.store.snapshotChunks(chunkBytes)
       const restore = new SnapshotRestore(limits)
       const rest = during[Symbol.iterator]()
       for (const chunk of reader) {
@@ -176,8 +176,8 @@ t.test('a snapshot is point-in-time, even if commands are applied while it is re
           strictEqual(restore.push(chunk.subarray(at, at + pieceBytes)), undefined)
         }
         const next = rest.next()
-        if (next.done !== true) log.apply(next.value)
-        log.store.sweep(1000)
+        if (next.done !== true) testStore.apply(next.value)
+        testStore.store.sweep(1000)
       }
       const result = restore.finish()
       if (result.kind === 'fault') throw new Error(result.reason)
@@ -194,21 +194,21 @@ t.test('a restored store continues exactly like the store that it came from', as
       fc.array(anyCommand, { maxLength: 40, size: 'max' }),
       fc.array(anyCommand, { maxLength: 40, size: 'max' }),
       (before, after) => {
-        const log = new Log(limits)
-        for (const command of before) log.apply(command)
+        const testStore = new TestStore(limits)
+        for (const command of before) testStore.apply(command)
         const restore = new SnapshotRestore(limits)
-        for (const chunk of log.store.snapshotChunks()) restore.push(chunk)
+        for (const chunk of testStore.store.snapshotChunks()) restore.push(chunk)
         const result = restore.finish()
         if (result.kind === 'fault') throw new Error(result.reason)
         for (const command of after) {
-          const applied = log.apply(command)
-          const { appliedIndex, appliedTerm } = log.store
+          const applied = testStore.apply(command)
+          const { appliedIndex, appliedTerm } = testStore.store
           deepStrictEqual(
             result.store.apply(command, { index: appliedIndex, term: appliedTerm }),
             applied,
           )
         }
-        deepStrictEqual(readableStateOf(result.store), readableStateOf(log.store))
+        deepStrictEqual(readableStateOf(result.store), readableStateOf(testStore.store))
       },
     ),
     { numRuns: 150 },
@@ -223,9 +223,9 @@ t.test('a corrupted snapshot is either rejected or restores a readable store', a
       fc.array(anyCommand, { minLength: 5, maxLength: 30, size: 'max' }),
       fc.array(change, { minLength: 1, maxLength: 3 }),
       (commands, changes) => {
-        const log = new Log()
-        for (const command of commands) log.apply(command)
-        const [chunk] = [...log.store.snapshotChunks()]
+        const testStore = new TestStore()
+        for (const command of commands) testStore.apply(command)
+        const [chunk] = [...testStore.store.snapshotChunks()]
         for (const [at, bits] of changes) chunk![at % chunk!.length]! ^= bits
         const restore = new SnapshotRestore()
         restore.push(chunk!)
@@ -243,14 +243,14 @@ t.test('a corrupted snapshot is either rejected or restores a readable store', a
 })
 
 t.test('an abandoned snapshot releases the history', async (t) => {
-  const log = new Log({ maxRevisions: 5, maxBytes: 1_000_000 })
-  log.write(put('a'))
-  const reader = log.store.snapshotChunks(1)
+  const testStore = new TestStore({ maxRevisions: 5, maxBytes: 1_000_000 })
+  testStore.write(put('a'))
+  const reader = testStore.store.snapshotChunks(1)
   reader.next()
-  for (let at = 0; at < 50; at += 1) log.write(put('a', String(at)))
-  t.notOk(log.store.sweep(1000))
+  for (let at = 0; at < 50; at += 1) testStore.write(put('a', String(at)))
+  t.notOk(testStore.store.sweep(1000))
   reader.return()
   let swept = 0
-  while (log.store.sweep(1)) swept += 1
+  while (testStore.store.sweep(1)) swept += 1
   t.ok(swept > 30, `${swept} swept`)
 })

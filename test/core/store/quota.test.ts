@@ -8,20 +8,20 @@ import {
   usedBytes,
 } from '../../../src/core/store/quota.ts'
 import type { Command, Operation } from '../../../src/core/store/types.ts'
-import { compact, deletion, grant, Log, put, revoke, transaction } from './fixture.ts'
+import { compact, deletion, grant, TestStore, put, revoke, transaction } from './fixture.ts'
 
 /** The reserve is an eighth, so users have 70,000 bytes. Each key counts 256 bytes in addition to its value. */
 const quotaBytes = 80_000
 const isUserData = (key: string): boolean => !key.startsWith('/sys/')
 
-function admits(log: Log, command: Command | readonly Operation[]): boolean {
+function admits(log: TestStore, command: Command | readonly Operation[]): boolean {
   const submitted = 'kind' in command ? command : transaction(command)
   return quotaAllows({ store: log.store, command: submitted, quotaBytes, isUserData })
 }
 const value = (bytes: number): string => 'x'.repeat(bytes)
 
 t.test('used bytes follow the live keys, and history is not counted', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   t.equal(usedBytes(log.store), 0)
   log.write(put('ab', value(10)))
   t.equal(usedBytes(log.store), 12 + keyOverheadBytes)
@@ -35,7 +35,7 @@ t.test('used bytes follow the live keys, and history is not counted', async (t) 
 })
 
 t.test('users can fill all but the reserve, and the system can still write', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   t.equal(systemReserveBytes(quotaBytes), 10_000)
   log.write(put('a', value(69_000)))
   t.ok(admits(log, [put('b', value(400))]))
@@ -51,7 +51,7 @@ t.test('users can fill all but the reserve, and the system can still write', asy
 })
 
 t.test('a full store still admits commands that free space or need none', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   log.write(put('a', value(75_000)), put('k', 'old'))
   t.ok(admits(log, [deletion('a')]))
   t.ok(admits(log, [deletion('a', 'z')]))
@@ -70,7 +70,7 @@ t.test('a full store still admits commands that free space or need none', async 
 })
 
 t.test('a transaction is judged by the branch that needs more space', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   log.write(put('a', value(69_500)))
   t.notOk(admits(log, transaction([], [], [put('b', value(1000))])))
   t.notOk(admits(log, transaction([put('b', value(1000))], [], [deletion('a')])))
@@ -78,7 +78,7 @@ t.test('a transaction is judged by the branch that needs more space', async (t) 
 })
 
 t.test('a key that is deleted several times frees its space once', async (t) => {
-  const log = new Log()
+  const log = new TestStore()
   log.write(put('full', value(60_000)))
   log.write(put('small', value(9000)))
   const many = Array.from({ length: 5 }, () => deletion('small'))

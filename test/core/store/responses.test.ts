@@ -16,7 +16,7 @@ import type {
   Transaction,
 } from '../../../src/core/store/types.ts'
 import fc from '../../support/fast-check.ts'
-import { compact, grant, Log, revoke } from './fixture.ts'
+import { compact, grant, TestStore, revoke } from './fixture.ts'
 import { PlainModel } from './plain-model.ts'
 
 const maxRevisions = 15
@@ -139,7 +139,7 @@ t.test('the store gives the same responses as the plain model', async (t) => {
   const count = (what: string): void => void outcomes.set(what, (outcomes.get(what) ?? 0) + 1)
   fc.assert(
     fc.property(fc.array(anyStep, { maxLength: 90, size: 'max' }), (steps) => {
-      const log = new Log({ maxRevisions, maxBytes: 100_000_000 })
+      const log = new TestStore({ maxRevisions, maxBytes: 100_000_000 })
       const model = new PlainModel(maxRevisions)
       let inTerm = 1
       for (const step of steps) {
@@ -184,7 +184,7 @@ t.test('the store gives the same responses as the plain model', async (t) => {
   }
 })
 
-function readAll(log: Log, from: number, range: RangeRequest): EventBatch[] | 'compacted' {
+function readAll(log: TestStore, from: number, range: RangeRequest): EventBatch[] | 'compacted' {
   const batches: EventBatch[] = []
   for (let at = from; ;) {
     const response = log.store.history(revision(at), range.key, range.rangeEnd)

@@ -6,7 +6,7 @@ import t from 'tap'
 import { index, revision, term } from '../../../src/base/ids.ts'
 import { SnapshotRestore } from '../../../src/core/store/snapshot-restore.ts'
 import type { Store } from '../../../src/core/store/store.ts'
-import { compact, deletion, grant, Log, put, read, revoke } from './fixture.ts'
+import { compact, deletion, grant, TestStore, put, read, revoke } from './fixture.ts'
 
 function restored(store: Store): Store {
   const restore = new SnapshotRestore()
@@ -20,26 +20,26 @@ for (const writes of [0, 1, 300]) {
   t.test(
     `after ${writes} writes, revisions continue far ahead and the state is the same`,
     async (t) => {
-      const log = new Log()
-      log.apply(grant('lease'))
+      const testStore = new TestStore()
+      testStore.apply(grant('lease'))
       for (let n = 0; n < writes; n += 1)
-        log.write(put(`k${n % 7}`, String(n)), put('on', 'x', 'lease'))
-      if (writes > 1) log.write(deletion('k3'))
-      const before = read(log.store, 'a', 'z')
-      const newRevision = log.store.revision + 1000
-      log.store.skipTo(revision(newRevision))
-      t.same(read(log.store, 'a', 'z'), before)
-      t.same(log.store.history(revision(1), 'a', 'z'), {
+        testStore.write(put(`k${n % 7}`, String(n)), put('on', 'x', 'lease'))
+      if (writes > 1) testStore.write(deletion('k3'))
+      const before = read(testStore.store, 'a', 'z')
+      const newRevision = testStore.store.revision + 1000
+      testStore.store.skipTo(revision(newRevision))
+      t.same(read(testStore.store, 'a', 'z'), before)
+      t.same(testStore.store.history(revision(1), 'a', 'z'), {
         kind: 'compacted',
         compactRevision: newRevision,
       })
-      log.write(put('new'))
-      t.equal(log.store.get('new')?.createRevision, newRevision + 1)
-      log.apply(compact(log.store.revision))
+      testStore.write(put('new'))
+      t.equal(testStore.store.get('new')?.createRevision, newRevision + 1)
+      testStore.apply(compact(testStore.store.revision))
 
-      const restoredStore = restored(log.store)
-      t.same(restoredStore.stats(), log.store.stats())
-      t.same(read(restoredStore, 'a', 'z'), read(log.store, 'a', 'z'))
+      const restoredStore = restored(testStore.store)
+      t.same(restoredStore.stats(), testStore.store.stats())
+      t.same(read(restoredStore, 'a', 'z'), read(testStore.store, 'a', 'z'))
       const position = { index: index(10_000), term: term(1) }
       restoredStore.apply(
         {

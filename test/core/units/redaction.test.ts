@@ -1,6 +1,6 @@
 /**
- * Everyone who may list units can read why a unit does not start. The reasons never show what an
- * environment file of the machine holds.
+ * Everyone who may list units can read why a unit does not start. So start errors must not leak the
+ * contents of environment files.
  */
 import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker/flags.ts'
@@ -30,16 +30,16 @@ const values = [
 ]
 
 /**
- * Why the unit does not start with `environment` as the text of its environment file. Undefined when
- * it starts, or when the unit file itself is refused.
+ * The start errors of a unit whose environment file contains `envFileText`. Undefined when the
+ * unit starts, or when the unit file itself is refused.
  */
-function reasonsAgainst(words: string, environment: string): string | undefined {
-  const text = `[Service]\nEnvironmentFile=/e\nExecStart=docker run ${words}\n`
+function startErrors(dockerArgs: string, envFileText: string): string | undefined {
+  const text = `[Service]\nEnvironmentFile=/e\nExecStart=docker run ${dockerArgs}\n`
   const parsed = parseContainerUnit('web.service', text)
   if (!parsed.ok) return undefined
   const result = expandContainer(parsed.spec, {
-    '/e': environment,
-    '/f': environment,
+    '/e': envFileText,
+    '/f': envFileText,
     [`/${secret}`]: null,
   })
   return result.kind === 'problem' ? JSON.stringify(result.problems) : undefined
@@ -53,7 +53,7 @@ t.test('start errors never quote a value from an environment file', async (t) =>
   const lines = [...flags.map((flag) => `${flag} busybox`), '$A busybox', '${A}', 'x${A}', '$A']
   const refused = lines.flatMap((line) =>
     values.flatMap((value) => {
-      const reasons = reasonsAgainst(line, `A='${value}'\n`)
+      const reasons = startErrors(line, `A='${value}'\n`)
       return reasons === undefined ? [] : { line, value, reasons }
     }),
   )
@@ -66,28 +66,28 @@ t.test('start errors never quote a value from an environment file', async (t) =>
 
 t.test('an error in an env or label file names its line', async (t) => {
   for (const flag of ['--env-file', '--label-file']) {
-    const reasons = reasonsAgainst(`${flag} /f busybox`, `A=1\n=${secret}\n`)
+    const reasons = startErrors(`${flag} /f busybox`, `A=1\n=${secret}\n`)
     t.match(reasons, /\/f: line 2 has no name before the =/)
     t.notMatch(reasons, secret)
-    t.notMatch(reasonsAgainst(`${flag} /f busybox`, `my ${secret}=1\n`), secret)
+    t.notMatch(startErrors(`${flag} /f busybox`, `my ${secret}=1\n`), secret)
   }
 })
 
 t.test('a reason still says what is wrong, and where the value is from', async (t) => {
   t.match(
-    reasonsAgainst('-p ${A}:80 busybox', 'A=eighty\n'),
+    startErrors('-p ${A}:80 busybox', 'A=eighty\n'),
     /"-p: …: expected \[\[ip:\]host-port:\]container-port.* \(… is from an environment file of this machine\)"/,
   )
   t.match(
-    reasonsAgainst('-p ${A}:80 busybox', 'A=99999\n'),
+    startErrors('-p ${A}:80 busybox', 'A=99999\n'),
     /-p: 99999:80: expected/,
     'ports are shown',
   )
-  t.equal(redactValues('nothing of it', []), 'nothing of it')
+  t.equal(redactValues('no secrets here', []), 'no secrets here')
   const many = Array.from({ length: 2000 }, (_, n) => `word${n}`).join(' ')
   t.notMatch(
     redactValues(`x ${secret}`, [many, secret]),
     secret,
-    'whatever the amount of text to redact',
+    'the secret is redacted even among 2,000 other words',
   )
 })

@@ -114,7 +114,7 @@ async function createDisk(directory: string): Promise<string> {
         }
       : assets.open(wanted),
   )
-  await slots.confirmStart([
+  await slots.markBootSuccessful([
     `jangada.clock=${Math.floor(Date.now() / 1000)}`,
     `jangada.address=${lastAddress}`,
     ...['jangada.router=10.77.0.254', 'jangada.dns=10.77.0.253', 'jangada.hostname=n7'],

@@ -1,5 +1,5 @@
 /**
- * Runs in the virtual machine of `boot-slots.ts`: stores one version after another on its disk, until the power
+ * Runs in the virtual machine of `boot-slots.ts`: writes OS versions to the boot slots in a loop, until the power
  * is cut. It also writes unrelated files concurrently, because other processes share the file system in production.
  *
  *     slot-writer.ts FIRST-VERSION DIRECTORY-WITH-KERNEL-AND-INITRAMFS
@@ -21,7 +21,7 @@ const blockBytes = 256 * 1024
 const rootBlocks = 64
 const binaryBlocks = 32
 
-const [, , firstVersion = '1', files = ''] = process.argv
+const [, , firstVersion = '1', inputDirectory = ''] = process.argv
 
 /** Generates a file that repeats a random block. Each version uses a different block. */
 async function generatedFile(seed: number, blocks: number) {
@@ -36,7 +36,7 @@ async function generatedFile(seed: number, blocks: number) {
 }
 
 async function existingFile(name: string) {
-  const file = path.join(files, name)
+  const file = path.join(inputDirectory, name)
   return { ...(await digestOfFile(file)), chunks: () => createReadStream(file) }
 }
 
@@ -46,7 +46,7 @@ async function store(slots: BootSlots, version: number): Promise<void> {
   const root = await generatedFile(2 * version, rootBlocks)
   const binary = await generatedFile(2 * version + 1, binaryBlocks)
   const sources = [kernel, initramfs, root, binary]
-  const digests: SlotVersion = {
+  const slotVersion: SlotVersion = {
     kernel: kernel.sha256,
     initramfs: initramfs.sha256,
     root: root.sha256,
@@ -54,7 +54,7 @@ async function store(slots: BootSlots, version: number): Promise<void> {
     kernelArguments: ['console=ttyS0', 'panic=-1', `version=${version}`],
   }
   console.log(`test: storing ${version}`)
-  await slots.store(digests, async (sha256): Promise<FileStream> => {
+  await slots.store(slotVersion, async (sha256): Promise<FileStream> => {
     const source = sources.find((each) => each.sha256 === sha256)
     if (source === undefined) throw new Error(`no file has sha256 ${sha256}`)
     const { size, chunks } = source
@@ -83,12 +83,12 @@ const slots = new BootSlots({
   grubConfig: readFileSync(path.join(repository, 'grub/disk.cfg'), 'utf8'),
   flushForGrub: async () => {
     const script = path.join(repository, 'systemd/image/settle-boot-disk')
-    const env = { LOADERS: path.join(files, 'loaders'), DISK: mountPoint }
+    const env = { LOADERS: path.join(inputDirectory, 'loaders'), DISK: mountPoint }
     console.log('test: settling')
     await runCommand('sh', [script], { timeoutMs: 120_000, env })
   },
 })
 mkdirSync(path.join(mountPoint, 'boot'), { recursive: true })
-await slots.confirmStart([])
+await slots.markBootSuccessful([])
 void writeOtherFiles()
 for (let version = Number(firstVersion); ; version += 1) await store(slots, version)

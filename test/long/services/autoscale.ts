@@ -9,7 +9,7 @@ import type { AutoscalerRow } from '../../../src/node/api/autoscalers/response-s
 import { jangada } from '../../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning } from '../../../src/tools/rack/demo/view.ts'
 import { until } from '../../../src/tools/rack/until.ts'
-import { image, pageAt, projectOn } from '../../scenarios/compose-fixture.ts'
+import { serviceDefaults, pageAt, projectOn } from '../../scenarios/compose-fixture.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 import { UnitClient, unitFile } from '../../scenarios/unit-client.ts'
 
@@ -26,9 +26,9 @@ i=0; while [ $i -lt 20000 ]; do i=$((i + 1)); done
 printf 'Content-Type: text/plain\\r\\n\\r\\ndone\\n'
 `
 const composeFile = `services:
-  web: { ${image}, command: "httpd -f -p 8000 -h /www", ports: ["8080:8000"],
+  web: { ${serviceDefaults}, command: "httpd -f -p 8000 -h /www", ports: ["8080:8000"],
     volumes: ["./www:/www:ro"], deploy: { resources: { reservations: { cpus: "0.1" } } } }
-  queue: { ${image}, ports: ["8081:8000"],
+  queue: { ${serviceDefaults}, ports: ["8081:8000"],
     command: [sh, -c, "mkdir /q; echo /:ann:secret >/q.conf; exec httpd -f -p 8000 -h /q -c /q.conf"] }
 `
 

@@ -1,7 +1,7 @@
 /**
- * `npm run test:long -- stack-cases` tests stacks on real hosts, with cases that are too slow to run for every
- * change: a volume that waits for its machine, a global service on a machine that joins later, and a hub with 60
- * workers.
+ * `npm run test:long -- stack-cases` tests stacks on a rack, with cases that are too slow to run for every
+ * change: a service that waits for the machine with its volume, a global service on a machine that joins later, and
+ * a service with 60 client replicas.
  */
 import t from 'tap'
 import {
@@ -12,7 +12,13 @@ import {
   waitForNode,
 } from '../../../src/tools/rack/cluster.ts'
 import { until } from '../../../src/tools/rack/until.ts'
-import { image, machinesOf, pageAt, projectOn, wait } from '../../scenarios/compose-fixture.ts'
+import {
+  serviceDefaults,
+  machinesOf,
+  pageAt,
+  projectOn,
+  waitOptions,
+} from '../../scenarios/compose-fixture.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(1_800_000)
@@ -21,7 +27,7 @@ const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 4, cluster: { clusterHosts: hosts } })
 const jangada = (...words: string[]): Promise<string> =>
   rack.sh('n1', [jangadaPath, ...words], { timeoutMs: 300_000 })
-const page = (host: string, port: number, pattern: RegExp): Promise<string> =>
+const waitForPage = (host: string, port: number, pattern: RegExp): Promise<string> =>
   pageAt(rack, 'n1', `http://${rack.host(host).address}:${port}/`, pattern)
 
 await t.test(
@@ -31,24 +37,24 @@ await t.test(
     await shop.write(
       'compose.yaml',
       `services:
-  web: {${image}, restart: always, ports: ["8080:80"], depends_on: [store],
+  web: {${serviceDefaults}, restart: always, ports: ["8080:80"], depends_on: [store],
     command: "sh -c 'while :; do timeout 2 wget -qO /tmp/n http://one-store:9000/n && mv /tmp/n /tmp/index.html; sleep 1; done & exec httpd -fp 80 -h /tmp'"}
-  store: {${image}, container_name: one-store, volumes: ["data:/d"], deploy: {placement: {constraints: [node.hostname != n1]}},
+  store: {${serviceDefaults}, container_name: one-store, volumes: ["data:/d"], deploy: {placement: {constraints: [node.hostname != n1]}},
     command: "sh -c 'echo x >>/d/n; sync; exec httpd -fp 9000 -h /d'"}
 volumes: {data: }`,
     )
     await shop.run('jangada compose up --spread')
     const [home = ''] = await machinesOf(shop, 'store')
     t.notSame(await machinesOf(shop, 'web'), [home])
-    for (const host of hosts) t.equal(await page(host, 8080, /x/), 'x\n')
+    for (const host of hosts) t.equal(await waitForPage(host, 8080, /x/), 'x\n')
     await rack.powerOff(home)
-    await until(rack.clock, wait('"why" names the volume'), async () => {
+    await until(rack.clock, waitOptions('"why" names the volume'), async () => {
       const { stdout } = await shop.shell('jangada why shop-store@1')
       return (stdout.includes('shop_data') && stdout.includes('lost')) || undefined
     })
     await rack.powerOn(home)
     await waitForNode(rack, home)
-    t.equal(await page(home, 8080, /x\nx/), 'x\nx\n')
+    t.equal(await waitForPage(home, 8080, /x\nx/), 'x\nx\n')
     await shop.run('jangada compose down')
   },
 )
@@ -60,8 +66,8 @@ await t.test(
     await grid.write(
       'compose.yaml',
       `services:
-  hub: {${image}, command: httpd -fvvp 4444 -h /tmp, ports: ["4442-4444:4442-4444"]}
-  worker: {${image}, links: [hub], environment: ["HUB=hub:4444"], shm_size: 64m, deploy: {replicas: 30},
+  hub: {${serviceDefaults}, command: httpd -fvvp 4444 -h /tmp, ports: ["4442-4444:4442-4444"]}
+  worker: {${serviceDefaults}, links: [hub], environment: ["HUB=hub:4444"], shm_size: 64m, deploy: {replicas: 30},
     command: "sh -c 'while :; do timeout 3 wget -qO- http://$$HUB/worker-$$(hostname); sleep 3; done'"}`,
     )
     const counts = async (): Promise<readonly number[]> => {
@@ -71,7 +77,7 @@ await t.test(
     const waitForCalls = (count: number) =>
       until(
         rack.clock,
-        { ...wait(`${count} workers have called the hub`), pollMs: 2000 },
+        { ...waitOptions(`${count} workers have called the hub`), pollMs: 2000 },
         async () => {
           const log = await grid.run('jangada compose logs hub')
           return new Set(log.match(/worker-\w+/g)).size >= count || undefined
@@ -99,7 +105,7 @@ await t.test(
     await monitor.write(
       'compose.yaml',
       `services:
-  agent: {${image}, hostname: "{{.Node.Hostname}}", command: "sh -c 'hostname >>/cache/index.html; exec httpd -fp 9100 -h /cache'",
+  agent: {${serviceDefaults}, hostname: "{{.Node.Hostname}}", command: "sh -c 'hostname >>/cache/index.html; exec httpd -fp 9100 -h /cache'",
     volumes: ["/proc:/host/proc:ro", "cache:/cache"], ports: [{target: 9100, published: 9100, mode: host}], deploy: {mode: global}}
 volumes: {cache: }`,
     )
@@ -118,6 +124,6 @@ volumes: {cache: }`,
       input: token,
     })
     await startNode(rack, 'n4')
-    for (const host of [...hosts, 'n4']) t.equal(await page(host, 9100, /\w/), `${host}\n`)
+    for (const host of [...hosts, 'n4']) t.equal(await waitForPage(host, 9100, /\w/), `${host}\n`)
   },
 )

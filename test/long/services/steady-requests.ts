@@ -4,13 +4,13 @@
  */
 import { sleep } from '../../../src/ports/clock.ts'
 import { withRack } from '../../bench/rack.ts'
-import { image, projectOn, underLoad } from '../../scenarios/compose-fixture.ts'
+import { serviceDefaults, projectOn, underLoad } from '../../scenarios/compose-fixture.ts'
 
 const [count, rate] = [10_000, 125]
 const hosts = ['n1', 'n2', 'n3']
 const file = `services:
   api:
-    {${image}, ports: ["8083:80"],
+    {${serviceDefaults}, ports: ["8083:80"],
     command: "sh -c 'echo \${WORD}-$$(hostname) >/tmp/index.html; sleep 2; exec httpd -fp 80 -h /tmp'",
     healthcheck: {test: "wget -qO- http://127.0.0.1/", interval: 1s, retries: 30},
     deploy: {replicas: 4, update_config: {parallelism: 1, order: start-first, monitor: 2s}}}`

@@ -8,7 +8,12 @@ import { execFileSync } from 'node:child_process'
 import path from 'node:path'
 import t from 'tap'
 import { until } from '../../../src/tools/rack/until.ts'
-import { image, machinesOf, projectOn, wait } from '../../scenarios/compose-fixture.ts'
+import {
+  serviceDefaults,
+  machinesOf,
+  projectOn,
+  waitOptions,
+} from '../../scenarios/compose-fixture.ts'
 import { restartNode, startRack } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(1_800_000)
@@ -39,12 +44,12 @@ async function responsesOf(site: string, through: readonly string[]): Promise<re
 }
 
 const waitForResponses = (site: string, count: number, through = hosts) =>
-  until(rack.clock, wait(`${count} containers answer for ${site}`), async () => {
+  until(rack.clock, waitOptions(`${count} containers answer for ${site}`), async () => {
     const responses = await responsesOf(site, through)
     return (responses.length === count && !responses.includes('')) || undefined
   })
 
-const server = `${image}, restart: always, networks: [edge], command: "sh -c 'hostname >/tmp/index.html; exec httpd -fp 8000 -h /tmp'"`
+const server = `${serviceDefaults}, restart: always, networks: [edge], command: "sh -c 'hostname >/tmp/index.html; exec httpd -fp 8000 -h /tmp'"`
 const labelsOf = (name: string): string =>
   `"traefik.enable=true", "traefik.http.routers.${name}.rule=Host(\`${name}.test\`)"`
 const edge = 'networks: {edge: {external: true}}'

@@ -21,7 +21,7 @@ t.test('concurrent readers of one file read each chunk once', async (t) => {
   t.equal(state.reads, 2)
 })
 
-t.test('a chunk is forgotten when it is old, and when all files are closed', async (t) => {
+t.test('a chunk is evicted when the cache is full or all files are closed', async (t) => {
   const { state, open } = disk()
   const [fast, slow] = [open(), open()]
   for (let at = 0; at <= sharedChunksMax; at += 1) await fast.read(at, 1)

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { concat, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
-import { makeNonce, readNonce } from '../../../src/core/netboot/nonce.ts'
+import { makeNonce, parseNonce } from '../../../src/core/netboot/nonce.ts'
 import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
 import { BootTimeline } from '../../../src/node/boot/boot-timeline.ts'
 import { Downloads } from '../../../src/node/boot/downloads.ts'
@@ -25,7 +25,7 @@ t.test('only the machine that has the requesting address gets the boot script', 
   t.equal(own.status, 200)
   const script = await text(own)
   t.equal(own.headers['content-length'], String(script.length))
-  const nonce = readNonce(/jangada\.nonce=(\S+)/.exec(script)?.[1] ?? '')
+  const nonce = parseNonce(/jangada\.nonce=(\S+)/.exec(script)?.[1] ?? '')
   t.same(nonce, { mac, uuid: undefined, address, expirySeconds: 1_700_000_600 })
   t.same(stages(), ['has its boot script'])
   t.match(script, 'jangada.servers=10.77.0.11:7380', 'another node has the files too')

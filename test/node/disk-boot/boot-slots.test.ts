@@ -80,13 +80,13 @@ t.test('a new version takes the slot that is not in use, and the old one stays',
 t.test('a running node resets the count of failed boots', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const slots = bootSlots(disk.mount())
-  await slots.confirmStart(['jangada.hostname=n1'])
+  await slots.markBootSuccessful(['jangada.hostname=n1'])
   t.equal(await slots.state(), undefined, 'there is nothing to confirm yet')
   await slots.store(first, open)
   const text = Buffer.from(disk.contentOf('grubenv')).toString()
   disk.overwrite('grubenv', 0, utf8(text.replace('tries=\n', 'tries=xx\n').slice(0, 1024)))
   t.match(await slots.state(), { tries: 2 })
-  await slots.confirmStart(['jangada.hostname=n1'])
+  await slots.markBootSuccessful(['jangada.hostname=n1'])
   t.match(await slots.state(), { tries: 0, machineArguments: ['jangada.hostname=n1'] })
 })
 
@@ -117,7 +117,7 @@ t.test('a slot that GRUB abandoned after failed boots is not used again', async 
   } as const
   disk.overwrite('grubenv', 0, encodeBootState(state))
   t.equal(await slots.store(second, open, { mayRetrySlot: false }), false)
-  await slots.confirmStart(undefined)
+  await slots.markBootSuccessful(undefined)
   t.same(await slots.state(), { ...state, tries: 0 }, 'the machine arguments are kept too')
 })
 

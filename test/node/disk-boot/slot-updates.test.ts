@@ -67,7 +67,7 @@ for (const isFromDisk of [false, true]) {
   const start = isFromDisk ? 'a start from the disk' : 'a boot over the network'
   t.test(`after ${start}, the boot slots follow an upgrade and its rollback`, async (t) => {
     const { cluster, updates, readSlots } = makeMachine({ isFromDisk })
-    await updates.confirmStart()
+    await updates.markBootSuccessful()
     t.notOk(cluster.hasBootSlot)
     t.equal(
       await updates.prepare('0'.repeat(64)),

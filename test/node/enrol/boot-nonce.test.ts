@@ -1,14 +1,14 @@
 import t from 'tap'
 import { toHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { machineId } from '../../../src/base/ids.ts'
-import { readNonce, verifyNonce } from '../../../src/core/netboot/nonce.ts'
+import { parseNonce, verifyNonce } from '../../../src/core/netboot/nonce.ts'
 import { bindingsByAddress, nonces } from '../../../src/core/records/keyspace.ts'
 import {
   createBootNonce,
   encodeNonceRequest,
   isBootNonce,
   isUnusedBootNonce,
-  readNonceRequest,
+  decodeNonceRequest,
 } from '../../../src/node/enrol/boot-nonce.ts'
 import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
 import { ip, mac, uuid } from '../../core/netboot/clients.ts'
@@ -26,13 +26,13 @@ t.test('a voter creates a nonce only for the address that is bound to the machin
   await access.transact({ compare: [], then: [binding], otherwise: [] })
   const nonce = await createBootNonce(context, machine)
   t.ok(isBootNonce(nonce))
-  t.match(readNonce(nonce), { mac, uuid, address: machine.address })
-  const key = await context.clusterKeys.bootKey()
+  t.match(parseNonce(nonce), { mac, uuid, address: machine.address })
+  const key = await context.clusterKeys.nonceKey()
   t.equal(key && verifyNonce(crypto, [key], nonce).kind, 'genuine')
   const withOtherAddress = { ...machine, address: ip('10.77.0.151') }
   await t.rejects(createBootNonce(context, withOtherAddress), { code: 'JGD_CONFLICT' })
   const besideOtherServer = { ...withOtherAddress, hasForeignAddress: true }
-  t.match(readNonce(await createBootNonce(context, besideOtherServer)), {
+  t.match(parseNonce(await createBootNonce(context, besideOtherServer)), {
     address: withOtherAddress.address,
   })
 })
@@ -73,7 +73,7 @@ t.test(
 
 t.test('malformed `boot.nonce` requests and responses are rejected', (t) => {
   for (const request of [machine, { ...machine, uuid: undefined, hasForeignAddress: true }]) {
-    t.same(readNonceRequest(encodeNonceRequest(request)), request)
+    t.same(decodeNonceRequest(encodeNonceRequest(request)), request)
   }
   const validRequest = encodeNonceRequest(machine)
   for (const bad of [
@@ -83,7 +83,7 @@ t.test('malformed `boot.nonce` requests and responses are rejected', (t) => {
     { ...validRequest, mac: 'x' },
     { ...validRequest, uuid: 'x' },
   ]) {
-    t.equal(readNonceRequest(bad), undefined)
+    t.equal(decodeNonceRequest(bad), undefined)
   }
   for (const bad of [undefined, {}, 'N1.x', '']) t.notOk(isBootNonce(bad))
   t.end()

@@ -623,7 +623,7 @@ t.test('a machine that becomes a voter gets the secrets, and can open them', asy
   await t.rejects(holder.requireCa(), { code: 'JGD_NOT_LEADER' })
   await decideAndCommit(cluster.access, () => sealClusterKeysFor(cluster.context, idOf(facts)))
   t.same(await holder.ca(), await cluster.context.clusterKeys.ca())
-  t.same(await holder.bootKey(), await cluster.context.clusterKeys.bootKey())
+  t.same(await holder.nonceKey(), await cluster.context.clusterKeys.nonceKey())
   const { items } = await cluster.access.range({ key: '/', rangeEnd: '0' }, 'local')
   const everything = items.map(({ value }) => Buffer.from(value).toString('latin1')).join('\n')
   t.notMatch(everything, /PRIVATE KEY/, 'no private key is in the store in clear text')

@@ -182,7 +182,7 @@ export const idOf = (facts: MachineFacts): MachineId => machineId(facts.uuid.rep
 
 /** The nonce that a boot node of the cluster puts on the machine's kernel command line. */
 export async function nonceFor(cluster: Cluster, facts: MachineFacts): Promise<string> {
-  const key = await cluster.context.clusterKeys.bootKey()
+  const key = await cluster.context.clusterKeys.nonceKey()
   const mac = parseMac(facts.macs[0] ?? '')
   const address = parseIpv4(facts.address)
   if (key === undefined || mac === undefined || address === undefined) throw new Error('no nonce')

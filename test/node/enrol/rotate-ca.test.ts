@@ -133,7 +133,7 @@ t.test('a machine that becomes a voter during a rotation gets the new keys', asy
     { code: 'JGD_NOT_LEADER' },
     'a removed machine gets no new key',
   )
-  t.equal(await voter.bootKey(), undefined)
+  t.equal(await voter.nonceKey(), undefined)
 })
 
 t.test('a machine joins with a token from before a rotation, and trusts the new CA', async (t) => {

@@ -14,12 +14,18 @@ const networkCard = (address: string) => ({
 })
 const bridge = { bridge: {}, addr_assign_type: '3\n', address: '02:42:00:00:00:01\n' }
 const loopback = { addr_assign_type: '0\n', address: '00:00:00:00:00:00\n' }
-const random = { addr_assign_type: '1\n', address: '66:00:00:00:00:01\n' }
-const chosen = { addr_assign_type: '3\n', address: '02:6a:00:00:00:01\n' }
+const randomMacInterface = { addr_assign_type: '1\n', address: '66:00:00:00:00:01\n' }
+const configuredMacInterface = { addr_assign_type: '3\n', address: '02:6a:00:00:00:01\n' }
 
 t.test('a machine is identified by its network cards, not by its bridges', async (t) => {
   const [first, second] = [networkCard('52:54:00:ab:00:01'), networkCard('52:54:00:AB:00:02')]
-  const net = { lo: loopback, docker0: bridge, veth1: random, eth1: second, eth0: first }
+  const net = {
+    lo: loopback,
+    docker0: bridge,
+    veth1: randomMacInterface,
+    eth1: second,
+    eth0: first,
+  }
   const dmi = { id: { product_uuid: '4C4C4544-0000-1000-8000-000000000001\n' } }
   const root = t.testdir({
     sys: { class: { net, dmi }, fs: { cgroup: { 'cgroup.controllers': 'cpu\n' } } },
@@ -34,7 +40,12 @@ t.test('a machine is identified by its network cards, not by its bridges', async
 t.test(
   'a host in a namespace has no network card, and is identified by its configured MAC address',
   async (t) => {
-    const net = { lo: loopback, docker0: bridge, veth1: random, eth0: chosen }
+    const net = {
+      lo: loopback,
+      docker0: bridge,
+      veth1: randomMacInterface,
+      eth0: configuredMacInterface,
+    }
     const facts = await readHostFacts(t.testdir({ sys: { class: { net } } }))
     t.same(facts.macs, ['02:6a:00:00:00:01'])
     t.equal(facts.smbiosUuid, undefined)
@@ -49,7 +60,7 @@ t.test('the facts of this machine are read', async (t) => {
   t.ok(facts.memoryBytes > 64 * 1024 * 1024)
 })
 
-t.test('every thread gets the higher priority, not only the first', (t) => {
+t.test('the priority is raised for all threads, not only for the main thread', (t) => {
   const host = new URL('../../../src/platform/host/host.ts', import.meta.url).href
   const program = `
     const { raisePriority } = await import(${JSON.stringify(host)})

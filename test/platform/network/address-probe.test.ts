@@ -10,7 +10,7 @@ import {
 } from '../../node/boot/namespaces.ts'
 
 t.test(
-  'an address is used while its host answers ARP, or while it has a permanent entry',
+  'an address is in use if a host answers ARP for it, or if it has a permanent neighbour entry',
   { skip: cannotMakeNamespaces },
   async (t) => {
     const node = makeNamespace(t)
@@ -24,10 +24,10 @@ t.test(
     }
     t.testdir()
     // A new link may take a second to get carrier.
-    let user = await probe()
-    while (user === 'unused') user = await probe()
-    t.match(user, /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/)
-    t.equal(await probe(), user)
+    let ownerMac = await probe()
+    while (ownerMac === 'unused') ownerMac = await probe()
+    t.match(ownerMac, /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/)
+    t.equal(await probe(), ownerMac)
     execFileSync('ip', ['-n', client, 'addr', 'flush', 'dev', 'eth0'])
     t.equal(await probe(), 'unused', 'the host has left')
     const mac = '52:54:00:00:00:02'

@@ -1,6 +1,6 @@
 /**
- * Anyone who could reach the peer port could end the node with one TLS handshake. Node's `X509Certificate` has no
- * `subject` if that is empty, and its `publicKey` throws for an unknown algorithm.
+ * Anyone who could reach the peer port could crash the node with one TLS handshake. In Node.js,
+ * `X509Certificate.subject` is undefined for an empty subject, and `publicKey` throws for an unknown algorithm.
  */
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
@@ -11,12 +11,12 @@ import { makeNode } from '../../node/api/fixture.ts'
 import { forgeCaWithUnknownKey, forgeCertificate } from '../../support/forged-certificates.ts'
 
 const identity = new TlsIdentity((await makeNode()).init.files)
-const machine = forgeCertificate({ CN: 'a'.repeat(32), O: identity.clusterId })
+const forgedMachineCert = forgeCertificate({ CN: 'a'.repeat(32), O: identity.clusterId })
 const forgeries = {
   'an empty subject': forgeCertificate({}),
   'an issuer with an unknown type of key': {
-    ...machine,
-    cert: machine.cert + forgeCaWithUnknownKey(),
+    ...forgedMachineCert,
+    cert: forgedMachineCert.cert + forgeCaWithUnknownKey(),
   },
 }
 
@@ -28,7 +28,7 @@ for (const [name, forgery] of Object.entries(forgeries)) {
     server.listen(0, '127.0.0.1')
     await once(server, 'listening')
     const { port } = server.address() as AddressInfo
-    // At its usual security level, OpenSSL does not send a key that it cannot read.
+    // Lower the security level, or OpenSSL refuses to send a certificate with an unknown key type.
     const ciphers = 'DEFAULT:@SECLEVEL=0'
     const client = connect({
       host: '127.0.0.1',

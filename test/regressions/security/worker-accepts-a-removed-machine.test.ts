@@ -4,9 +4,8 @@ import { admissions } from '../../../src/core/records/keyspace.ts'
 import { startCluster, timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'
 
 /**
- * A machine accepts unknown keys while its copy of the records may be old, because the keys may be new. A worker
- * never considered its copy up to date. So it accepted every key that the CA had
- * ever signed, even those of removed machines.
+ * While its records may be stale, a machine accepts any peer that the CA has signed, because the peer may have just
+ * joined. The bug: a worker always treated its records as stale, so it accepted even removed machines.
  */
 t.test('a worker refuses a removed machine', async (t) => {
   const cluster = await startCluster(7)

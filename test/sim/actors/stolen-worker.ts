@@ -364,14 +364,14 @@ export class StolenWorker {
   async #admitAbsentMachine(): Promise<AbsentMachine | undefined> {
     const { crypto } = this.#enrol
     const voter = this.#cluster.leader?.machine.process
-    const bootKey = await voter?.core?.enrol.clusterKeys.bootKey().catch(() => undefined)
+    const nonceKey = await voter?.core?.enrol.clusterKeys.nonceKey().catch(() => undefined)
     const address = parseIpv4(this.machine.address)
     const uuid = parseUuid('ab5e0000000000000000000000000001')
     const mac = parseMac('52:54:00:ab:5e:01')
-    if (bootKey === undefined || voter === undefined || address === undefined || mac === undefined)
+    if (nonceKey === undefined || voter === undefined || address === undefined || mac === undefined)
       return undefined
     const nowSeconds = Math.floor(voter.clock.wallMs() / 1000)
-    const nonce = makeNonce(crypto, bootKey, { mac, uuid, address }, nowSeconds)
+    const nonce = makeNonce(crypto, nonceKey, { mac, uuid, address }, nowSeconds)
     const { value } = await this.#request('/v1/tokens', { role: 'machine', uses: 1 })
     const token = parseToken(String((value as { token?: unknown } | undefined)?.token))
     if (token === undefined) return undefined

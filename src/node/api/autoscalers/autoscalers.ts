@@ -9,7 +9,7 @@ import { coversInstances, limitsText } from '../../../core/trust/token-limits.ts
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   type Decision,
   readRecord,
   unchanged,
@@ -89,7 +89,7 @@ const writeRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ params: { name }, body, caller }) => {
       await readAndRequireFeature(context.store, 'autoscalers')
-      await commitAndAwaitLocal(context.store, () =>
+      await commitAndAwaitApplied(context.store, () =>
         decideSet(context, permissionsOf(caller), name, body),
       )
       return { name }
@@ -107,7 +107,7 @@ const writeRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ params: { name }, caller }) => {
       requireTemplate(permissionsOf(caller), name)
-      await commitAndAwaitLocal(context.store, () =>
+      await commitAndAwaitApplied(context.store, () =>
         decideRemoval(context, permissionsOf(caller), name),
       )
       return { name }

@@ -1,4 +1,4 @@
-/** The settings that users may change for the whole cluster while it runs: `core/records/settings.ts`. */
+/** API routes for the cluster settings, which are defined in `core/records/settings.ts`. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'
@@ -7,7 +7,7 @@ import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluste
 import { findSettingsConflict, type Setting, settingsList } from '../../../core/records/settings.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   type Decision,
   readRecord,
   unchanged,
@@ -49,7 +49,11 @@ export const settingsRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ body }) => {
       const changes = Object.entries(body.settings)
-      return toResponse(await commitAndAwaitLocal(context.store, () => decide(context, changes)))
+      return toResponse(
+        await commitAndAwaitApplied(context.store, () =>
+          buildSettingsTransaction(context, changes),
+        ),
+      )
     },
   }),
 ]
@@ -75,7 +79,7 @@ async function readSettings(context: ApiContext) {
   throw new JangadaError('JGD_NOT_FOUND', 'cannot read the settings of the cluster')
 }
 
-async function decide(
+async function buildSettingsTransaction(
   context: ApiContext,
   changes: readonly (readonly [string, string])[],
 ): Promise<Decision<ClusterSettingsRecord>> {

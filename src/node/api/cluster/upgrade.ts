@@ -41,7 +41,7 @@ import { manifestOf, readImageVersions } from '../../cluster-state/image-version
 import { listRecords } from '../../cluster-state/follow.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   readLocalRecord,
   readRecord,
   type RecordReader,
@@ -325,7 +325,7 @@ async function changeUpgrade(
   decide: (current: UpgradeRecord | undefined, conditions: UpgradeConditions) => UpgradeRecord,
 ): Promise<void> {
   const { store } = context
-  await commitAndAwaitLocal(store, async () => {
+  await commitAndAwaitApplied(store, async () => {
     const stored = await readRecord(store, upgrades, 'current')
     const value = decide(stored?.value, await readConditions(context))
     const message = `upgrade to ${describeTarget(value)}: ${value.state}`

@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
-import { commitAndAwaitLocal } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
 import { decideLabels, type LabelChanges, labelNameMax, labelValueMax } from '../machines/labels.ts'
 import { permissionsOf, visibleTo } from '../permissions.ts'
@@ -86,7 +86,7 @@ async function patchMachines(context: ApiContext, body: unknown): Promise<void> 
     changes.set(id, { ...changes.get(id), [key]: value })
   }
   if (changes.size === 0) return
-  await commitAndAwaitLocal(context.store, () => decideLabels(context, changes))
+  await commitAndAwaitApplied(context.store, () => decideLabels(context, changes))
 }
 
 function parsePatch({ op, path = '', value }: Patch): {

@@ -16,7 +16,7 @@ import {
 } from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName, UnitOption } from '../../../core/units/types.ts'
 import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
-import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
 import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
@@ -162,7 +162,7 @@ async function setUnit(
       value: option.value ?? '',
     })),
   }
-  return commitAndAwaitLocal(context.store, () =>
+  return commitAndAwaitApplied(context.store, () =>
     decideSet(context, permissionsOf(caller), name, requested),
   )
 }
@@ -230,7 +230,9 @@ async function destroyUnit(
   const parsed = parseUnitName(text)
   if (!parsed.ok) throw unitNotFound()
   try {
-    await commitAndAwaitLocal(context.store, () => decideDestroy(context, permissions, parsed.name))
+    await commitAndAwaitApplied(context.store, () =>
+      decideDestroy(context, permissions, parsed.name),
+    )
   } catch (error) {
     throw isJangadaError(error, 'JGD_UNIT_UNKNOWN') ? unitNotFound() : error
   }

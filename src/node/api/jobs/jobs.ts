@@ -1,6 +1,6 @@
 /** The routes of jobs. docs/jobs.md explains them for users. */
 import { isScheduledJobName } from '../../../base/units/schedules.ts'
-import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import {
   decideRemove,
   decideRerun,
@@ -79,7 +79,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
         signal,
       )
       const decide = () => decideStart(context, { name, ...job })
-      const started = await commitAndAwaitLocal(context.store, decide)
+      const started = await commitAndAwaitApplied(context.store, decide)
       reply.code(201)
       return { job: jobSummary(started, undefined, context.clock.wallMs()), warnings }
     },
@@ -132,7 +132,7 @@ const changeRoute = (context: ApiContext, { method, url, decide, ...schema }: Ch
     schema: { ...schema, responses: { 200: jobChangeSchema } },
     handler: async ({ params: { name }, caller }) => {
       const permissions = permissionsOf(caller)
-      const changed = await commitAndAwaitLocal(context.store, async () =>
+      const changed = await commitAndAwaitApplied(context.store, async () =>
         decide(await findAccessibleJob(context, permissions, name), permissions),
       )
       return { job: jobSummary(changed, undefined, context.clock.wallMs()) }

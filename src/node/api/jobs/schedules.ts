@@ -6,7 +6,7 @@ import type { ScheduleRecord, ScheduleSettings } from '../../../core/records/sch
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   type Decision,
   readLocalRecord,
   type RecordReader,
@@ -119,7 +119,7 @@ const putRoute = (context: ApiContext): Route =>
         given,
         client.disconnectSignal,
       )
-      const schedule = await commitAndAwaitLocal(store, async () => {
+      const schedule = await commitAndAwaitApplied(store, async () => {
         const found = await readAccessibleSchedule(store, callerPermissions, name)
         if (found !== undefined && body.replace !== true) throw nameTakenError(name)
         return decidePut(
@@ -155,7 +155,7 @@ const changeRoute = (
     handler: async ({ params: { name }, caller }) => {
       const callerPermissions = permissionsOf(caller)
       requireNameAndAccess(callerPermissions, name)
-      const schedule = await commitAndAwaitLocal(store, async () => {
+      const schedule = await commitAndAwaitApplied(store, async () => {
         const found = await readAccessibleSchedule(store, callerPermissions, name)
         if (found !== undefined) return decide(found, callerPermissions)
         throw new JangadaError('JGD_NOT_FOUND', `the cluster has no schedule ${name}`, {

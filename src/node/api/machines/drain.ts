@@ -7,7 +7,7 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   type Decision,
   readRecord,
   unchanged,
@@ -44,7 +44,7 @@ export function drainRoutes(context: ApiContext): Route[] {
     const { id } = findMachine(await readCluster(store), machine)
     const decide = (): Promise<Decision<MachineRecord>> =>
       decideDrain(context, machineId(id), drain)
-    const { name, drain: current = null } = await commitAndAwaitLocal(store, decide)
+    const { name, drain: current = null } = await commitAndAwaitApplied(store, decide)
     return { id, name, drain: current }
   }
   return [

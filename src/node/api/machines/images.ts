@@ -10,7 +10,7 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { StoredImage } from '../../assets/assets.ts'
 import { readImageRecord } from '../../assets/image-record.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { type ImageNodeRow, type ImageRow, imageRowSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -114,7 +114,7 @@ function nodeRow(
 }
 
 const deleteImage = ({ store }: ApiContext, name: string): Promise<{ name: string }> =>
-  commitAndAwaitLocal(store, async () => {
+  commitAndAwaitApplied(store, async () => {
     const stored = isImageName(name) ? await readRecord(store, systemImages, name) : undefined
     if (stored === undefined) {
       throw new JangadaError('JGD_NOT_FOUND', `there is no image ${name}`, {

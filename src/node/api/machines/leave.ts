@@ -6,7 +6,7 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { machineArgument } from '../../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import { binaryFeatureLevel, features, firstFeatureLevel } from '../../../core/records/features.ts'
 import {
   admissions,
@@ -23,7 +23,7 @@ import {
 import { putEvent } from '../../cluster-state/events.ts'
 import { forgetUnitsOn, needsAgentReport, revocationOf } from '../../cluster-state/left-machines.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   decideAndCommit,
   type Decision,
   readRecord,
@@ -67,7 +67,7 @@ export const leaveRoutes = (context: ApiContext): Route[] => [
     },
     handler: ({ params: { id }, body }) => {
       // A machine cannot read from the cluster after the write that revokes its own key.
-      const commit = id === context.machineId ? decideAndCommit : commitAndAwaitLocal
+      const commit = id === context.machineId ? decideAndCommit : commitAndAwaitApplied
       return commit(context.store, () => decideLeave(context, id, body))
     },
   }),
@@ -175,7 +175,7 @@ function requireDrained(records: ClusterRecords, machine: MachineRecord): void {
     'JGD_CONFLICT',
     `${machine.name} still has units that have not moved yet (${remainingUnits})`,
     {
-      hint: `run "jangada drain ${machineArgument(machine)}" first, or use --force to stop the units there before they start elsewhere`,
+      hint: `run "jangada drain ${shellSafeMachineName(machine)}" first, or use --force to stop the units there before they start elsewhere`,
     },
   )
 }

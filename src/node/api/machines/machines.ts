@@ -4,7 +4,7 @@ import { assert } from '../../../base/assert.ts'
 import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
 import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
-import { commitAndAwaitLocal } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import { admit, defaultGrant, pendingMachines } from '../../enrol/admit.ts'
 import {
   type MachinesResponse,
@@ -127,7 +127,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
     handler: async ({ params, body: { metadata } }) => {
       const { id } = findMachine(await readCluster(context.store), params.id)
       const changes = new Map([[machineId(id), metadata]])
-      const [labelled] = await commitAndAwaitLocal(context.store, () =>
+      const [labelled] = await commitAndAwaitApplied(context.store, () =>
         decideLabels(context, changes),
       )
       assert(labelled !== undefined, 'each changed machine has a result')

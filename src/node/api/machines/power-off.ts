@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import { machineId } from '../../../base/ids.ts'
-import { machineArgument } from '../../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import {
   type PowerFacts,
   whyClusterNeedsMachine,
@@ -17,7 +17,7 @@ import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   type Decision,
   readRecord,
   unchanged,
@@ -51,7 +51,7 @@ export const powerOffRoutes = (context: ApiContext): Route[] => [
       responses: { 200: powerOffResponseSchema },
     },
     handler: ({ params: { id }, body: { force = false } }) =>
-      commitAndAwaitLocal(context.store, () => decidePowerOff(context, id, force)),
+      commitAndAwaitApplied(context.store, () => decidePowerOff(context, id, force)),
   }),
 ]
 
@@ -122,7 +122,7 @@ async function requireMayPowerOff(
     ? undefined
     : (whyShutdownIsUnsafe(facts) ?? whyNotWakeable(facts.machine, all, report))
   if (why === undefined) return
-  const command = `jangada power off ${machineArgument(facts.machine)} --force`
+  const command = `jangada power off ${shellSafeMachineName(facts.machine)} --force`
   throw refusal(why, `correct this, or switch it off anyway: ${command}`)
 }
 
@@ -134,7 +134,7 @@ const isAdministrator = (caller: Caller): boolean =>
  * JGD_FORBIDDEN if an operator requested the power-off and the caller is not an administrator.
  */
 export const cancelPowerOff = (context: ApiContext, caller: Caller, id: string): Promise<void> =>
-  commitAndAwaitLocal(context.store, async () => {
+  commitAndAwaitApplied(context.store, async () => {
     const stored = await readMachine(context, id)
     const { power, ...machine } = stored.value
     if (power === undefined) return { value: undefined, compare: [], then: [] }

@@ -30,7 +30,7 @@ import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   type Decision,
   readLocalRecord,
   readRecord,
@@ -98,7 +98,7 @@ export const profileRoutes = (context: ApiContext): Route[] => [
     handler: async ({ body: { name, settings, cloudConfig } }): Promise<ProfilesResponse> => {
       const changes = Object.entries(settings)
       if (cloudConfig !== undefined) await checkCloudConfig(cloudConfig)
-      await commitAndAwaitLocal(context.store, () => decide(context, name, changes, cloudConfig))
+      await commitAndAwaitApplied(context.store, () => decide(context, name, changes, cloudConfig))
       return { profiles: (await readRows(context)).filter((row) => row.name === name) }
     },
   }),

@@ -9,7 +9,7 @@ import { largestOdd } from '../../../core/voters/view.ts'
 import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent, reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 import {
   type MemberDetails,
@@ -103,7 +103,7 @@ function setPreference(
   text: string,
   { preference: requested, force = false }: Type.Static<typeof preferenceSchema>,
 ): Promise<PreferenceResponse> {
-  return commitAndAwaitLocal(context.store, async () => {
+  return commitAndAwaitApplied(context.store, async () => {
     const records = await readCluster(context.store, 'linearizable')
     requireFeature(records, 'votingPreferences')
     const machine = findMachine(records, text)

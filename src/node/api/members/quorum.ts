@@ -8,7 +8,7 @@ import { describeQuorum, type QuorumMember } from '../../../core/voters/quorum.t
 import { majorityOf } from '../../../core/voters/view.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import { commitAndAwaitLocal, readRecord, unchanged } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { MemberReport, QuorumReport } from '../../leader/voters/quorum-report.ts'
 import {
   type MemberRow,
@@ -140,7 +140,7 @@ async function setVoting(
   context: ApiContext,
   changes: Type.Static<typeof votingSchema>,
 ): Promise<QuorumResponse> {
-  await commitAndAwaitLocal(context.store, async () => {
+  await commitAndAwaitApplied(context.store, async () => {
     const stored = await readRecord(context.store, clusterSettings, 'cluster')
     if (stored === undefined) {
       throw new JangadaError('JGD_NOT_FOUND', 'cannot read the settings of the cluster')

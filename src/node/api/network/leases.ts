@@ -13,7 +13,7 @@ import type { StoredBinding } from '../../boot/binding-copy.ts'
 import { type GuardedWrite, replaceBindings } from '../../boot/binding-writes.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import {
@@ -55,7 +55,7 @@ export const leaseRoutes = (context: ApiContext): Route[] => [
       responses: { 200: leasesResponseSchema },
     },
     handler: async ({ params, body }): Promise<LeasesResponse> => {
-      const address = await commitAndAwaitLocal(context.store, () =>
+      const address = await commitAndAwaitApplied(context.store, () =>
         decideReservation(context, params.lease, body.address),
       )
       return { leases: (await readRows(context)).filter((row) => row.address === address) }
@@ -71,7 +71,7 @@ export const leaseRoutes = (context: ApiContext): Route[] => [
       responses: { 200: leasesFreedSchema },
     },
     handler: async ({ params }): Promise<{ readonly freed: readonly string[] }> => ({
-      freed: await commitAndAwaitLocal(context.store, () => decideRelease(context, params.lease)),
+      freed: await commitAndAwaitApplied(context.store, () => decideRelease(context, params.lease)),
     }),
   }),
 ]

@@ -21,7 +21,7 @@ import type { SubnetRecord } from '../../../core/records/schemas/boot.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   type Decision,
   readLocalRecord,
   unchanged,
@@ -82,7 +82,9 @@ export const subnetRoutes = (context: ApiContext): Route[] => [
         )
       }
       const changes = Object.entries(body.settings)
-      const name = await commitAndAwaitLocal(context.store, () => decide(context, subnet, changes))
+      const name = await commitAndAwaitApplied(context.store, () =>
+        decide(context, subnet, changes),
+      )
       return { subnets: (await readRows(context)).filter((row) => row.subnet === name) }
     },
   }),

@@ -10,7 +10,7 @@ import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   readLocalRecord,
   readRecord,
 } from '../../cluster-state/record-access.ts'
@@ -119,7 +119,7 @@ export const projectRoutes = (context: ApiContext): Route[] => [
         await blobsOf(context).replicate(digest)
       const { services, start, basedOn, rollsBack } = body
       const deployment = { project, services, start, basedOn, ...(rollsBack && { rollsBack }) }
-      return commitAndAwaitLocal(context.store, () =>
+      return commitAndAwaitApplied(context.store, () =>
         decideDeployment({ ...context, permissions: permissionsOf(caller) }, deployment),
       )
     },
@@ -171,7 +171,7 @@ const pauseRoute = (context: ApiContext): Route =>
       responses: { 200: serviceNamesSchema },
     },
     handler: async ({ params: { name }, body }) => ({
-      services: await commitAndAwaitLocal(context.store, () =>
+      services: await commitAndAwaitApplied(context.store, () =>
         decidePause(context, requireProjectName(name), body.services),
       ),
     }),
@@ -191,11 +191,11 @@ async function removeProject(
   project: string,
 ): Promise<DeploymentResponse> {
   const { store } = context
-  const response = await commitAndAwaitLocal(store, () =>
+  const response = await commitAndAwaitApplied(store, () =>
     decideRemoval({ ...context, permissions }, project),
   )
   for (let hasMore = true; hasMore;) {
-    hasMore = await commitAndAwaitLocal(store, () => decideSecretRemoval(context, project))
+    hasMore = await commitAndAwaitApplied(store, () => decideSecretRemoval(context, project))
   }
   return response
 }

@@ -9,7 +9,11 @@ import {
   snapshotOf,
 } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import { commitAndAwaitLocal, type Decision, unchanged } from '../../cluster-state/record-access.ts'
+import {
+  commitAndAwaitApplied,
+  type Decision,
+  unchanged,
+} from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import {
   type MoveResponse,
@@ -65,7 +69,7 @@ export const rebalanceRoutes = (context: ApiContext): Route[] => [
       responses: { 200: moveResponseSchema },
     },
     handler: ({ params: { name }, caller }) =>
-      commitAndAwaitLocal(context.store, () => decideMove(context, permissionsOf(caller), name)),
+      commitAndAwaitApplied(context.store, () => decideMove(context, permissionsOf(caller), name)),
   }),
 ]
 

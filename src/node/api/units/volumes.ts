@@ -6,7 +6,7 @@ import type { VolumeRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {
-  commitAndAwaitLocal,
+  commitAndAwaitApplied,
   type Decision,
   readRecord,
   unchanged,
@@ -60,7 +60,9 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
       responses: { 200: volumesForgottenSchema },
     },
     handler: async ({ params: { name }, query: { machine } }) => ({
-      volumes: await commitAndAwaitLocal(context.store, () => decideForget(context, name, machine)),
+      volumes: await commitAndAwaitApplied(context.store, () =>
+        decideForget(context, name, machine),
+      ),
     }),
   }),
 ]

@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { isJangadaError } from '../../../base/errors.ts'
 import { unitTextBytesMax } from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
-import { commitAndAwaitLocal, type Decision } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import { type UnitChangeResponse, unitChangeResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Permissions, permissionsOf } from '../permissions.ts'
@@ -63,7 +63,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     handler: async ({ params, body, caller }, reply) => {
       const name = requireName(params.name)
       const permissions = permissionsOf(caller)
-      const response = await commitAndAwaitLocal(context.store, () =>
+      const response = await commitAndAwaitApplied(context.store, () =>
         decideSubmit(context, permissions, name, body),
       )
       reply.code(response.created ? 201 : 200)
@@ -83,7 +83,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     },
     handler: ({ params, body: { desired }, caller }) => {
       const name = requireName(params.name)
-      return commitAndAwaitLocal(context.store, async () => {
+      return commitAndAwaitApplied(context.store, async () => {
         const found = await findUnit(context, permissionsOf(caller), name)
         if (found === undefined) throw unknownUnitError(name.name)
         return decideDesired(context, name, found, desired)
@@ -102,7 +102,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     },
     handler: ({ params, caller }) => {
       const name = requireName(params.name)
-      return commitAndAwaitLocal(context.store, () =>
+      return commitAndAwaitApplied(context.store, () =>
         decideDestroy(context, permissionsOf(caller), name),
       )
     },

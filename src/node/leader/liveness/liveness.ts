@@ -4,7 +4,7 @@
  */
 import { describeError } from '../../../base/errors.ts'
 import { isMachineId, type MachineId, machineId } from '../../../base/ids.ts'
-import { machineArgument } from '../../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import { deadlines, fencingWaitMs } from '../../../core/liveness/deadlines.ts'
 import { decideLost, type MachineLiveness } from '../../../core/liveness/decide.ts'
 import type { BootIdentities } from '../../../core/liveness/boot-identities.ts'
@@ -414,7 +414,7 @@ const powerOffCancelledEvent = (machine: MachineRecord): NewEvent => ({
   severity: 'warning',
   message:
     `the power-off of ${machine.name} is cancelled, because the machine was lost before it was empty. ` +
-    `Next: when it is back, run "jangada power off ${machineArgument(machine)}" again`,
+    `Next: when it is back, run "jangada power off ${shellSafeMachineName(machine)}" again`,
 })
 
 /** `isReachable`: whether the machine's kernel has answered a probe; undefined without a result. */

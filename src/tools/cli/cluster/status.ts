@@ -1,5 +1,5 @@
 import { isJangadaError } from '../../../base/errors.ts'
-import { machineArgument } from '../../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { PublicUnitRow, StatusReport, UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
@@ -130,7 +130,7 @@ function clusterProblems({ store, machines }: Report): string[] {
       : ['the store is full or almost full, and refuses writes; see jangada kv quota']),
     ...lost.map(
       (machine) =>
-        `${machine.name} is lost: start it again, or remove it with "jangada leave ${machineArgument(machine)} --force"`,
+        `${machine.name} is lost: start it again, or remove it with "jangada leave ${shellSafeMachineName(machine)} --force"`,
     ),
     ...ready.flatMap(({ name, conditions }) =>
       conditions.map(({ type, status: value, reason }) => `${name}: ${type}=${value} (${reason})`),

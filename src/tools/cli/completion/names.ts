@@ -1,6 +1,6 @@
 /** The names that completion offers: those of units, machines, projects, jobs, schedules, services and contexts. */
 import { assertNever } from '../../../base/assert.ts'
-import { machineArgument } from '../../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import { type ProjectArguments, readProject, readRevision } from '../compose/project.ts'
 import { contextNames } from '../contexts/saved-contexts.ts'
 import { openNode } from '../node-client.ts'
@@ -8,12 +8,12 @@ import type { ValueKind } from '../options.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { Position } from './position.ts'
 
-/** The shell accepts no keys while it waits for names. */
-const waitMsMax = 2000
+/** Keep this short: the shell blocks keyboard input during completion. */
+const timeoutMs = 2000
 
 /**
- * Asks the cluster that the typed options choose. Resolves with no names after any failure, and after
- * `waitMsMax`. Prints nothing, because a message would land in the middle of the user's command line.
+ * Queries the cluster selected by the options already on the command line. Resolves with an empty list on error or
+ * timeout. Prints nothing, because a message would land in the middle of the user's command line.
  */
 export async function readNames(
   environment: CommandEnvironment,
@@ -24,7 +24,7 @@ export async function readNames(
   const args: ProjectArguments = {
     environment: {
       ...environment,
-      signal: environment.timeout(waitMsMax),
+      signal: environment.timeout(timeoutMs),
       stderr: () => undefined,
     },
     setExitCode: () => undefined,
@@ -50,9 +50,9 @@ async function requestNames(args: ProjectArguments, kind: ValueKind): Promise<re
     case 'units':
       return (await node.listUnitFiles()).unitFiles.map(nameOf)
     case 'machines':
-      return (await node.listMachines()).machines.map(machineArgument)
+      return (await node.listMachines()).machines.map(shellSafeMachineName)
     case 'pending-machines':
-      return (await node.listPendingMachines()).machines.map(machineArgument)
+      return (await node.listPendingMachines()).machines.map(shellSafeMachineName)
     case 'projects':
       return (await node.listProjects()).projects.map(nameOf)
     case 'schedules':

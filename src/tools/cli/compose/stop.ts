@@ -32,14 +32,14 @@ async function waitUntilStopped(
   for (;;) {
     const { units: rows } = await node.listUnits()
     for (const unit of remaining) {
-      const own = rows.filter(({ name }) => name === unit)
-      const hasContainer = own.some(
+      const rowsOfUnit = rows.filter(({ name }) => name === unit)
+      const hasContainer = rowsOfUnit.some(
         ({ sub, active, containerId }) =>
           sub !== 'lost' && (active !== 'inactive' || containerId !== undefined),
       )
       if (hasContainer) continue
       remaining.delete(unit)
-      const text = own.some(({ sub }) => sub === 'lost')
+      const text = rowsOfUnit.some(({ sub }) => sub === 'lost')
         ? 'stops when its machine is back'
         : 'stopped'
       if (!json) environment.stderr(`${containerName(project, unit)}: ${text}\n`)
@@ -75,10 +75,10 @@ export const down = defineCommand({
       )
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]
-    const hasRemoved = await handleOneOffs(args, node, project)
+    const hasRemovedOneOffs = await removeOrReportOneOffs(args, node, project)
     const response = await node.deleteProject(project).catch((error: unknown) => {
-      // `run` needs no deployed project, so its containers may be all that there was.
-      if (hasRemoved && isJangadaError(error, 'JGD_NOT_FOUND')) return { units: [] }
+      // `compose run` works without a deployed project, so "not found" is fine if one-off containers were removed.
+      if (hasRemovedOneOffs && isJangadaError(error, 'JGD_NOT_FOUND')) return { units: [] }
       throw error
     })
     if (args.wait)
@@ -100,10 +100,10 @@ export const down = defineCommand({
  * `compose run` leaves its container behind if the client is killed. Another user's command may still run in such a
  * container, so it is removed only on request. Resolves with true if one was removed.
  */
-async function handleOneOffs(
+async function removeOrReportOneOffs(
   {
     environment,
-    'remove-orphans': removes,
+    'remove-orphans': removeOrphans,
   }: WaitArguments & { readonly 'remove-orphans': boolean | undefined },
   node: NodeClient,
   project: string,
@@ -111,8 +111,8 @@ async function handleOneOffs(
   const { unitFiles } = await node.listUnitFiles()
   const oneOffs = unitFiles.filter(({ description }) => description === oneOffDescription(project))
   for (const { name } of oneOffs) {
-    if (removes) await node.destroyUnit(name)
-    const text = removes
+    if (removeOrphans) await node.destroyUnit(name)
+    const text = removeOrphans
       ? 'removed'
       : 'this container of "compose run" stays. To remove it: --remove-orphans'
     environment.stderr(`${containerName(project, name)}: ${text}\n`)
@@ -121,7 +121,7 @@ async function handleOneOffs(
   for (const job of new Set(instances.map(({ name }) => jobNameOf(name)))) {
     environment.stderr(`the job ${job} keeps running. To stop it: jangada job stop ${job}\n`)
   }
-  return removes === true && oneOffs.length > 0
+  return removeOrphans === true && oneOffs.length > 0
 }
 
 async function stopServices(
@@ -138,22 +138,22 @@ async function stopServices(
   }
   const services = chooseServices(revision, args.services)
   const units = services.flatMap((service) => unitsOfService(project, service))
-  // A loaded unit keeps its machine, so the project comes back where it was.
+  // Use `loaded`, not `inactive`: the units stay placed, and start again on the same machines.
   for (const unit of units) await requestState(node, unit, 'loaded')
   if (args.wait) await waitUntilStopped(args, node, project, units)
   return units
 }
 
 /** Overrides which services to wait for (by default, the started services) and for how long to monitor them. */
-type AwaitedServices = Pick<Rollout, 'start' | 'monitorMs'>
+type WaitOverrides = Pick<Rollout, 'start' | 'monitorMs'>
 
 async function startServices(
   args: WaitArguments & { services: string[] },
   node: NodeClient,
   project: string,
-  awaited?: AwaitedServices,
+  waitOverrides?: WaitOverrides,
 ): Promise<void> {
-  // Ctrl-C ends a wait, but must not leave the services of a restart stopped.
+  // Ignore Ctrl-C for these requests, or an interrupted `restart` would leave the services stopped.
   const uninterrupted = openNode({
     ...args,
     environment: { ...args.environment, signal: new AbortController().signal },
@@ -162,7 +162,7 @@ async function startServices(
   const { services, number } = current
   const start = chooseServices(current, args.services).map(({ name }) => name)
   const response = await deploy(uninterrupted, project, { services, start, basedOn: number })
-  await finishDeployment(args, node, { project, response, services, start, ...awaited })
+  await finishDeployment(args, node, { project, response, services, start, ...waitOverrides })
 }
 
 const withServices = (yargs: Parameters<typeof withProjectOptions>[0]) =>
@@ -195,12 +195,12 @@ export const restart = defineCommand({
 export async function restartServices(
   args: WaitArguments & { services: string[] },
   project: string,
-  awaited?: AwaitedServices,
+  waitOverrides?: WaitOverrides,
 ): Promise<void> {
   const node = openNode(args)
   try {
     await stopServices({ ...args, wait: true }, node, project)
   } finally {
-    await startServices(args, node, project, awaited)
+    await startServices(args, node, project, waitOverrides)
   }
 }

@@ -1,6 +1,6 @@
 /** Shared by `drain` and `leave`: requests a drain and waits until it ends. */
 import { isJangadaError } from '../../../base/errors.ts'
-import { machineArgument } from '../../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import {
   reasonsByMachine,
   staysForResultText,
@@ -78,7 +78,7 @@ export async function waitForDrain(
     if (status === 'lost' && nowMs - startedMs >= limitMs) {
       stderr([
         `${name} is lost and still has ${countText(unitsToMove, 'unit')}`,
-        `next: if it does not come back: jangada leave ${machineArgument(machine)} --force`,
+        `next: if it does not come back: jangada leave ${shellSafeMachineName(machine)} --force`,
       ])
       return false
     }
@@ -96,7 +96,7 @@ export async function waitForDrain(
     if (signal.aborted) {
       stderr([
         'interrupted; the drain continues',
-        `next: to cancel it: jangada undrain ${machineArgument(machine)}`,
+        `next: to cancel it: jangada undrain ${shellSafeMachineName(machine)}`,
       ])
       return false
     }

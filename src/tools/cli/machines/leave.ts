@@ -1,5 +1,5 @@
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { confirmOffCommand, machineArgument } from '../../../base/machines/argument.ts'
+import { confirmOffCommand, shellSafeMachineName } from '../../../base/machines/argument.ts'
 import type { VolumeRow } from '../../../node/api/response-schemas.ts'
 import type { LeaveResponse } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
@@ -112,7 +112,7 @@ async function requireNotLost(node: NodeClient, machine: string): Promise<void> 
   const found = machines.find(({ id, name }) => id === machine || name === machine)
   if (found?.status !== 'lost') return
   throw new JangadaError('JGD_CONFLICT', `${found.name} is lost, and its units may still run`, {
-    hint: `make sure that it is off, then: jangada leave ${machineArgument(found)} --force`,
+    hint: `make sure that it is off, then: jangada leave ${shellSafeMachineName(found)} --force`,
   })
 }
 

@@ -1,4 +1,4 @@
-import { machineArgument } from '../../../base/machines/argument.ts'
+import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import { defineCommand, type GlobalArguments } from '../command.ts'
 import { countText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -62,7 +62,10 @@ async function waitUntilOff(
     if (status === 'off') return true
     if (power === undefined) {
       const outcome = status === 'lost' ? 'was lost before its shutdown' : 'is on'
-      stderr([`${name} ${outcome}`, `next: jangada events --machine ${machineArgument(machine)}`])
+      stderr([
+        `${name} ${outcome}`,
+        `next: jangada events --machine ${shellSafeMachineName(machine)}`,
+      ])
       return false
     }
     const isMoving = power.state === 'draining' && unitsToMove > 0
@@ -76,7 +79,7 @@ async function waitUntilOff(
       print('waiting for these units. Ctrl-C stops waiting; the power-off continues')
     }
     if (signal.aborted) {
-      const cancel = `jangada power on ${machineArgument(machine)}`
+      const cancel = `jangada power on ${shellSafeMachineName(machine)}`
       stderr(['interrupted; the power-off continues', `next: to cancel it: ${cancel}`])
       return false
     }

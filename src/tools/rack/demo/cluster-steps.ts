@@ -5,7 +5,7 @@ import path from 'node:path'
 import type { StatusReport } from '../../../node/api/response-schemas.ts'
 import { emulationArguments } from '../blank.ts'
 import { bringUpCluster } from '../cluster.ts'
-import { containerStart } from '../host/engine.ts'
+import { inspectContainerStart } from '../host/engine.ts'
 import { rackDown, rackUp } from '../lifecycle/lifecycle.ts'
 import { lanPrefix, lanPrefixBits } from '../names.ts'
 import { findLeftovers, type SystemSnapshot } from '../lifecycle/leftovers.ts'
@@ -16,7 +16,7 @@ import {
   exampleFiles,
   examplesDirectory,
   type ExpectedUnits,
-  expectUnits,
+  addExpectedUnits,
   hostNames,
   leaderOf,
   makeLeader,
@@ -118,7 +118,7 @@ export async function startUnits(expected: ExpectedUnits): Promise<string> {
   const files = await exampleFiles()
   await retryJangada(rack, firstHost, 'submit', ...files.values())
   for (const [name, file] of files) {
-    await expectUnits(units, file, name === 'hello@.service' ? helloNames : [name])
+    await addExpectedUnits(units, file, name === 'hello@.service' ? helloNames : [name])
   }
   const unitNames = [...files.keys()].filter((name) => !name.includes('@'))
   await retryJangada(rack, firstHost, 'start', '--no-block', ...unitNames, 'hello@{1..6}')
@@ -128,7 +128,7 @@ export async function startUnits(expected: ExpectedUnits): Promise<string> {
   const file = path.join(rack.spec.stateDir, 'only-here.service')
   const template = await readFile(path.join(examplesDirectory, 'only-here.service.in'), 'utf8')
   await writeFile(file, template.replace('@MACHINE_ID@', machine.id))
-  await expectUnits(units, file, ['only-here.service'])
+  await addExpectedUnits(units, file, ['only-here.service'])
   await retryJangada(rack, firstHost, 'start', '--no-block', file)
   const { containers } = await waitForUnits(expected, names)
   return (
@@ -229,7 +229,7 @@ export async function containerStarts(
 ): Promise<Map<string, string>> {
   const containers = (await containersOn(rack, hosts)).filter(isRunning)
   const entries = containers.map(async ({ id, unit, machine }) => {
-    const { startedAt, pid } = await containerStart(await rack.initPid(machine), id)
+    const { startedAt, pid } = await inspectContainerStart(await rack.initPid(machine), id)
     return [id, `${unit} on ${machine} since ${startedAt} with pid ${pid}`] as const
   })
   return new Map(await Promise.all(entries))

@@ -134,7 +134,7 @@ async function main(words: readonly string[]): Promise<number> {
     print,
     isTerminal: process.stdout.isTTY,
     logFile,
-    planned: stepCount(args),
+    totalSteps: stepCount(args),
     errorDetails: () => machineLogs(deps, args.rack),
   })
   // The image takes the longest, so its build starts first and runs in the background.

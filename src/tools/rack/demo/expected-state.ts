@@ -47,7 +47,7 @@ export async function exampleFiles(): Promise<Map<string, string>> {
 }
 
 /** Adds the rules of `file` under each of `names`. */
-export async function expectUnits(
+export async function addExpectedUnits(
   units: Map<string, FileRules>,
   file: string,
   names: readonly string[],

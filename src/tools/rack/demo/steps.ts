@@ -18,8 +18,8 @@ export interface StepsOptions {
   readonly isTerminal: boolean
   readonly logFile: string
   /** The number of steps of the whole demo. */
-  readonly planned: number
-  /** Collects what may explain a failure, such as the logs of all machines, for the log file. */
+  readonly totalSteps: number
+  /** Collects diagnostics for the log file after a failure, such as the logs of all machines. */
   readonly errorDetails: () => Promise<string>
 }
 
@@ -47,13 +47,13 @@ export class Steps {
   }
 
   get allSucceeded(): boolean {
-    return this.#outcomes.filter(({ ok }) => ok).length === this.#options.planned
+    return this.#outcomes.filter(({ ok }) => ok).length === this.#options.totalSteps
   }
 
   summary(): string {
     const succeeded = this.#outcomes.filter(({ ok }) => ok).length
     const seconds = Math.round(this.#elapsedMs() / 1000)
-    return `${succeeded} of ${this.#options.planned} steps succeeded in ${seconds} s.`
+    return `${succeeded} of ${this.#options.totalSteps} steps succeeded in ${seconds} s.`
   }
 
   /**

@@ -76,7 +76,7 @@ export async function onUnitStart(
  * When the container was created and last started, in the engine's time format, and the pid of its process on
  * the host.
  */
-export async function containerStart(
+export async function inspectContainerStart(
   initPid: number,
   id: string,
 ): Promise<{ readonly createdAt: string; readonly startedAt: string; readonly pid: number }> {

@@ -66,12 +66,12 @@ async function makeRoot(root: string): Promise<void> {
 
 /** Packs a tar that is sorted and has no timestamps or owners, so that it is reproducible. */
 const packTar = (directory: string, file: string): Promise<string> => {
-  const order = ['--format=ustar', '--sort=name', '--mtime=@0']
+  const reproducibleFlags = ['--format=ustar', '--sort=name', '--mtime=@0']
   const owner = ['--owner=0', '--group=0', '--numeric-owner', '--mode=u+rwX,go+rX']
   return runOrThrow([
     'tar',
     '--create',
-    ...order,
+    ...reproducibleFlags,
     ...owner,
     `--file=${file}`,
     `--directory=${directory}`,

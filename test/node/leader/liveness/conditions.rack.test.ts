@@ -6,7 +6,10 @@
 import t from 'tap'
 import type { StatusReport } from '../../../../src/node/api/response-schemas.ts'
 import { containerStarts } from '../../../../src/tools/rack/demo/cluster-steps.ts'
-import { containerStart, listUnitContainers } from '../../../../src/tools/rack/host/engine.ts'
+import {
+  inspectContainerStart,
+  listUnitContainers,
+} from '../../../../src/tools/rack/host/engine.ts'
 import { jangada, waitForStatus, votersOf } from '../../../../src/tools/rack/demo/expected-state.ts'
 import { UnitClient, unitFile } from '../../../scenarios/unit-client.ts'
 import { pauseService, startRack, waitFor, waitForLeader } from '../../../scenarios/rack-fixture.ts'
@@ -117,7 +120,7 @@ await t.test(
     const initPid = await rack.initPid(faultyHost)
     const containers = await listUnitContainers(initPid)
     const { id = '' } = containers.find(({ unit }) => unit === 'ends.service') ?? {}
-    const { pid } = await containerStart(initPid, id)
+    const { pid } = await inspectContainerStart(initPid, id)
     await pauseService(rack, faultyHost, 'docker')
     try {
       await waitUntilEngineNotReady(faultyHost)

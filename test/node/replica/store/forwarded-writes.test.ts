@@ -15,7 +15,7 @@ import { RemoteStore } from '../../../../src/node/replica/store/remote-store.ts'
 import { storeMethods } from '../../../../src/node/replica/store/service.ts'
 import type { PeerConnections } from '../../../../src/node/wire/peer-connections.ts'
 import { maxFrameBytes } from '../../../../src/node/wire/frames.ts'
-import { get, Log, put, transaction } from '../../../core/store/fixture.ts'
+import { get, TestStore, put, transaction } from '../../../core/store/fixture.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { seededEntropy } from '../../../sim/ports/entropy.ts'
 
@@ -30,17 +30,17 @@ function fixture() {
 
 t.test('the largest transaction response fits into a frame', async (t) => {
   const packr = new Packr({ useRecords: false })
-  const bytesOf = (log: Log): number => {
+  const bytesOf = (log: TestStore): number => {
     const gets = Array.from({ length: maxOperationsPerTransaction }, () => get('\0', '\uffff'))
     return packr.pack([1, log.apply(transaction(gets)).result]).length
   }
-  const small = new Log()
+  const small = new TestStore()
   for (let from = 0; from < 100; from += 1) {
     small.write(...Array.from({ length: 512 }, (_, i): Operation => put(`${from}.${i}`, '')))
   }
   t.ok(bytesOf(small) < maxFrameBytes, 'rows of small keys')
   // Three bytes for each UTF-16 unit, which is the maximum.
-  const long = new Log()
+  const long = new TestStore()
   for (let n = 0; n < 1000; n += 1) {
     long.write(put('\u20ac'.repeat(maxKeyLength - 4) + String(n).padStart(4, '0'), ''))
   }

@@ -7,22 +7,22 @@ import { maxKeysExamined } from '../../../../src/core/store/types.ts'
 import type { Member } from '../../../../src/node/replica/member/member.ts'
 import { MemberStore } from '../../../../src/node/replica/store/member-store.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
-import { compact, Log, put } from '../../../core/store/fixture.ts'
+import { compact, TestStore, put } from '../../../core/store/fixture.ts'
 import { countScannedKeys } from '../../../core/store/scanned-keys.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { seededEntropy } from '../../../sim/ports/entropy.ts'
 
 /** A store with the keys `a` and `z` at revision 1, and many newer keys that sort between them. */
 function largeStore() {
-  const log = new Log()
-  log.write(put('a'), put('z'))
+  const testStore = new TestStore()
+  testStore.write(put('a'), put('z'))
   for (let n = 0; n < 150; n += 1) {
-    log.write(...Array.from({ length: 500 }, (_, i) => put(`k${n}.${i}`, '')))
+    testStore.write(...Array.from({ length: 500 }, (_, i) => put(`k${n}.${i}`, '')))
   }
-  return log
+  return testStore
 }
 
-function openStore(t: { teardown: (end: () => void) => void }, log: Log) {
+function openStore(t: { teardown: (end: () => void) => void }, testStore: TestStore) {
   const time = new SimulatedTime(new SeededRandom(1))
   const simulated = new SimulatedClock(time, new SeededRandom(2))
   const keysPerTurn: number[] = []
@@ -42,7 +42,7 @@ function openStore(t: { teardown: (end: () => void) => void }, log: Log) {
       }),
   }
   const store = new MemberStore({
-    member: { store: log.store } as unknown as Member,
+    member: { store: testStore.store } as unknown as Member,
     connections: () => {
       throw new Error('unexpected request to another member')
     },
@@ -56,10 +56,10 @@ function openStore(t: { teardown: (end: () => void) => void }, log: Log) {
 }
 
 t.test('a read at an old revision skips newer keys in parts, and is complete', async (t) => {
-  const log = largeStore()
-  const { readRange, keysPerTurn, callbacksBetweenTurns } = openStore(t, log)
-  callbacksBetweenTurns.push(() => log.write(put('b', 'between two parts')))
-  const at = log.store.revision
+  const testStore = largeStore()
+  const { readRange, keysPerTurn, callbacksBetweenTurns } = openStore(t, testStore)
+  callbacksBetweenTurns.push(() => testStore.write(put('b', 'between two parts')))
+  const at = testStore.store.revision
   const result = await readRange({ key: 'a', rangeEnd: 'zz', revision: revision(1) })
   t.match(result, { revision: at, more: false, items: [{ key: 'a' }, { key: 'z' }] })
   t.equal(result.items.length, 2)
@@ -69,15 +69,15 @@ t.test('a read at an old revision skips newer keys in parts, and is complete', a
 })
 
 t.test('a read in parts shows one revision, even if writes happen in between', async (t) => {
-  const log = largeStore()
-  const { readRange, callbacksBetweenTurns } = openStore(t, log)
-  const at = log.store.revision
-  callbacksBetweenTurns.push(() => log.write(put('y', 'too late'), put('z', 'too late')))
+  const testStore = largeStore()
+  const { readRange, callbacksBetweenTurns } = openStore(t, testStore)
+  const at = testStore.store.revision
+  callbacksBetweenTurns.push(() => testStore.write(put('y', 'too late'), put('z', 'too late')))
   const result = await readRange({ key: 'k', rangeEnd: 'zz', keysOnly: true })
   t.equal(result.revision, at)
-  const whole = log.store.range({ key: 'k', rangeEnd: 'zz', keysOnly: true, revision: at })
+  const whole = testStore.store.range({ key: 'k', rangeEnd: 'zz', keysOnly: true, revision: at })
   // `whole` was read after the writes, so its `revision` is newer. The items are the same.
-  t.same(whole, { kind: 'range', result: { ...result, revision: log.store.revision } })
+  t.same(whole, { kind: 'range', result: { ...result, revision: testStore.store.revision } })
   t.ok(result.items.length > maxKeysExamined, 'it took more than one part')
   const rest = await readRange({
     key: result.items.at(-1)!.key,
@@ -89,20 +89,20 @@ t.test('a read in parts shows one revision, even if writes happen in between', a
 })
 
 t.test('after a compaction between parts, old reads fail and current ones restart', async (t) => {
-  const log = largeStore()
-  const { readRange, callbacksBetweenTurns } = openStore(t, log)
+  const testStore = largeStore()
+  const { readRange, callbacksBetweenTurns } = openStore(t, testStore)
   const compactAll = (): void => {
-    log.write(put('a', 'later'))
-    log.apply(compact(log.store.revision))
+    testStore.write(put('a', 'later'))
+    testStore.apply(compact(testStore.store.revision))
   }
   callbacksBetweenTurns.push(compactAll)
   const result = await readRange({ key: 'a', rangeEnd: 'zz', keysOnly: true })
-  t.match(result, { revision: log.store.revision, items: [{ key: 'a', version: 2 }] })
-  const { revision: at } = log.store
-  log.write(put('k', 'something new'))
+  t.match(result, { revision: testStore.store.revision, items: [{ key: 'a', version: 2 }] })
+  const { revision: at } = testStore.store
+  testStore.write(put('k', 'something new'))
   callbacksBetweenTurns.push(compactAll)
   const readOfPast = readRange({ key: 'a', rangeEnd: 'zz', keysOnly: true, revision: at })
   await t.rejects(readOfPast, { code: 'JGD_COMPACTED' })
-  const readOfFuture = readRange({ key: 'a', revision: revision(log.store.revision + 1) })
+  const readOfFuture = readRange({ key: 'a', revision: revision(testStore.store.revision + 1) })
   await t.rejects(readOfFuture, { code: 'JGD_FUTURE_REVISION' })
 })

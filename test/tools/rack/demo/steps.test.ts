@@ -7,14 +7,14 @@ import { endingOf } from '../../../../src/tools/rack/demo/ending.ts'
 import { StepFailed, Steps } from '../../../../src/tools/rack/demo/steps.ts'
 import { rackDependencies } from '../dependencies.ts'
 
-function stepsOf(t: Test, planned: number, isTerminal = false) {
+function stepsOf(t: Test, totalSteps: number, isTerminal = false) {
   const logFile = path.join(t.testdir(), 'log')
   const printed: string[] = []
   const steps = new Steps({
     clock: rackDependencies().clock,
     isTerminal,
     logFile,
-    planned,
+    totalSteps,
     print: (text) => void printed.push(text),
     errorDetails: async () => 'log of n2: no leader',
   })
