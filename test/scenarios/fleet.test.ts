@@ -156,7 +156,7 @@ await t.test(
       (placed) => placed('agent.service') === 'n1,n2,n3',
     )
     t.equal((await client.runningHosts())('rival.service'), '')
-    t.match((await client.why('rival.service')).join(), /agent\.service is there/)
+    t.match((await client.why('rival.service')).join(), /agent\.service is on this machine/)
   },
 )
 
@@ -170,7 +170,7 @@ await t.test(
     const hostsOf = await client.waitForHosts('three units run on three hosts', threeRun)
     const waiting = conflicting.filter((name) => hostsOf(name) === '')
     for (const name of waiting)
-      t.match(await client.why(name), Array(3).fill(/shy-\d.service is there/))
+      t.match(await client.why(name), Array(3).fill(/shy-\d.service is on this machine/))
     const [destroyed = ''] = conflicting.filter((name) => hostsOf(name) !== '')
     await client.destroy(destroyed)
     await client.waitForHosts('a waiting unit takes the free host', (placed) =>
@@ -182,7 +182,7 @@ await t.test(
     await client.start('loud.service', unitFile(`${onN2}\nConflicts=quiet.service`))
     await client.waitUntilUnitsRunExactlyOnce(['loud.service'])
     await client.start('quiet.service', unitFile(onN2))
-    t.match((await client.why('quiet.service')).join(), /loud\.service is there/)
+    t.match((await client.why('quiet.service')).join(), /loud\.service is on this machine/)
     t.equal((await client.runningHosts())('quiet.service'), '')
     await client.destroy('loud.service')
     await client.waitUntilUnitsRunExactlyOnce(['quiet.service'])

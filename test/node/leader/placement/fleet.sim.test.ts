@@ -153,7 +153,7 @@ t.test('a conflict applies to both units, even if only one declares it', async (
   const reasons = (await explainPlacement(cluster, 'quiet.service')).machines.map(
     ({ reason }) => reason,
   )
-  t.equal(reasons.filter((reason) => /loud\.service is there/.test(reason)).length, 1)
+  t.equal(reasons.filter((reason) => /loud\.service is on this machine/.test(reason)).length, 1)
   await destroyUnit(cluster, 'loud.service')
   await waitUntilUnitsRunExactlyOnce(cluster, 'quiet.service')
 })
