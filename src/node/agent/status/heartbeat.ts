@@ -78,19 +78,14 @@ export function chooseTargets(
   ownMachine: MachineId,
   isAvoided: (machine: MachineId) => boolean,
 ): readonly HeartbeatTarget[] {
-  const sorted = sortByMachine(targets)
-  const others = sorted.filter(({ machine }) => machine !== ownMachine)
+  const others = sortByMachine(targets).filter(({ machine }) => machine !== ownMachine)
   const start = others.length === 0 ? 0 : Number.parseInt(ownMachine.slice(-8), 16) % others.length
+  const rotated = [...others.slice(start), ...others.slice(0, start)]
+  const preferred = rotated.filter(({ machine }) => !isAvoided(machine))
+  const avoided = rotated.filter(({ machine }) => isAvoided(machine))
   // The records may contain two members on this machine: the previous one and its successor.
-  const self = sorted.find(({ machine }) => machine === ownMachine)
-  const chosen = self === undefined ? [] : [self]
-  const avoided: HeartbeatTarget[] = []
-  for (let at = 0; at < others.length && chosen.length < targetsPerHeartbeat; at += 1) {
-    const target = others[(start + at) % others.length]!
-    if (isAvoided(target.machine)) avoided.push(target)
-    else chosen.push(target)
-  }
-  return chosen.concat(avoided).slice(0, targetsPerHeartbeat)
+  const self = targets.filter(({ machine }) => machine === ownMachine).slice(0, 1)
+  return [...self, ...preferred, ...avoided].slice(0, targetsPerHeartbeat)
 }
 
 const sortByMachine = memoize((targets: readonly HeartbeatTarget[]) =>
