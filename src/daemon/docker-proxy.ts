@@ -121,7 +121,8 @@ function relay(
     values.map((value) => `${name}: ${value}\r\n`),
   )
   engine.write(`${method} ${url} HTTP/1.1\r\n${headers.join('')}\r\n`)
-  engine.write(head)
+  // Even an empty write fails if the engine has already refused the request and closed.
+  if (head.length > 0) engine.write(head)
   client.pipe(engine).pipe(client)
   client.once('close', () => engine.destroy())
   engine.on('error', () => client.end().resume())
@@ -156,7 +157,9 @@ async function forward(
     agent: false,
     method,
     path: url,
-    headers,
+    // With `close`, the engine may respond and close before the last write of the request, which can be empty. That write
+    // would fail with EPIPE, and Node would discard the response.
+    headers: { ...headers, connection: 'keep-alive' },
   })
   upstream.on('error', (error) => fail(response, error))
   response.once('close', () => upstream.destroy())

@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import http from 'node:http'
+import net from 'node:net'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -30,19 +31,21 @@ const namedWeb = [
   { Id: '2', Names: ['/a/link', '/jangada-web-7'], Labels },
 ]
 
-/** Starts a proxy before a server that echoes each body, and that knows the containers `inside` and `outside`. */
-async function startProxy(t: Test, caller: HostUnitOwner | undefined) {
+/** An engine that echoes each body, and that knows the containers `inside` and `outside`. */
+const echoEngine: http.RequestListener = (request, response) => {
+  const CgroupParent = request.url?.includes('inside') ? 'jangada-f00.slice' : ''
+  if (request.url?.includes('filters') === true)
+    response.end(request.url.includes('web') ? JSON.stringify(namedWeb) : '[]')
+  else if (request.url?.includes('/kill') === true) response.end(request.url)
+  else if (request.method === 'GET') response.end(JSON.stringify({ HostConfig: { CgroupParent } }))
+  else request.pipe(response)
+}
+
+/** Resolves with the path of the proxy's socket. */
+async function listen(t: Test, caller: HostUnitOwner | undefined, onRequest: http.RequestListener) {
   const directory = await mkdtemp(path.join(tmpdir(), 'proxy-'))
   const [engineSocket, socketPath] = [path.join(directory, 'engine'), path.join(directory, 'proxy')]
-  const engine = http.createServer((request, response) => {
-    const CgroupParent = request.url?.includes('inside') ? 'jangada-f00.slice' : ''
-    if (request.url?.includes('filters') === true)
-      response.end(request.url.includes('web') ? JSON.stringify(namedWeb) : '[]')
-    else if (request.url?.includes('/kill') === true) response.end(request.url)
-    else if (request.method === 'GET')
-      response.end(JSON.stringify({ HostConfig: { CgroupParent } }))
-    else request.pipe(response)
-  })
+  const engine = http.createServer(onRequest)
   const proxy = dockerProxy({
     engineSocket,
     unitOf: () => caller && { name: 'a.service', owner: caller },
@@ -55,11 +58,19 @@ async function startProxy(t: Test, caller: HostUnitOwner | undefined) {
     for (const server of [proxy, engine]) server.close().closeAllConnections()
     await rm(directory, { recursive: true })
   })
-  return async (url: string, body = ''): Promise<string> => {
-    const request = http.request({ socketPath, agent: false, method: 'POST', path: url }).end(body)
-    const [response] = (await once(request, 'response')) as [http.IncomingMessage]
-    return `${response.statusCode} ${await text(response)}`
-  }
+  return socketPath
+}
+
+async function responseTo(request: http.ClientRequest): Promise<string> {
+  const [response] = (await once(request, 'response')) as [http.IncomingMessage]
+  return `${response.statusCode} ${await text(response)}`
+}
+
+/** Starts a proxy in front of `echoEngine`, and resolves with a function that sends it a POST request. */
+async function startProxy(t: Test, caller: HostUnitOwner | undefined) {
+  const socketPath = await listen(t, caller, echoEngine)
+  return (url: string, body = ''): Promise<string> =>
+    responseTo(http.request({ socketPath, agent: false, method: 'POST', path: url }).end(body))
 }
 
 t.test('a new container gets the labels of its unit, and keeps its large numbers', async (t) => {
@@ -113,4 +124,19 @@ t.test('the container of a container unit is found by its --name', async (t) => 
 t.test('a process outside of host units creates no container', async (t) => {
   const post = await startProxy(t, undefined)
   t.match(await post('/containers/create', '{}'), /^502 .*belongs to no host unit/)
+})
+
+t.test('a response is passed on if the engine sends it before the end of the request', async (t) => {
+  const socketPath = await listen(t, owner, ({ socket, headers }) => {
+    // dockerd responds as soon as the JSON is complete. The proxy reads the client's line break first.
+    client.write('\n', () => {
+      socket.write('HTTP/1.1 201 Created\r\nContent-Length: 2\r\n\r\n{}')
+      if (headers.connection === 'close') socket.destroy()
+    })
+  })
+  // Docker's client sends no `Connection` header.
+  const client = net.connect(socketPath).setEncoding('utf8')
+  t.teardown(() => void client.destroy())
+  client.write('POST /exec/1/start HTTP/1.1\r\nHost: docker\r\nContent-Length: 3\r\n\r\n{}')
+  t.match(await once(client, 'data'), [/^HTTP\/1.1 201 /])
 })

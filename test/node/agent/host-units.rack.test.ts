@@ -2,13 +2,14 @@
 import t from 'tap'
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import type { UnitRow, UnitsResponse } from '../../../src/node/api/response-schemas.ts'
+import type { UnitRow } from '../../../src/node/api/response-schemas.ts'
 import {
   jangada,
   retryJangada,
   votersOf,
   waitForStatus,
 } from '../../../src/tools/rack/demo/expected-state.ts'
+import { statusOf } from '../../../src/tools/rack/demo/view.ts'
 import { etcdPrograms } from '../../bench/debian-programs.ts'
 import {
   pauseService,
@@ -46,9 +47,7 @@ const waitForRow = (
   through = 'n1',
 ): Promise<UnitRow & { host: string }> =>
   waitFor(rack, `${unit} is ${state.source}`, async () => {
-    const { units } = JSON.parse(
-      await retryJangada(rack, through, 'units', '--json'),
-    ) as UnitsResponse
+    const { units } = await statusOf(rack, through)
     const row = units.find(
       ({ name, active, sub, message }) =>
         name === unit && state.test(`${active}/${sub} ${message}`),
@@ -59,7 +58,9 @@ const waitForRow = (
 const waitForOutput = (host: string, argv: readonly string[], expected: RegExp): Promise<string> =>
   waitFor(rack, `"${argv.join(' ')}" prints ${expected.source} on ${host}`, async () => {
     const { stdout, stderr } = await rack.exec(host, argv)
-    return expected.test(stdout + stderr) ? stdout : undefined
+    // After a timeout, the message shows this error.
+    if (!expected.test(stdout + stderr)) throw new Error(`it prints: ${stdout}${stderr}`)
+    return stdout
   })
 
 const runningNames = ['docker', 'ps', '--format', '{{.Names}}']
