@@ -88,6 +88,7 @@ async function environment(): Promise<CliEnvironment> {
       context: process.env['JANGADA_CONTEXT'],
     },
     readVariable: (name) => process.env[name],
+    absolutePath: (file) => path.resolve(file),
     configFiles: userConfigFiles(process.env),
     openNode: openHttpClient,
     readFile: readTextIfExists,
@@ -172,8 +173,8 @@ const offline: CliEnvironment['offline'] = async () => {
       const newCluster = await initCluster({ ...config, voters, admission }, makeLog)
       return { ...newCluster, from: report, notRestored }
     },
-    planRecovery: (directory, log) => planRecovery(path.resolve(directory), log),
-    recover: (directory, log) => recover(path.resolve(directory), log),
+    planRecovery,
+    recover,
   }
 }
 

@@ -1,4 +1,4 @@
-/** The configuration of `jangada up`, `init` and `join`, which the CLI reads from the command line. */
+/** The configuration of `jangada up`, `init` and `join`, which the CLI reads from the command line. Paths are absolute. */
 
 /**
  * The ports of ARCHITECTURE 9: `plain` is for HTTP without TLS, `api` for the API with TLS, and `peer` for

@@ -95,10 +95,10 @@ export function openEngine(
       connection,
     ),
     overlay: new KernelOverlay(),
-    resultDirectories: resultDirectories(path.resolve(stateDirectory, 'results')),
+    resultDirectories: resultDirectories(path.join(stateDirectory, 'results')),
     agentBlobs: {
       read: (...args) => blobs.read(...args),
-      directories: blobDirectories(path.resolve(stateDirectory, 'files')),
+      directories: blobDirectories(path.join(stateDirectory, 'files')),
       loadImage: (...args) => archives.load(...args),
     },
     builds: new Builds({ blobs, archives, images: containers }),

@@ -57,6 +57,16 @@ t.test('the binary runs on a minimal Debian', { timeout: timeoutMs }, (t) => {
   t.end()
 })
 
+t.test('the state directory may be relative to the working directory', (t) => {
+  const cwd = t.testdir()
+  for (const command of [['init', '--address', '192.0.2.1'], ['accept-hardware'], ['recover']]) {
+    const args = [...command, '--state-dir', 'state']
+    t.match(spawnSync(binary, args, { cwd, encoding: 'utf8' }), { status: 0 }, command[0])
+  }
+  t.ok(existsSync(path.join(cwd, 'state/machine-key.pem')))
+  t.end()
+})
+
 t.test('an unknown command exits with 2', (t) => {
   const { stderr, status } = spawnSync(binary, ['no-such-command'], { encoding: 'utf8' })
   t.equal(status, 2)

@@ -142,7 +142,7 @@ export async function restorePrevious(file: string): Promise<void> {
  * start: without it, nothing would put the earlier binary back.
  */
 export async function startTrialWatch(file: string, stateDirectory: string): Promise<void> {
-  const args = ['upgrade-trial', path.resolve(stateDirectory), file]
+  const args = ['upgrade-trial', stateDirectory, file]
   // The child runs in its own session, so it survives this node's exit.
   const child = spawn(previousOf(file), args, { detached: true, stdio: 'ignore', cwd: '/' })
   child.on('error', () => undefined)

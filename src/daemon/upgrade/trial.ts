@@ -3,7 +3,6 @@
  * of the new one. It restores the previous binary unless the upgraded node works with the cluster in time.
  */
 import { readdir, readFile, stat } from 'node:fs/promises'
-import path from 'node:path'
 import { readTrial, trialMs, writeTrial } from '../../node/upgrade/trial.ts'
 import { systemClock } from '../../platform/clock.ts'
 import { directoryDisk } from '../../platform/files/disk.ts'
@@ -52,7 +51,7 @@ export async function resumeTrialWatch(
   file: string,
   bootId: string,
 ): Promise<void> {
-  const disk = directoryDisk(path.resolve(stateDirectory))
+  const disk = directoryDisk(stateDirectory)
   const trial = await readTrial(disk)
   if (trial?.state !== 'trial' || trial.bootId === bootId) return
   // If this node restarts again, it must not start a second watchdog.

@@ -82,3 +82,16 @@ export const wordsAfterDashes = (args: Readonly<Record<string, unknown>>): strin
 
 export const usageError = (message: string, hint?: string): JangadaError =>
   new JangadaError('JGD_USAGE', message, hint === undefined ? {} : { hint })
+
+/**
+ * The value of an option as an absolute path, which also works in the processes that this one starts. Throws JGD_USAGE for
+ * an empty value, which usually comes from an unset shell variable.
+ */
+export function absolutePathOf<Option extends string>(
+  args: Pick<GlobalArguments, 'environment'> & { readonly [name in Option]?: string | undefined },
+  option: Option,
+): string | undefined {
+  const value: string | undefined = args[option]
+  if (value === '') throw usageError(`the value of --${option} is empty`)
+  return value === undefined ? undefined : args.environment.absolutePath(value)
+}

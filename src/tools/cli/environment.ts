@@ -59,6 +59,8 @@ export interface CliEnvironment {
   }
   /** An environment variable that the user names. */
   readonly readVariable: (name: string) => string | undefined
+  /** Resolves a path against the working directory. */
+  readonly absolutePath: (path: string) => string
   readonly configFiles: ConfigFiles
   readonly openNode: (target: NodeTarget) => HttpClient
   /** Undefined when there is no such file. */

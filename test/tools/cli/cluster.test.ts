@@ -223,6 +223,20 @@ t.test(
   },
 )
 
+t.test('relative paths become absolute, and an empty path is refused', async (t) => {
+  const { jangada } = await makeTestCluster(t)
+  const configs: UpConfig[] = []
+  const env = { up: async (config: UpConfig) => void configs.push(config) }
+  await jangada('up --state-dir state --socket node.sock --docker-socket docker.sock', env)
+  t.match(await jangada('up --state-dir=', env), { code: 2, err: /--state-dir is empty/ })
+  t.equal(configs.length, 1)
+  t.match(configs[0], {
+    stateDirectory: '/home/user/state',
+    socketPath: '/home/user/node.sock',
+    dockerSocket: '/home/user/docker.sock',
+  })
+})
+
 t.test('init, join and up get the options of the command line', async (t) => {
   const { jangada, files } = await makeTestCluster(t)
   let init: InitConfig | undefined

@@ -127,6 +127,7 @@ const testEnvironment = (
     certFile: undefined,
   },
   readVariable: () => undefined,
+  absolutePath: (file) => (file.startsWith('/') ? file : `/home/user/${file}`),
   configFiles: userConfigFiles({ HOME: path.dirname(socketPath) }),
   openNode: openHttpClient,
   readFile: async (name) => files.get(name),

@@ -1,4 +1,4 @@
-import { defineCommand } from '../command.ts'
+import { absolutePathOf, defineCommand } from '../command.ts'
 import { printJson } from '../output.ts'
 import { stateDirectoryOption } from './machine-options.ts'
 
@@ -16,7 +16,7 @@ export const acceptHardware = defineCommand({
       ),
   handler: async (args) => {
     const { environment, json } = args
-    const directory = args['state-dir'] ?? environment.defaults.stateDirectory
+    const directory = absolutePathOf(args, 'state-dir') ?? environment.defaults.stateDirectory
     const machine = await environment.acceptHardware(directory)
     if (json) printJson(environment, { machine })
     else environment.printLines(`this hardware is now machine ${machine}\n`)

@@ -1,7 +1,7 @@
 /** Options of `init`, `join`, `up` and `snapshot restore` that describe the machine they run on. */
 import type { InferredOptionTypes } from 'yargs'
 import type { MachineConfig } from '../../../daemon/config.ts'
-import { type GlobalArguments, usageError } from '../command.ts'
+import { absolutePathOf, type GlobalArguments, usageError } from '../command.ts'
 import { text, wholeNumber } from '../options.ts'
 
 const port = { hidden: true, ...wholeNumber('', 1, 65_535) } as const
@@ -40,7 +40,7 @@ export function machineConfig(
     throw usageError(`"${address}" is not an IPv4 address`, '"ip addr" lists the addresses')
   }
   return {
-    stateDirectory: args['state-dir'] ?? stateDirectory,
+    stateDirectory: absolutePathOf(args, 'state-dir') ?? stateDirectory,
     name,
     address,
     ports: {

@@ -1,7 +1,7 @@
 import { bootLinksMax } from '../../../base/network/boot-links.ts'
 import { hasControlCharacters } from '../../../base/text/control-characters.ts'
 import { isRestrictedLabel, restrictedPrefix } from '../../../base/machines/restricted-label.ts'
-import { defineCommand, usageError } from '../command.ts'
+import { absolutePathOf, defineCommand, usageError } from '../command.ts'
 import { choice, text, repeatableText } from '../options.ts'
 import { isTokenGiven } from '../token-file.ts'
 import { joinTokenFileOption, readJoinToken } from './join.ts'
@@ -57,8 +57,8 @@ export const up = defineCommand({
     }
     await runNode({
       ...machineConfig(args),
-      socketPath: args.socket ?? defaults.socketPath,
-      dockerSocket: args['docker-socket'] ?? defaults.dockerSocket,
+      socketPath: absolutePathOf(args, 'socket') ?? defaults.socketPath,
+      dockerSocket: absolutePathOf(args, 'docker-socket') ?? defaults.dockerSocket,
       metadata: parseLabels(args.metadata ?? []),
       bootLinks,
       kernelArguments: args['kernel-argument'] ?? [],

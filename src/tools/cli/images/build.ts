@@ -1,4 +1,4 @@
-import { defineCommand } from '../command.ts'
+import { absolutePathOf, defineCommand } from '../command.ts'
 import { sizeText } from '../format.ts'
 import { completes, text, repeatableText } from '../options.ts'
 import { printJson } from '../output.ts'
@@ -25,11 +25,12 @@ export const build = defineCommand({
       .example('$0 image build -o /srv/image.tar.zst', '')
       .example('$0 image build --firmware firmware-bnx2x --firmware firmware-realtek', '')
       .epilogue('Needs root. A later build reuses the steps that have not changed.'),
-  handler: async ({ environment, output, firmware = [], cache, refresh = false, json }) => {
+  handler: async (args) => {
+    const { environment, output, firmware = [], refresh = false, json } = args
     const image = await environment.imageBuild({
       output,
       firmware,
-      cacheDirectory: cache,
+      cacheDirectory: absolutePathOf(args, 'cache'),
       refresh,
       onProgress: (line) => environment.stderr(`${line}\n`),
     })

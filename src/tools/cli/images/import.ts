@@ -1,7 +1,7 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import type { ImageRow } from '../../../node/api/response-schemas.ts'
 import { stateDirectoryOption } from '../cluster/machine-options.ts'
-import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
+import { absolutePathOf, defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { chooseNode } from '../connection.ts'
 import { sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -33,7 +33,7 @@ export const importImage = defineCommand({
     if (!/^[0-9a-f]{64}$/.test(sha256)) {
       throw usageError('the value of --sha256 must have 64 hexadecimal digits')
     }
-    const stateDirectory = args['state-dir']
+    const stateDirectory = absolutePathOf(args, 'state-dir')
     const image = await upload(args, { file, sha256, stateDirectory, name: args.name })
     const { name, version, kernel } = image
     if (json) printJson(environment, image)

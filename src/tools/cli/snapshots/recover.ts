@@ -1,6 +1,6 @@
 import type { RecoveryPlan } from '../../offline/recover.ts'
 import { stateDirectoryOption } from '../cluster/machine-options.ts'
-import { defineCommand } from '../command.ts'
+import { absolutePathOf, defineCommand } from '../command.ts'
 import { text } from '../options.ts'
 import { printJson } from '../output.ts'
 import { stateLines } from './state-text.ts'
@@ -28,7 +28,7 @@ export const recover = defineCommand({
   handler: async (args) => {
     const { environment, yes = false, log, json } = args
     const { planRecovery, recover: recoverState } = await environment.offline()
-    const directory = args['state-dir'] ?? environment.defaults.stateDirectory
+    const directory = absolutePathOf(args, 'state-dir') ?? environment.defaults.stateDirectory
     const plan = await (yes ? recoverState : planRecovery)(directory, log)
     if (json) printJson(environment, { ...plan, done: yes })
     else environment.printLines([...planLines(plan), ...resultLines(plan, yes)])
