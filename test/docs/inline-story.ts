@@ -25,7 +25,7 @@ export async function runnableInlineCommands(): Promise<Command[]> {
   return complete
 }
 
-const inProject = { before: 'export COMPOSE_FILE=examples/compose/compose.yaml' }
+const withComposeFile = { before: 'export COMPOSE_FILE=examples/compose/compose.yaml' }
 const withRunningUnit = (unit: string) => ({
   before: `cp worker@.service ${unit.replace(/@.*/, '@')}.service; jangada start ./${unit}.service`,
 })
@@ -51,7 +51,7 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
     '10.9.0.12': '10.77.0.2',
   },
   steps: {
-    'jangada compose': inProject,
+    'jangada compose': withComposeFile,
     'jangada compose rollback': { before: 'jangada compose scale store=2' },
     'jangada compose rollback --to': { replace: { ' N': ' 2' } },
     'jangada compose job': { replace: { SERVICE: 'web -- true' }, prints: /1 of 1 done|succeeded/ },
@@ -62,7 +62,7 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
       after: 'jangada autoscale rm shop/web; jangada compose -f shop.yaml -p shop down',
     },
     'jangada registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
-    // The prompt is the name of the secret, and `replace` has turned NAME into `alice`.
+    // `answers` is keyed by prompt. This command prompts with the name of the secret, here `alice`.
     'jangada secret set': { answers: { alice: 'secret' } },
     'jangada secret allow db-password': { before: 'echo secret | jangada secret set db-password' },
     'jangada snapshot': { replace: { FILE: 'cluster.snapshot' } },

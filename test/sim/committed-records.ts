@@ -74,7 +74,7 @@ export class CommittedRecords {
   readonly #listeners: ((batch: EventBatch) => void)[] = []
   #newestRevision = 0
 
-  /** Calls `listener` with each new revision, after all records of this class include it. */
+  /** Calls `listener` with each new revision, after that revision has been applied to all collections of this object. */
   onRevision(listener: (batch: EventBatch) => void): void {
     this.#listeners.push(listener)
   }

@@ -2,7 +2,7 @@ import { hasFixedPort } from './networks.ts'
 import { isSpreadFile } from './unit-file.ts'
 
 /** The containers of a project that is not spread run on one machine, where only one can publish a fixed port. */
-export const allowsOneReplica = (service: {
+export const isLimitedToOneReplica = (service: {
   readonly file: string
   readonly ports: readonly string[]
 }): boolean => !isSpreadFile(service.file) && hasFixedPort(service.ports)
@@ -28,6 +28,6 @@ export const keepAutoscaledReplicas = <Service extends ScaledService>(
       current.autoscaled.includes(service.name) &&
       typeof replicas === 'number' &&
       service.replicas !== 'global' &&
-      !allowsOneReplica(service)
+      !isLimitedToOneReplica(service)
     return keepsCount ? { ...service, replicas } : service
   })

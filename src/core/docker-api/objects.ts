@@ -1,6 +1,7 @@
 /**
- * Writes containers, services and machines as objects of the Docker Engine API 1.44. They have the fields that proxies
- * read. Each container also appears as a Swarm task, and both carry the labels from `labels:` and `deploy.labels:`.
+ * Converts containers, services and machines to objects of the Docker Engine API 1.44. Only the fields that reverse proxies
+ * such as Traefik read are filled in. Each container also appears as a Swarm task, and both carry the
+ * labels from `labels:` and `deploy.labels:`.
  */
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
@@ -119,8 +120,8 @@ export function taskObject(container: ClusterContainer) {
     Version: { Index: revision },
     ServiceID: container.serviceId,
     NodeID: machine,
-    // Clients name a task after its slot. The address is used because the instance number is not unique: a unit may
-    // have two containers.
+    // Clients name a task after its slot. The IP address serves as the slot, because the instance number is not
+    // unique: a unit may have two containers.
     Slot: parseIpv4(address),
     Spec: { ContainerSpec: { Image: description.image, Labels: description.labels } },
     DesiredState: 'running',

@@ -110,7 +110,9 @@ export function describeRanking(
       : [`it failed here ${failures === 1 ? 'once' : `${failures} times`} recently`]),
     ...lastResortConditionsOf(state.machine),
     ...spread,
-    ...(unit.rules.prefer.length === 0 ? [] : [`the weight of its preferences is ${weight}`]),
+    ...(unit.rules.prefer.length === 0
+      ? []
+      : [`the matching preferences have a weight of ${weight}`]),
     ...reservedShare,
     countText(state.units.size, 'unit'),
   ].join(', ')

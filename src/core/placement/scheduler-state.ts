@@ -40,7 +40,7 @@ export class SchedulerState implements SchedulerView {
   readonly drains = new Drains()
   /** Keyed by `machine/unit`: placements whose unit or machine is unknown. */
   readonly unresolvedPlacements = new Map<string, SchedulerPlacement>()
-  /** Keyed by `machine/unit`: placements whose unit the agent must stop permanently. They no longer count as placed. */
+  /** Keyed by `machine/unit`: placements with `Fencing=stop` that wait for the agent to confirm the stop. Their units count as unplaced. */
   readonly stoppingPlacements = new Map<string, SchedulerPlacement>()
   /** Units that were taken off a machine while their container still exists there. */
   readonly leavingUnits = new LeavingUnits()
@@ -97,7 +97,7 @@ export class SchedulerState implements SchedulerView {
     return this.machineTable.readyByLoad()
   }
 
-  /** One pass over the units that need a machine, in their order. Use only one pass at a time. */
+  /** Iterates over the units that need a machine, in scheduling order. Use only one iterator at a time. */
   *waitingUnits(): Generator<undefined, { next(): SchedulerUnit | undefined }> {
     const queue = yield* this.unitSets.needingMachine.queue()
     return {
@@ -127,8 +127,8 @@ export class SchedulerState implements SchedulerView {
 
   /**
    * Whether the unit has ended permanently and no other unit needs it on its machine: no unit that should be placed
-   * names it in `MachineOf=`, and its whole group has ended. A job instance never moves with other units, because
-   * the result is stored on the machine where it ran.
+   * names it in `MachineOf=`, and its whole group has ended. An ended job instance is always finished: it must stay on the
+   * machine that holds its result.
    */
   isFinished({ name, endedOn, rules, isJobInstance }: SchedulerUnit): boolean {
     if (endedOn === undefined) return false
@@ -276,8 +276,8 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Call this when a unit changes. The dependents and the group of an ended unit determine whether it stays where it
-   * is.
+   * Call this when a unit changes. The change can alter `isFinished` for the ended units in its group and in its
+   * `MachineOf=`.
    */
   #reindexRelatedEndedUnits({ rules: { machineOf, group } }: SchedulerUnit): void {
     const names = group === undefined ? machineOf : this.groups.endedMembersOf(group)
@@ -433,8 +433,8 @@ export class SchedulerState implements SchedulerView {
 
   /**
    * Adds the placement to the counts of template instances and volume users, or removes it from them.
-   * Units on a lost machine are not counted. A lost machine's volumes count only if they have a volume record.
-   * An operator can remove such a record (`jangada volumes forget`).
+   * Units on a lost machine are not counted. Only a volume record ties units to a lost machine, and an
+   * operator can remove that record (`jangada volumes forget`).
    */
   #updateTemplateAndVolumeCounts(
     { unit, template }: UnitState,
@@ -447,8 +447,8 @@ export class SchedulerState implements SchedulerView {
     else this.volumes.leave(unit, machine.id)
   }
 
-  /** Puts a unit into the sets that match its current state. `known`: one of its machines, which saves a lookup. */
-  #updateSets(unitState: UnitState, known?: MachineState): void {
+  /** Puts a unit into the sets that match its current state. `hint` is one of its machines, which saves a lookup. */
+  #updateSets(unitState: UnitState, hint?: MachineState): void {
     const { unit, machineIds } = unitState
     if (unit.rules.group !== undefined) {
       this.groups.set(
@@ -459,7 +459,7 @@ export class SchedulerState implements SchedulerView {
     const current = {
       machineCount: machineIds.size,
       canStay:
-        (known !== undefined && this.#canStayOn(unit, known)) ||
+        (hint !== undefined && this.#canStayOn(unit, hint)) ||
         this.isFinished(unit) ||
         this.#canStay(unit, machineIds),
     }
@@ -571,8 +571,8 @@ class UnitState implements Instance, UnitSetMember<UnitState> {
   unitSetFlags = 0
   queueEntry: QueueEntry<UnitState> | undefined
   /**
-   * Most units have exactly one placement. Such units share their machine's set, because a set for each unit
-   * takes much memory.
+   * Most units have exactly one placement. Such units share one set for each machine, which holds only that
+   * machine's id. A set for each unit would take much memory.
    */
   #machineIds = noMachines
   #ownSet: Set<MachineId> | undefined

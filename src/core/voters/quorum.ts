@@ -9,7 +9,7 @@ export interface QuorumMember {
   readonly silentMs: number
   /** The age of the oldest write that the member does not hold yet; 0 if it holds all writes. */
   readonly lagMs: number
-  /** The true value of `lagMs` may be larger. */
+  /** Whether `lagMs` is only a lower bound. */
   readonly isAtLeast: boolean
 }
 

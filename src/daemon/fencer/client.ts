@@ -15,7 +15,7 @@ const responseTimeoutMs = 1000
 /**
  * If a timer fires this late, the machine was suspended. The fencer was suspended too, so its timeout starts over.
  */
-const suspendedMsMin = 100
+const suspendThresholdMs = 100
 /** How long a new fencer may take to start listening. Allows for a busy machine. */
 const startTimeoutMs = 5000
 const retryMs = 20
@@ -68,11 +68,11 @@ export class FencerClient implements Fencer {
     }
   }
 
-  /** Calls `fire` after `delayMs` without a suspension of the machine. */
+  /** Calls `fire` after `delayMs`. Starts over if the machine was suspended meanwhile. */
   #afterRunningFor(delayMs: number, fire: () => void): Timer {
     const dueMs = this.#clock.monotonicMs() + delayMs
     let timer = this.#clock.after(delayMs, () => {
-      const wasSuspended = this.#clock.monotonicMs() - dueMs > suspendedMsMin
+      const wasSuspended = this.#clock.monotonicMs() - dueMs > suspendThresholdMs
       if (wasSuspended) timer = this.#afterRunningFor(delayMs, fire)
       else fire()
     })

@@ -24,7 +24,7 @@ const longestWaitMs = 250
  * A shorter suspension is ignored. It may be a measurement error, because two clocks are read one after
  * the other, each with its own resolution.
  */
-const suspendedMsMin = 100
+const suspendThresholdMs = 100
 const connectionsMax = 8
 
 export function runFencer(socketPath: string): Promise<void> {
@@ -107,7 +107,7 @@ class FencerProcess {
   #recordSuspension(): void {
     const totalMs = suspendedMs()
     const newSuspendedMs = totalMs - this.#suspendedMs
-    if (newSuspendedMs < suspendedMsMin) return
+    if (newSuspendedMs < suspendThresholdMs) return
     this.#suspendedMs = totalMs
     this.#state.addSuspendedTime(newSuspendedMs)
   }

@@ -1,5 +1,5 @@
 /**
- * Issues certificates. A machine gets a certificate only after the transaction that lists its key has committed.
+ * Issues certificates. A machine gets a certificate only after its key is committed to its admission record.
  */
 import { JangadaError } from '../../base/errors.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
@@ -42,8 +42,8 @@ export async function issueCertificate(
 }
 
 /**
- * Issues a new certificate for a machine that is listed and still holds its key, however old its last
- * certificate is. Rejects with JGD_BAD_REQUEST, JGD_KEY_UNKNOWN (not listed, or a request for another key,
+ * Issues a new certificate for an admitted machine that still holds its key, however old its last
+ * certificate is. Rejects with JGD_BAD_REQUEST, JGD_KEY_UNKNOWN (not admitted, or a request for another key,
  * which needs an enrolment), or JGD_NOT_LEADER when this machine does not hold the CA's key.
  */
 export async function renewCertificate(

@@ -60,7 +60,7 @@ t.test('the timeout is four times as long if the machine’s kernel answers a pr
 })
 
 /** In a pause, the whole machine freezes and then resumes, as a virtual machine does during a snapshot. */
-t.test('a machine that paused is lost after three times its longest pause, at most hungMs', (t) => {
+t.test('the timeout of a machine is three times its longest pause, capped at hungMs', (t) => {
   const lostAfterMs = (pauseMs: number): number => {
     const machines = [{ ...silentMachine(1, 10_000), pauseMs }]
     const { nextCheckMs = NaN } = decideLost({
@@ -111,7 +111,7 @@ t.test(
 )
 
 t.test(
-  'right after an election, the loss of many silent machines is postponed, the loss of two is not',
+  'right after an election, the leader waits before it marks many machines as lost, but marks two at once',
   (t) => {
     const many = [1, 2, 3, 4, 5].map((n) => silentMachine(n, 8000))
     const view = { electedMs: 10_000, deadlines: deadlines(5), nowMs: 10_800 }

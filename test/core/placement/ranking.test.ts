@@ -73,9 +73,9 @@ t.test('Prefer: the highest weight wins, and a preference excludes no machine', 
   t.same(
     why.map(({ text }) => text),
     [
-      'the first choice: the weight of its preferences is 50, 0 units',
-      'it may run here: the weight of its preferences is 0, 0 units',
-      'it may run here: the weight of its preferences is -10, 0 units',
+      'the first choice: the matching preferences have a weight of 50, 0 units',
+      'it may run here: the matching preferences have a weight of 0, 0 units',
+      'it may run here: the matching preferences have a weight of -10, 0 units',
     ],
   )
   t.end()

@@ -52,7 +52,7 @@ await t.test('all boot nodes copy the image from the node that imported it', asy
 })
 
 /** Resolves with the first match in the output of the blank machine. */
-const onConsole = (what: string, pattern: RegExp): Promise<RegExpExecArray> =>
+const waitForConsoleOutput = (what: string, pattern: RegExp): Promise<RegExpExecArray> =>
   until(rack.clock, { what, ...wait }, async () => {
     const text = await readFile(serialLog(rack.spec, blank.name), 'utf8').catch(() => '')
     return pattern.exec(text) ?? undefined
@@ -61,18 +61,21 @@ const onConsole = (what: string, pattern: RegExp): Promise<RegExpExecArray> =>
 await t.test('a machine boots although two boot nodes lose their power', async (t) => {
   await rack.powerOff('n1')
   await rack.blankUp(blank.name)
-  const [, address] = await onConsole('the boot script', /Jangada: booting \S+ from ([0-9.]+):/)
+  const [, address] = await waitForConsoleOutput(
+    'the boot script',
+    /Jangada: booting \S+ from ([0-9.]+):/,
+  )
   const server = rack.spec.hosts.find((host) => host.address === address)?.name ?? ''
   const [other = ''] = hostNames(rack).filter((name) => name !== 'n1' && name !== server)
   say(`the machine has its boot script from ${server}`)
   t.ok(server !== 'n1' && other !== '')
-  await onConsole('the kernel starts', /jangada-boot: .* kernel .* is up/)
+  await waitForConsoleOutput('the kernel starts', /jangada-boot: .* kernel .* is up/)
   await rack.powerOff(server)
   say(`${server} has lost its power`)
   // Restarting the third node makes it forget which machines are booting.
   await rack.signalService(other, 'jangada', 'KILL')
   await rack.powerOn('n1')
-  await onConsole('the root image', /downloaded the root image/)
+  await waitForConsoleOutput('the root image', /downloaded the root image/)
   say('the machine has the root image')
   const ready = await until(rack.clock, { what: 'the machine is ready', ...wait }, async () => {
     const names = readyMachines(await statusOf(rack, 'n1').catch(() => statusOf(rack, other)))

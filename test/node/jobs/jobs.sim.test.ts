@@ -41,44 +41,47 @@ async function isCleanedUp(cluster: SimulatedCluster): Promise<boolean> {
   return (await Promise.all(lists)).flat().length === 0
 }
 
-t.test('rows get their columns, leave results, and nothing else remains', async (t) => {
-  const cluster = await startCluster(3)
-  const table = await uploadTable(cluster, [
-    ['NAME', 'CODE'],
-    ['ana', '0'],
-    ['joão', '3'],
-    ['100%', '0'],
-  ])
-  const file = jobFile('echo hello ${NAME};echo ${NAME} > /results/name;exit ${CODE}')
-  await startJob(cluster, 'greet', { file, table, attempts: 2 })
-  const status = await waitForJob(cluster, 'greet')
-  t.has(status, { state: 'failed', message: '1 row has failed', done: 2, failed: 1, retries: 1 })
-  t.equal(status.interruptions, 0, 'another attempt is not an interruption')
-  const results = await resultsOf(cluster, 'greet')
-  t.has(results, [
-    { row: 1, status: 'done', exitCode: 0, attempt: 1, output: 'hello ana\n' },
-    { row: 2, status: 'failed', exitCode: 3, attempt: 2, message: 'exit code 3' },
-    { row: 3, status: 'done', values: { NAME: '100%' } },
-  ])
-  t.same(results.map(filesOf), [{ name: 'ana\n' }, { name: 'joão\n' }, { name: '100%\n' }])
-  t.equal(startCount(cluster), 4)
-  t.ok(await isCleanedUp(cluster))
-  t.same(await eventMessages(cluster, 'unit.placed'), [], 'instances cause no events')
+t.test(
+  'containers get the values of their rows, results are stored, and the rest is cleaned up',
+  async (t) => {
+    const cluster = await startCluster(3)
+    const table = await uploadTable(cluster, [
+      ['NAME', 'CODE'],
+      ['ana', '0'],
+      ['joão', '3'],
+      ['100%', '0'],
+    ])
+    const file = jobFile('echo hello ${NAME};echo ${NAME} > /results/name;exit ${CODE}')
+    await startJob(cluster, 'greet', { file, table, attempts: 2 })
+    const status = await waitForJob(cluster, 'greet')
+    t.has(status, { state: 'failed', message: '1 row has failed', done: 2, failed: 1, retries: 1 })
+    t.equal(status.interruptions, 0, 'another attempt is not an interruption')
+    const results = await resultsOf(cluster, 'greet')
+    t.has(results, [
+      { row: 1, status: 'done', exitCode: 0, attempt: 1, output: 'hello ana\n' },
+      { row: 2, status: 'failed', exitCode: 3, attempt: 2, message: 'exit code 3' },
+      { row: 3, status: 'done', values: { NAME: '100%' } },
+    ])
+    t.same(results.map(filesOf), [{ name: 'ana\n' }, { name: 'joão\n' }, { name: '100%\n' }])
+    t.equal(startCount(cluster), 4)
+    t.ok(await isCleanedUp(cluster))
+    t.same(await eventMessages(cluster, 'unit.placed'), [], 'instances cause no events')
 
-  for (const { engine } of cluster.machines) engine.programOf = () => [{ kind: 'exit', code: 0 }]
-  await changeJob(cluster, 'greet', decideRerun)
-  t.has(await waitForJob(cluster, 'greet'), { state: 'succeeded', done: 3, failed: 0 })
-  t.equal(startCount(cluster), 5, 'a rerun runs only the failed row')
-  t.has(await resultsOf(cluster, 'greet'), [
-    { output: 'hello ana\n' },
-    { status: 'done' },
-    { row: 3 },
-  ])
+    for (const { engine } of cluster.machines) engine.programOf = () => [{ kind: 'exit', code: 0 }]
+    await changeJob(cluster, 'greet', decideRerun)
+    t.has(await waitForJob(cluster, 'greet'), { state: 'succeeded', done: 3, failed: 0 })
+    t.equal(startCount(cluster), 5, 'a rerun runs only the failed row')
+    t.has(await resultsOf(cluster, 'greet'), [
+      { output: 'hello ana\n' },
+      { status: 'done' },
+      { row: 3 },
+    ])
 
-  await changeJob(cluster, 'greet', decideRemove)
-  await cluster.runUntil(() => false, 1000)
-  t.equal(await statusOf(cluster, 'greet'), undefined)
-})
+    await changeJob(cluster, 'greet', decideRemove)
+    await cluster.runUntil(() => false, 1000)
+    t.equal(await statusOf(cluster, 'greet'), undefined)
+  },
+)
 
 for (const victim of ['a follower', 'the leader']) {
   t.test(`rows run again when ${victim} loses power, and finished rows do not`, async (t) => {
@@ -119,14 +122,14 @@ t.test('only an instance that runs for a while has a state in the store', async 
     }
   })
   await startJob(cluster, 'short', { file: jobFile('true'), table: range(6) })
-  // This row ends within the delay, but its unit is deleted only after it.
+  // The agent delays the first state report of a job instance. This row ends before that report is due, but its unit is deleted later.
   await startJob(cluster, 'medium', { file: jobFile('sleep 1.5') })
   await startJob(cluster, 'long', { file: jobFile('sleep 4') })
   await waitForJob(cluster, 'long')
   t.same([...withState], ['long@1.service'])
 })
 
-t.test('a result that only its machine holds survives a restart of every node', async (t) => {
+t.test('a result that is not replicated yet survives a restart of every node', async (t) => {
   const cluster = await startCluster(3)
   await startJob(cluster, 'once', { file: jobFile('sleep 2;echo 42 > /results/answer') })
   await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
@@ -154,26 +157,29 @@ t.test('a container that exits with 0 because its machine shuts down is not done
   t.same((await resultsOf(cluster, 'patient')).map(filesOf), [{ complete: 'yes\n' }])
 })
 
-t.test('every member gets the results, and deletes them soon after their job', async (t) => {
-  const cluster = await startCluster(3)
-  for (const { process } of cluster.machines) void process!.blobs.run()
-  const blobCounts = () =>
-    cluster.machines.map(({ disk }) =>
-      disk.names('').includes('blobs') ? disk.names('blobs').length - 1 : 0,
+t.test(
+  'every member gets the results, and deletes them soon after the job is removed',
+  async (t) => {
+    const cluster = await startCluster(3)
+    for (const { process } of cluster.machines) void process!.blobs.run()
+    const blobCounts = () =>
+      cluster.machines.map(({ disk }) =>
+        disk.names('').includes('blobs') ? disk.names('blobs').length - 1 : 0,
+      )
+    await startJob(cluster, 'once', { file: jobFile('true') })
+    await waitForJob(cluster, 'once')
+    t.same(
+      blobCounts().toSorted((a, b) => a - b),
+      [0, 1, 1],
+      'the row counts as done once two members hold its result',
     )
-  await startJob(cluster, 'once', { file: jobFile('true') })
-  await waitForJob(cluster, 'once')
-  t.same(
-    blobCounts().toSorted((a, b) => a - b),
-    [0, 1, 1],
-    'the row is done with two copies',
-  )
-  await cluster.runFor(25_000)
-  t.same(blobCounts(), [1, 1, 1])
-  await changeJob(cluster, 'once', decideRemove)
-  await cluster.runFor(45_000)
-  t.same(blobCounts(), [0, 0, 0])
-})
+    await cluster.runFor(25_000)
+    t.same(blobCounts(), [1, 1, 1])
+    await changeJob(cluster, 'once', decideRemove)
+    await cluster.runFor(45_000)
+    t.same(blobCounts(), [0, 0, 0])
+  },
+)
 
 t.test('a full results store blocks the job, is reported, and loses nothing', async (t) => {
   const cluster = await startCluster(3)
@@ -198,49 +204,55 @@ t.test('a full results store blocks the job, is reported, and loses nothing', as
 })
 
 for (const [situation, seconds, isNodeDown] of [
-  ['that is too new to have a state', '1', false],
-  ['whose node is restarting', '6', true],
+  ['the state of its unit is not reported yet', '1', false],
+  ['its node is restarting', '6', true],
 ] as const) {
-  t.test(`a stop and an election keep the result of a row ${situation}`, async (t) => {
-    const cluster = await startCluster(3)
-    const machine = nonLeaders(cluster)[0]!
-    const setQuota = (resultsQuotaMib: number) =>
-      write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, resultsQuotaMib }, 'cluster'))
-    await setQuota(0)
-    const table = await uploadTable(cluster, [['SECONDS'], [seconds], ['1000']])
-    const file = jobFile('sleep ${SECONDS}', '', `MachineID=${machine.id}`)
-    await startJob(cluster, 'mixed', { file, table })
-    await waitForJob(cluster, 'mixed', ({ isBlocked }) => isBlocked === true)
-    await changeJob(cluster, 'mixed', (_context, found) => decideStop(found))
-    const isStopped = (): boolean => machine.engine.running.length === 0
-    t.ok(await cluster.runUntil(isStopped, timeoutMs), 'the running row is stopped')
-    if (isNodeDown) await onLeader(cluster, () => machine.stop())
-    // The next leader has no report in its memory.
-    await onLeader(cluster, () => cluster.leader!.machine.process!.core!.transferLeadership())
-    await cluster.runFor(isNodeDown ? 5000 : 0)
-    machine.startIfStopped()
-    await setQuota(1)
-    t.has(await waitForJob(cluster, 'mixed'), { state: 'stopped', done: 1 })
-  })
+  t.test(
+    `a row's result survives a stop of the job and a leader change while ${situation}`,
+    async (t) => {
+      const cluster = await startCluster(3)
+      const machine = nonLeaders(cluster)[0]!
+      const setQuota = (resultsQuotaMib: number) =>
+        write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, resultsQuotaMib }, 'cluster'))
+      await setQuota(0)
+      const table = await uploadTable(cluster, [['SECONDS'], [seconds], ['1000']])
+      const file = jobFile('sleep ${SECONDS}', '', `MachineID=${machine.id}`)
+      await startJob(cluster, 'mixed', { file, table })
+      await waitForJob(cluster, 'mixed', ({ isBlocked }) => isBlocked === true)
+      await changeJob(cluster, 'mixed', (_context, found) => decideStop(found))
+      const isStopped = (): boolean => machine.engine.running.length === 0
+      t.ok(await cluster.runUntil(isStopped, timeoutMs), 'the running row is stopped')
+      if (isNodeDown) await onLeader(cluster, () => machine.stop())
+      // The new leader has not received the agent's result yet.
+      await onLeader(cluster, () => cluster.leader!.machine.process!.core!.transferLeadership())
+      await cluster.runFor(isNodeDown ? 5000 : 0)
+      machine.startIfStopped()
+      await setQuota(1)
+      t.has(await waitForJob(cluster, 'mixed'), { state: 'stopped', done: 1 })
+    },
+  )
 }
 
 for (const [event, keepsContainers] of [
   ['a reboot', true],
   ['a reboot that loses the containers', false],
 ] as const) {
-  t.test(`a row that starts again on its machine after ${event} is listed`, async (t) => {
-    const cluster = await startCluster(3)
-    const machine = nonLeaders(cluster)[0]!
-    const file = jobFile('sleep 7', '', `MachineID=${machine.id}`)
-    await startJob(cluster, 'pinned', { file })
-    await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
-    await cluster.runFor(keepsContainers ? 500 : 6000)
-    machine.losePower()
-    if (!keepsContainers) machine.engine.removeContainer(machine.engine.all[0]!.id)
-    machine.restorePower()
-    t.has(await waitForJob(cluster, 'pinned'), { state: 'succeeded', interruptions: 1 })
-    t.has(await interruptionsOf(cluster, 'pinned'), [{ machine: machine.id, cause: 'restarted' }])
-  })
+  t.test(
+    `a row that starts again on its machine after ${event} is recorded as interrupted`,
+    async (t) => {
+      const cluster = await startCluster(3)
+      const machine = nonLeaders(cluster)[0]!
+      const file = jobFile('sleep 7', '', `MachineID=${machine.id}`)
+      await startJob(cluster, 'pinned', { file })
+      await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
+      await cluster.runFor(keepsContainers ? 500 : 6000)
+      machine.losePower()
+      if (!keepsContainers) machine.engine.removeContainer(machine.engine.all[0]!.id)
+      machine.restorePower()
+      t.has(await waitForJob(cluster, 'pinned'), { state: 'succeeded', interruptions: 1 })
+      t.has(await interruptionsOf(cluster, 'pinned'), [{ machine: machine.id, cause: 'restarted' }])
+    },
+  )
 }
 
 t.test('time limits, stop, and the retention time', async (t) => {

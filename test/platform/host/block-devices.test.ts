@@ -71,13 +71,17 @@ t.test(
     writeAt(file, 66 * mebibyte, 'encrypted')
     t.match(await readDisk(name), { label: undefined, signatures: ['gpt', 'gpt', 'PMBR'] })
     run('mkfs.ext4', '-q', '-F', '-L', 'root', `${device}p3`)
-    t.match(await readDisk(name), { label: undefined }, 'in the partition for our data')
+    t.match(
+      await readDisk(name),
+      { label: undefined },
+      'a foreign file system in our data partition makes the disk foreign',
+    )
     run('mkfs.ext4', '-q', '-F', '-L', 'JANGADA', `${device}p3`)
     t.match(await readDisk(name), { label: { kind: 'unfinished' } })
     run('mkswap', `${device}p2`)
-    t.match(await readDisk(name), { label: undefined }, 'in another partition')
+    t.match(await readDisk(name), { label: undefined }, 'so does swap space in another partition')
     run('sgdisk', '--clear', '--new=1:0:+512M', '--new=2:0:0', device)
-    t.match(await readDisk(name), { label: undefined }, 'with its own partitions')
+    t.match(await readDisk(name), { label: undefined }, 'so does another partition table')
     run('sgdisk', '--zap-all', device)
     t.match(await readDisk(name), { signatures: [], label: undefined, hasUnknownData: true })
   },
@@ -112,33 +116,37 @@ t.test('a disk that a program uses is not prepared', async (t) => {
   run('blockdev', '--setrw', `/dev/${name}`)
 })
 
-/** See findings/read-only-mount-damages-ext4.sh. A node always has such a deleted file: the code of koffi. */
-t.test('a read-only mount after a power cut does not release deleted files', async (t) => {
-  const original = makeEmptyDisk(t)
-  const devices = systemBlockDevices()
-  const directory = t.testdir()
-  await devices.prepare(original.name, owner)
-  await devices.mount(original.name, directory)
-  const deleted = openSync(`${directory}/deleted`, 'w')
-  writeSync(deleted, Buffer.alloc(2 ** 20, 1))
-  rmSync(`${directory}/deleted`)
-  // This empties the journal. The next file is then only in the journal.
-  for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, directory)
-  writeFileSync(`${directory}/later`, 'synced', { flush: true })
-  const { name } = copyDisk(t, original)
-  closeSync(deleted)
-  await devices.unmount(directory)
+/** See findings/read-only-mount-damages-ext4.sh. A running node always holds a deleted file open: the native library of the package koffi. */
+t.test(
+  'a read-only mount after a power cut writes nothing, even if the disk has orphaned inodes',
+  async (t) => {
+    const original = makeEmptyDisk(t)
+    const devices = systemBlockDevices()
+    const directory = t.testdir()
+    await devices.prepare(original.name, owner)
+    await devices.mount(original.name, directory)
+    const deleted = openSync(`${directory}/deleted`, 'w')
+    writeSync(deleted, Buffer.alloc(2 ** 20, 1))
+    rmSync(`${directory}/deleted`)
+    // This empties the journal. The next file is then only in the journal.
+    for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, directory)
+    writeFileSync(`${directory}/later`, 'synced', { flush: true })
+    const { name } = copyDisk(t, original)
+    closeSync(deleted)
+    await devices.unmount(directory)
 
-  const writtenSectors = () => readFileSync(`/sys/block/${name}/stat`, 'utf8').trim().split(/ +/)[6]
-  const before = writtenSectors()
-  await devices.mountReadOnly(name, directory)
-  await devices.unmount(directory)
-  t.equal(writtenSectors(), before, 'nothing is written')
-  await devices.mount(name, directory)
-  t.equal(readFileSync(`${directory}/later`, 'utf8'), 'synced')
-  await devices.unmount(directory)
-  t.doesNotThrow(() => run('e2fsck', '-fn', `/dev/${name}p3`), 'the file system is undamaged')
-})
+    const writtenSectors = () =>
+      readFileSync(`/sys/block/${name}/stat`, 'utf8').trim().split(/ +/)[6]
+    const before = writtenSectors()
+    await devices.mountReadOnly(name, directory)
+    await devices.unmount(directory)
+    t.equal(writtenSectors(), before, 'nothing is written')
+    await devices.mount(name, directory)
+    t.equal(readFileSync(`${directory}/later`, 'utf8'), 'synced')
+    await devices.unmount(directory)
+    t.doesNotThrow(() => run('e2fsck', '-fn', `/dev/${name}p3`), 'the file system is undamaged')
+  },
+)
 
 t.test('a disk with half of our partition table can be prepared again', async (t) => {
   const { name, file } = makeEmptyDisk(t)
@@ -151,35 +159,42 @@ t.test('a disk with half of our partition table can be prepared again', async (t
   writeAt(file, 0, '\0'.repeat(34 * 512))
   t.match(await readDisk(name), unfinished, 'with only the backup table')
   writeAt(file, diskBytes - 512, '\0'.repeat(512))
-  t.match(await readDisk(name), unfinished, 'with only its entries')
+  t.match(
+    await readDisk(name),
+    unfinished,
+    'with only the entries of the backup table, without its header',
+  )
   await devices.prepare(name, owner)
   run('sgdisk', '--change-name=3:root', `/dev/${name}`)
   writeAt(file, 0, '\0'.repeat(512))
   t.equal((await readDisk(name)).label, undefined, 'half of another table is left alone')
 })
 
-t.test('a disk with GRUB keeps a label at each step of its erasure', async (t) => {
-  const disk = makeEmptyDisk(t)
-  const devices = systemBlockDevices()
-  await devices.prepare(disk.name, owner)
-  await devices.finish(disk.name)
-  for (const mebibytes of [0, 1, 2]) writeAt(disk.file, mebibytes * 2 ** 20, 'GRUB')
-  const handle = await open(disk.file)
-  await handle.close()
-  const prototype = Object.getPrototypeOf(handle) as FileHandle
-  const sync = Reflect.get(prototype, 'sync')
-  const steps: string[] = []
-  t.capture(prototype, 'sync', async function (this: FileHandle) {
-    await sync.call(this)
-    const file = `${disk.file}.${steps.length}`
-    run('cp', '--sparse=always', disk.file, file)
-    steps.push(file)
-  })
-  await devices.prepare(disk.name, owner)
-  t.ok(steps.length > 1)
-  for (const [step, file] of steps.entries()) {
-    const { name } = copyDisk(t, { ...disk, file })
-    t.ok((await readDisk(name)).label, `step ${step} leaves a label`)
-    t.notMatch(run('head', '-c', '440', file), 'GRUB', 'the BIOS starts no half-erased GRUB')
-  }
-})
+t.test(
+  'a disk with GRUB is still recognised as ours if its erasure is interrupted at any step',
+  async (t) => {
+    const disk = makeEmptyDisk(t)
+    const devices = systemBlockDevices()
+    await devices.prepare(disk.name, owner)
+    await devices.finish(disk.name)
+    for (const mebibytes of [0, 1, 2]) writeAt(disk.file, mebibytes * 2 ** 20, 'GRUB')
+    const handle = await open(disk.file)
+    await handle.close()
+    const prototype = Object.getPrototypeOf(handle) as FileHandle
+    const sync = Reflect.get(prototype, 'sync')
+    const steps: string[] = []
+    t.capture(prototype, 'sync', async function (this: FileHandle) {
+      await sync.call(this)
+      const file = `${disk.file}.${steps.length}`
+      run('cp', '--sparse=always', disk.file, file)
+      steps.push(file)
+    })
+    await devices.prepare(disk.name, owner)
+    t.ok(steps.length > 1)
+    for (const [step, file] of steps.entries()) {
+      const { name } = copyDisk(t, { ...disk, file })
+      t.ok((await readDisk(name)).label, `step ${step} leaves a label`)
+      t.notMatch(run('head', '-c', '440', file), 'GRUB', 'the BIOS starts no half-erased GRUB')
+    }
+  },
+)

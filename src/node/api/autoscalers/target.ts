@@ -4,7 +4,7 @@ import { templateOfService, unitsOfService } from '../../../base/units/projects.
 import type { Needs } from '../../../base/units/resources.ts'
 import type { UsageGoal } from '../../../core/autoscale/formula.ts'
 import type { Bound } from '../../../core/autoscale/scaler.ts'
-import { allowsOneReplica } from '../../../core/compose/replicas.ts'
+import { isLimitedToOneReplica } from '../../../core/compose/replicas.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import { projectRevisions, projects, units } from '../../../core/records/keyspace.ts'
 import {
@@ -35,7 +35,7 @@ export interface ScaleTarget {
   readonly file: string
   /** The resources that an instance with this file reserves. */
   readonly needs: Needs
-  /** The unit names, in the order of their numbers. A unit of a service still counts after `jangada destroy`. */
+  /** The unit names, in the order of their numbers. For a service, they follow from its replica count, so they include destroyed units. */
   readonly instances: readonly string[]
   readonly bounds: readonly Bound[]
   /**
@@ -88,7 +88,7 @@ async function readNumberedInstances(context: StoreContext, template: string) {
  * Returns the needs of one instance, and the largest change that fits one transaction. Throws JGD_CONFLICT for a global
  * or unreadable unit.
  */
-function readFile(template: string, file: string, current: number) {
+function needsAndStepBound(template: string, file: string, instanceCount: number) {
   const parsed = parseUnit(instanceName(template, 1), file)
   if (!parsed.ok) {
     throw cannotScale(`this node cannot read ${template}`, `check it: jangada verify ${template}`)
@@ -96,7 +96,7 @@ function readFile(template: string, file: string, current: number) {
   if (parsed.spec.placement.global) throw globalError(template)
   const added = Math.min(changesMax, Math.ceil(newFilesCharactersMax / file.length))
   const reason = 'one transaction cannot change more instances'
-  const stepBound: Bound = { min: current - changesMax, max: current + added, reason }
+  const stepBound: Bound = { min: instanceCount - changesMax, max: instanceCount + added, reason }
   return { needs: parsed.spec.needs, stepBound }
 }
 
@@ -119,11 +119,11 @@ function templateTarget(
   existing: readonly UnitRecord[],
 ): ScaleTarget {
   const { name, file } = template.value
-  // Unloaded instances do not count, but their numbers stay taken. If all instances are unloaded, they do count, and
-  // pause the autoscaler. So scaling down must not remove the last loaded instance while unloaded ones exist.
+  // While a loaded instance exists, unloaded ones are ignored, except that their numbers stay taken. If only unloaded
+  // ones remain, the autoscaler pauses. It must not pause itself, so it keeps one loaded instance beside them.
   const loaded = existing.filter(({ desired }) => desired !== 'inactive')
   const counted = loaded.length > 0 ? loaded : existing
-  const { needs, stepBound } = readFile(name, file, counted.length)
+  const { needs, stepBound } = needsAndStepBound(name, file, counted.length)
   const source = sourceOfTemplate(template.value)
   const decideCreation = (permissions: Permissions, instance: string) => {
     const mayUseHostUnits = permissions.mayUseHostUnits && template.value.mayRunOnHost === true
@@ -204,13 +204,13 @@ function serviceTarget(
   const { file, replicas, canary } = service
   const template = templateOfService(project, service.name)
   if (replicas === 'global') throw globalError(template)
-  if (allowsOneReplica(service)) {
+  if (isLimitedToOneReplica(service)) {
     throw cannotScale(
       `the containers of ${service.name} run on one machine, and cannot publish the same port`,
       'spread the project first: jangada compose up --spread',
     )
   }
-  const { needs, stepBound } = readFile(template, canary?.otherFile ?? file, replicas)
+  const { needs, stepBound } = needsAndStepBound(template, canary?.otherFile ?? file, replicas)
   const instances = unitsOfService(project, service)
   const allUnits = services.flatMap((each) => unitsOfService(project, each)).length
   const bounds: Bound[] = [

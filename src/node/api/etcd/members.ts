@@ -10,7 +10,7 @@ export const etcdVersion = { etcdserver: '3.4.23', etcdcluster: '3.4.0' } as con
 export interface EtcdMember {
   readonly id: bigint
   readonly name: string
-  /** Always empty, because no member of etcd could use the peer port. */
+  /** Always empty, because Jangada's peer port does not speak etcd's peer protocol. */
   readonly peerUrls: readonly string[]
   readonly clientUrls: readonly string[]
   readonly isLearner: boolean

@@ -126,7 +126,7 @@ const deleteImage = ({ store }: ApiContext, name: string): Promise<{ name: strin
     )
     if (profilesWithImage.length > 0) {
       const names = profilesWithImage.map(({ value }) => value.name).join(', ')
-      throw new JangadaError('JGD_CONFLICT', `the image ${name} belongs to the profile ${names}`, {
+      throw new JangadaError('JGD_CONFLICT', `the image ${name} is used by the profile ${names}`, {
         hint: `first choose another one: jangada profiles set ${profilesWithImage[0]?.value.name} image=NAME`,
       })
     }

@@ -1,4 +1,4 @@
-import { allowsOneReplica } from '../../../core/compose/replicas.ts'
+import { isLimitedToOneReplica } from '../../../core/compose/replicas.ts'
 import type {
   RevisionResponse,
   ServiceRecord,
@@ -32,7 +32,7 @@ export function withReplicas(
         'change its --min and --max with "jangada autoscale set", or remove it with "jangada autoscale rm"',
       )
     }
-    if (Number(count) > 1 && service !== undefined && allowsOneReplica(service)) {
+    if (Number(count) > 1 && service !== undefined && isLimitedToOneReplica(service)) {
       throw usageError(
         `the containers of ${name} run on one machine, and cannot publish the same port`,
         'spread the project first: jangada compose up --spread',

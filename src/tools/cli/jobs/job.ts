@@ -31,7 +31,7 @@ const start = defineCommand({
         ['$0 job start frame@ --range 1..500 --parallel 8', ''],
       ])
       .epilogue(
-        `Each column is a variable of the container and of the unit file. The job collects the files in /results. ${waitingText}`,
+        `Each column becomes an environment variable in the container, and \${COLUMN} in the unit file. The job collects the files in /results. ${waitingText}`,
       ),
   handler: async (args) => {
     const file = await readJobFile(args, args.file)
@@ -49,7 +49,7 @@ const wait = defineCommand({
 
 const rerun = defineCommand({
   command: 'rerun <job>',
-  describe: 'Run the rows again that have failed or have not run',
+  describe: 'Rerun the rows that failed or never ran',
   builder: (yargs) =>
     yargs.positional('job', jobPositional).options(detachOption).epilogue(waitingText),
   handler: async (args) => waitUnlessDetached(args, (await openNode(args).rerunJob(args.job)).job),

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { machine, applyPlan, unit, placementReasons } from '../fixture.ts'
 
-t.test('a machine must have one of the values of every metadata key', (t) => {
+t.test('for each key in MachineMetadata=, a machine must have one of the given values', (t) => {
   const machines = [
     machine(1, { disk: 'hdd', zone: 'a' }),
     machine(2, { disk: 'ssd', zone: 'b' }),

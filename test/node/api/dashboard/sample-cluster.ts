@@ -34,7 +34,7 @@ const gibibyte = 2 ** 30
 const minuteMs = 60_000
 export const pendingId = machineId('e'.repeat(32))
 
-/** The machine `nNUMBER`. */
+/** The id of machine n1, n2, … */
 export const idOf = (number: number): MachineId =>
   number === 1 ? ids.n1 : machineId(number.toString(16).padStart(8, '0').repeat(4))
 
@@ -106,7 +106,10 @@ export function runOn(
   node.store.put(putUnitState(node, unit, idOf(number), { sinceMs, ...changes }))
 }
 
-/** Twelve machines in three racks, with templates, a project, jobs, a failing unit, a volume, keys and a new machine. */
+/**
+ * Twelve machines in three failure domains, with templates, a project, jobs, a failing unit, a volume, key-value entries
+ * and a pending machine.
+ */
 export async function sampleCluster(
   stopSignal: AbortSignal,
   context: Partial<ApiContext> = {},
@@ -160,7 +163,7 @@ export async function sampleCluster(
   return node
 }
 
-/** `load` runs, and has lost a machine on the way. */
+/** Adds sample jobs. The job named `load` is running, and the loss of a machine has interrupted some of its rows. */
 async function addJobs(node: Node): Promise<void> {
   const nowMs = clock.wallMs()
   const file = unitFile('-m 512m person:3 --name ${NAME} --city ${CITY}')
@@ -216,7 +219,7 @@ async function addJobs(node: Node): Promise<void> {
   node.store.put(keyspace.events.put(started, keyspace.eventKey(status.startedMs, event.kind)))
 }
 
-/** Ends with the counts of `status` at `endMs`, and has a dip in the middle. */
+/** Stores a progress history that has a dip in the middle, and reaches the given counts at `endMs`. */
 function putHistory(
   { store }: Node,
   { name, createdMs }: JobRecord,

@@ -1,7 +1,4 @@
-/**
- * Named volumes. A volume is created once, and never again as an empty volume on another machine. Simulated
- * clusters.
- */
+/** A named volume is never recreated empty on another machine. These tests use simulated clusters. */
 import t from 'tap'
 import { volumes } from '../../../../src/core/records/keyspace.ts'
 import type { VolumesResponse } from '../../../../src/node/api/response-schemas.ts'

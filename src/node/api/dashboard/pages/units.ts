@@ -2,7 +2,7 @@
 import { memoize } from '../../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../../base/errors.ts'
 import { unitsOfService } from '../../../../base/units/projects.ts'
-import { allowsOneReplica } from '../../../../core/compose/replicas.ts'
+import { isLimitedToOneReplica } from '../../../../core/compose/replicas.ts'
 import { projectUnitsMax } from '../../../../core/records/schemas/project.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { UnitRow, WhyResponse } from '../../response-schemas.ts'
@@ -166,7 +166,7 @@ function projectOf(source: PageSource, name: string): ProjectService | undefined
       project,
       service: service.name,
       replicas: service.replicas,
-      replicasMax: allowsOneReplica(service) ? 1 : projectUnitsMax,
+      replicasMax: isLimitedToOneReplica(service) ? 1 : projectUnitsMax,
       revisions: revisions
         .toReversed()
         .map(({ number, createdMs, rollbackCause = '' }) => ({ number, createdMs, rollbackCause })),
