@@ -83,17 +83,14 @@ export function openEngine(
   return {
     containers,
     hostUnits: new SystemdHostUnits({
-      records: new HostUnitRecords(path.resolve(path.dirname(socketPath))),
+      records: new HostUnitRecords(path.dirname(socketPath)),
       engineSocket: path.resolve(dockerSocket),
       ownCommand: [process.execPath, ...(isBinary() ? [] : process.argv.slice(1, 2))],
       signal,
     }),
     networks: dockerNetworks(connection),
     volumes: dockerVolumes(connection),
-    socketServer: socketServer(
-      path.resolve(path.dirname(socketPath), 'cluster-socket'),
-      connection,
-    ),
+    socketServer: socketServer(path.join(path.dirname(socketPath), 'cluster-socket'), connection),
     overlay: new KernelOverlay(),
     resultDirectories: resultDirectories(path.join(stateDirectory, 'results')),
     agentBlobs: {

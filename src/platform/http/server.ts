@@ -3,7 +3,7 @@
  * registers the routes, and `clients.ts` identifies the clients.
  */
 import { chmodSync } from 'node:fs'
-import { unlink } from 'node:fs/promises'
+import { lstat, rm } from 'node:fs/promises'
 import type { Server as HttpsServer } from 'node:https'
 import { connect, type Socket } from 'node:net'
 import { dirname } from 'node:path'
@@ -127,10 +127,12 @@ const limitsOf: Readonly<Record<ApiListener, HttpLimits>> = {
 const headersCheckEveryMs = 5000
 /** The time limit after `close` for responses in progress. A node must exit within one second. */
 const graceMs = 500
+/** The size of `sun_path` without its final zero. Source: unix(7). */
+const socketPathBytesMax = 107
 
 /**
- * Resolves once the listener accepts connections. Rejects with JGD_PORT_TAKEN, or JGD_STATE_DIR when the
- * identity cannot be read.
+ * Resolves once the listener accepts connections. Rejects with JGD_PORT_TAKEN, with JGD_USAGE for a socket
+ * whose path is too long, or with JGD_STATE_DIR when the identity cannot be read.
  */
 export async function openListener(
   api: Api,
@@ -249,6 +251,11 @@ async function listen(app: FastifyInstance, address: ListenerAddress): Promise<v
       await app.listen({ host: address.host, port: address.port })
       return
     case 'socket':
+      if (Buffer.byteLength(address.path) > socketPathBytesMax) {
+        throw new JangadaError('JGD_USAGE', `the path of the socket is too long: ${address.path}`, {
+          hint: `use a --socket with at most ${socketPathBytesMax} bytes`,
+        })
+      }
       // Without systemd the directory may be missing, and libuv would report that as a missing permission.
       await makeDirectories(dirname(address.path))
       await removeStale(address.path)
@@ -272,27 +279,32 @@ async function listenPrivately(app: FastifyInstance, path: string): Promise<void
   }
 }
 
-/** Removes a stale socket file that a killed process left behind. Throws if a process still listens there. */
+/** Removes a socket that a killed process left behind. Throws if a process still listens there, or if it is another kind of file. */
 async function removeStale(path: string): Promise<void> {
-  const state = await probe(path)
-  if (state === 'stale') await unlink(path)
-  if (state === 'live') {
+  const file = await lstat(path).catch(() => undefined)
+  if (file === undefined) return
+  if (!file.isSocket()) {
+    throw new JangadaError('JGD_PORT_TAKEN', `${path} exists, and is not a socket`, {
+      hint: 'move it away, or use another --socket',
+    })
+  }
+  if (await isListening(path)) {
     throw new JangadaError('JGD_PORT_TAKEN', `another node answers at ${path}`, {
       hint: 'run one node on each machine, or use another --socket',
     })
   }
+  await rm(path, { force: true })
 }
 
-function probe(path: string): Promise<'live' | 'stale' | 'absent'> {
+function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ path })
     socket.once('connect', () => {
       socket.destroy()
-      resolve('live')
+      resolve(true)
     })
-    socket.once('error', (error: NodeJS.ErrnoException) => {
-      resolve(error.code === 'ENOENT' ? 'absent' : 'stale')
-    })
+    // EAGAIN means that the listener has not accepted its earlier connections yet.
+    socket.once('error', (error: NodeJS.ErrnoException) => resolve(error.code === 'EAGAIN'))
   })
 }
 

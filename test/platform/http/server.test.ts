@@ -1,7 +1,7 @@
 import { once } from 'node:events'
-import { mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { linkSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { request as httpRequest } from 'node:http'
-import { connect, type Socket } from 'node:net'
+import { connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -226,7 +226,10 @@ t.test(
 
 t.test('only root may use the socket, and a stale socket is replaced', async (t) => {
   const socketFile = socketPath(t)
-  writeFileSync(socketFile, 'left behind')
+  // Node removes the path on which it has listened, but not a second link to the socket.
+  const earlier = createServer().listen(`${socketFile}.0`)
+  linkSync(`${socketFile}.0`, socketFile)
+  earlier.close()
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }))
   t.equal(statSync(socketFile).mode & 0o777, 0o600)
   t.match(await get(openHttpClient({ kind: 'socket', path: socketFile }), '/v1/units'), {
@@ -244,6 +247,15 @@ t.test('only root may use the socket, and a stale socket is replaced', async (t)
     .catch((error: unknown) => error)
   t.ok(isJangadaError(failed, 'JGD_UNREACHABLE'))
   t.match(failed, { hint: /jangada up/ })
+})
+
+t.test('a path that cannot become a socket is refused, and its file is kept', async (t) => {
+  const file = socketPath(t)
+  writeFileSync(file, 'notes')
+  const listenAt = (name: string) => serve(t, () => ({ kind: 'socket', path: name }))
+  await t.rejects(listenAt(file), { code: 'JGD_PORT_TAKEN', message: /is not a socket/ })
+  t.equal(readFileSync(file, 'utf8'), 'notes')
+  await t.rejects(listenAt(file + 'x'.repeat(100)), { code: 'JGD_USAGE', message: /too long/ })
 })
 
 t.test('a body that is too large or not JSON is refused with its own error', async (t) => {
