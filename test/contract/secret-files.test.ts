@@ -60,6 +60,11 @@ t.test('only root can enter the directory, and each file has its owner and mode'
   t.equal(readFileSync(path.join(root, directory, 'key'), 'utf8'), 'x')
 })
 
+t.test("other programs' secrets in the same directory are not listed for removal", async (t) => {
+  const directory = t.testdir({ password: 'x', 'kubernetes.io': { token: 'y' }, 'web.d': {} })
+  t.same(await directorySecretFiles(directory).units(), ['web.service'])
+})
+
 t.test('secrets are not written to a disk', async (t) => {
   const directory = path.join(t.testdir({}), 'secrets')
   const written = directorySecretFiles(directory).write('web.service', [secretFile('key', 'x')])

@@ -6,7 +6,9 @@ import { text, wholeNumber } from '../options.ts'
 
 const port = { hidden: true, ...wholeNumber('', 1, 65_535) } as const
 
-export const stateDirectoryOption = text('State directory (default /var/lib/jangada)')
+export const stateDirectoryOption = text(
+  'State directory, not shared with other programs (default /var/lib/jangada)',
+)
 
 export const machineOptions = {
   'state-dir': stateDirectoryOption,
