@@ -5,7 +5,7 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { quotaAlarm } from '../../../src/core/records/keyspace.ts'
 import { openHttpClient } from '../../../src/platform/http/client.ts'
 import type { ClientResponse } from '../../../src/ports/network/http-client.ts'
-import { makeTestCluster } from './fixture.ts'
+import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
 t.test('a value is written, listed, printed byte for byte, and deleted', async (t) => {
   const { jangada } = await makeTestCluster(t)
@@ -119,8 +119,14 @@ t.test('a transaction is read from a file', async (t) => {
     code: 1,
     out: /a comparison is false; revision \d+\na = 1\ndeleted 0\n/,
   })
-  files.set('/dev/stdin', '{"then": [{"op": "put", "key": "b", "value": "1"}]}')
-  t.match(await jangada('kv txn -'), { code: 0 }, 'it is also read from standard input')
+  const terminal = pipedTerminal(
+    `{"then": [{"op": "put", "key": "b", "value": "${'1'.repeat(10_000)}"}]}`,
+  )
+  t.match(
+    await jangada('kv txn -', { terminal }),
+    { code: 0 },
+    'it is also read from standard input',
+  )
   files.set('bad.json', '{')
   t.match(await jangada('kv txn bad.json'), { code: 2, err: /bad\.json is not valid JSON/ })
   files.set('null.json', 'null')

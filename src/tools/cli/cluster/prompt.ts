@@ -1,5 +1,5 @@
 /** Asks the user questions on the terminal. */
-import { fromUtf8, utf8 } from '../../../base/encoding/bytes.ts'
+import { fromUtf8 } from '../../../base/encoding/bytes.ts'
 import { usageError } from '../command.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 
@@ -76,16 +76,18 @@ function erase(typed: number[], stderr: (text: string) => void): void {
   if (typed.pop() !== undefined) stderr('\b \b')
 }
 
-/** Reads standard input, without the trailing newline that the shell's `echo` adds. */
-export async function readPiped({
-  terminal,
-  signal,
-}: Pick<PromptEnvironment, 'terminal' | 'signal'>): Promise<string> {
+/** Reads standard input, without the trailing newline that the shell's `echo` adds. Stops reading after `bytesMax`. */
+export async function readPiped(
+  { terminal, signal }: Pick<PromptEnvironment, 'terminal' | 'signal'>,
+  bytesMax = answerBytesMax,
+): Promise<string> {
   let text = ''
+  let byteCount = 0
   const decoder = new TextDecoder()
   for await (const bytes of terminal.read(signal)) {
     text += decoder.decode(bytes, { stream: true })
-    if (utf8(text).length > answerBytesMax) break
+    byteCount += bytes.length
+    if (byteCount > bytesMax) break
   }
   return text.replace(/\r?\n$/, '')
 }

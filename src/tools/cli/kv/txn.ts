@@ -1,9 +1,13 @@
 import type { KvTxnResponse } from '../../../node/api/kv/response-schemas.ts'
+import { readPiped } from '../cluster/prompt.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { valueText } from './values.ts'
 import type { RunTransactionRequest } from '../generated/api.ts'
+
+/** More than a node accepts, so that the node's error explains the limit. */
+const inputBytesMax = 8 * 2 ** 20
 
 export const txn = defineCommand({
   command: 'txn <file>',
@@ -28,7 +32,9 @@ export const txn = defineCommand({
       ),
   handler: async (args) => {
     const { environment, file, json, setExitCode } = args
-    const text = await environment.readFile(file === '-' ? '/dev/stdin' : file)
+    const text = await (file === '-'
+      ? readPiped(environment, inputBytesMax)
+      : environment.readFile(file))
     if (text === undefined) throw usageError(`the file ${file} does not exist`)
     const response = await openNode(args).runTransaction(parseJson(file, text))
     if (json) printJson(environment, response)
