@@ -56,7 +56,7 @@ async function main(argv: readonly string[]): Promise<number> {
 
 async function environment(): Promise<CliEnvironment> {
   const { openHttpClient } = await import('./platform/http/client.ts')
-  const { createPrivateFile, openFile, readTextIfExists } =
+  const { createPrivateFile, openFile, readUserFile, unreadableFileError } =
     await import('./platform/files/file-tree.ts')
   const { systemClock } = await import('./platform/clock.ts')
   const { userConfigFiles } = await import('./platform/files/config-files.ts')
@@ -91,7 +91,7 @@ async function environment(): Promise<CliEnvironment> {
     absolutePath: (file) => path.resolve(file),
     configFiles: userConfigFiles(process.env),
     openNode: openHttpClient,
-    readFile: readTextIfExists,
+    readFile: readUserFile,
     readDocumentation: async (page) => {
       const { embeddedAsset } = await import('./platform/assets.ts')
       const { fromUtf8 } = await import('./base/encoding/bytes.ts')
@@ -137,7 +137,9 @@ async function environment(): Promise<CliEnvironment> {
     openBinary: async (file) => {
       const { digestOfFile } = await import('./platform/crypto/digest.ts')
       const { readProgramInfo } = await import('./daemon/upgrade/program.ts')
-      const { sha256 } = await digestOfFile(file)
+      const { sha256 } = await digestOfFile(file).catch((error: unknown) => {
+        throw unreadableFileError(file, error)
+      })
       const readVersion = async (): Promise<string> =>
         (await readProgramInfo(path.resolve(file))).version
       return { sha256, readVersion }

@@ -169,6 +169,12 @@ export async function openFile(
   return { bytes: size, chunks: readChunks(file) }
 }
 
+/** Like `readTextIfExists`, for a file that the user has named. Rejects with JGD_USAGE, for example without the permission. */
+export const readUserFile = (file: string): Promise<string | undefined> =>
+  readTextIfExists(file).catch((error: unknown) => {
+    throw unreadableFileError(file, error)
+  })
+
 async function* readChunks(file: string): AsyncGenerator<Uint8Array> {
   try {
     yield* createReadStream(file)
@@ -177,7 +183,7 @@ async function* readChunks(file: string): AsyncGenerator<Uint8Array> {
   }
 }
 
-function unreadableFileError(file: string, error: unknown): JangadaError {
+export function unreadableFileError(file: string, error: unknown): JangadaError {
   const isMissing = (error as NodeJS.ErrnoException).code === 'ENOENT'
   const reason = isMissing ? 'no such file' : describeError(error)
   return new JangadaError('JGD_USAGE', `cannot read ${file}: ${reason}`, { cause: error })

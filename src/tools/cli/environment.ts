@@ -63,7 +63,7 @@ export interface CliEnvironment {
   readonly absolutePath: (path: string) => string
   readonly configFiles: ConfigFiles
   readonly openNode: (target: NodeTarget) => HttpClient
-  /** Undefined when there is no such file. */
+  /** Undefined when there is no such file. Rejects with JGD_USAGE when it cannot be read. */
   readonly readFile: (path: string) => Promise<string | undefined>
   /** Reads `docs/PAGE.md`, which is embedded in the binary. */
   readonly readDocumentation: (page: string) => Promise<string>
