@@ -1,8 +1,8 @@
 /** Implements `ports/Log` with pino: one JSON object on each line. */
-import type { DestinationStream } from 'pino'
 import { escapeTerminalControls } from '../base/text/control-characters.ts'
 import { describeError } from '../base/errors.ts'
 import type { Log, LogFields } from '../ports/log.ts'
+import { LogWriter } from './log-writer.ts'
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error'
 
@@ -16,28 +16,16 @@ export interface LogOptions {
 
 export interface OpenLog {
   readonly log: Log
-  /** Writes all buffered lines. Call it before `process.exit`. */
+  /** Writes all buffered lines. This also happens when the process exits. */
   readonly flush: () => void
 }
-
-/** Lines are buffered up to this size or for one flush period, so that logging rarely does I/O. */
-const bufferBytes = 4096
-const flushPeriodMs = 200
 
 /** Loads pino on first use, because commands that only print a table never need it. */
 export async function openLog(options: LogOptions): Promise<OpenLog> {
   const { pino } = await import('pino')
   const { write } = options
-  const descriptor =
-    write === undefined
-      ? pino.destination({
-          dest: options.descriptor ?? 1,
-          sync: false,
-          minLength: bufferBytes,
-          periodicFlush: flushPeriodMs,
-        })
-      : undefined
-  const destination: DestinationStream = descriptor ?? { write: write ?? (() => undefined) }
+  const writer =
+    write === undefined ? openWriter(options.descriptor ?? 1) : { write, flush: () => undefined }
   const logger = pino(
     {
       level: options.level,
@@ -48,9 +36,9 @@ export async function openLog(options: LogOptions): Promise<OpenLog> {
       // JSON escapes only the 32 C0 control characters, and the log may be going to a terminal.
       hooks: { streamWrite: escapeTerminalControls },
     },
-    destination,
+    writer,
   )
-  return { log: toLog(logger), flush: () => flushDescriptor(descriptor) }
+  return { log: toLog(logger), flush: () => writer.flush() }
 }
 
 interface PinoLike {
@@ -82,14 +70,8 @@ function serializeErrors(fields: LogFields | undefined): Record<string, unknown>
   return converted
 }
 
-/**
- * pino's writer throws when its descriptor is not open yet, just after the start. Almost nothing is lost
- * then.
- */
-function flushDescriptor(descriptor: { flushSync(): void } | undefined): void {
-  try {
-    descriptor?.flushSync()
-  } catch {
-    // The process is ending, and there is no place left to report that its log could not be written.
-  }
+function openWriter(descriptor: number): LogWriter {
+  const writer = new LogWriter(descriptor)
+  process.once('exit', () => writer.flush())
+  return writer
 }
