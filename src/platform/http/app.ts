@@ -3,6 +3,7 @@
  * handler. This file registers them, and tells fastify how to read bodies and how to report errors.
  */
 import type { IncomingHttpHeaders, Server } from 'node:http'
+import type { Socket } from 'node:net'
 import { Readable } from 'node:stream'
 import type {
   FastifyError,
@@ -52,6 +53,8 @@ const openBodyBytesMax = 65_536
 const parameterLengthMax = 4096
 /** An upload that sends fewer bytes than this in `bodyDeadlineMs` (normally 15 s) has stalled. */
 const progressBytes = 16_384
+/** The time in which a client must notice that its upload was refused. */
+const lingerMs = 2000
 const methods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 
 /** Creates an app without routes. `server` holds the options of fastify that concern Node's server. */
@@ -283,8 +286,20 @@ function dropUnreadBody(
   if (!raw.complete && !(payload instanceof Readable)) {
     raw.resume()
     reply.header('connection', 'close')
+    closeGently(raw.socket)
   }
   done(null, payload)
+}
+
+/**
+ * Node closes the socket as soon as the response is sent. The client's next write would then fail, and most clients
+ * report that error instead of the response. So the socket is read a little longer (RFC 9112, section 9.6).
+ */
+function closeGently(socket: Socket): void {
+  socket.destroySoon = () => {
+    socket.end()
+    setTimeout(() => socket.destroy(), lingerMs).unref()
+  }
 }
 
 /** Reads at most one chunk ahead, so that a slow client slows down the source. */

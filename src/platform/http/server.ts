@@ -310,6 +310,9 @@ function isListening(path: string): Promise<boolean> {
 
 function toListenError(address: ListenerAddress, error: unknown): unknown {
   const code = error instanceof Error && 'code' in error ? error.code : undefined
+  if (code === 'EEXIST' || code === 'ENOTDIR') {
+    return new JangadaError('JGD_USAGE', `cannot create the socket: ${describeError(error)}`)
+  }
   if (code !== 'EADDRINUSE' && code !== 'EADDRNOTAVAIL' && code !== 'EACCES') return error
   const addressText = address.kind === 'socket' ? address.path : `${address.host}:${address.port}`
   return new JangadaError(

@@ -7,6 +7,7 @@ import path from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
 import { Readable } from 'node:stream'
+import * as consumers from 'node:stream/consumers'
 import t from 'tap'
 import type { Test } from 'tap'
 import { concat, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
@@ -256,6 +257,18 @@ t.test('a path that cannot become a socket is refused, and its file is kept', as
   await t.rejects(listenAt(file), { code: 'JGD_PORT_TAKEN', message: /is not a socket/ })
   t.equal(readFileSync(file, 'utf8'), 'notes')
   await t.rejects(listenAt(file + 'x'.repeat(100)), { code: 'JGD_USAGE', message: /too long/ })
+})
+
+t.test('a client that is still uploading can read why it was refused', async (t) => {
+  const socketFile = socketPath(t)
+  await serve(t, () => ({ kind: 'socket', path: socketFile }))
+  const socket = connect({ path: socketFile, allowHalfOpen: true })
+  t.teardown(() => socket.destroy())
+  socket.write('PUT /v1/units/a.service HTTP/1.1\r\nhost: x\r\ncontent-length: 9000000\r\n\r\n')
+  const response = consumers.text(socket.iterator({ destroyOnReturn: false }))
+  t.match(await response, /JGD_TOO_LARGE/)
+  const writeError = await new Promise((resolve) => socket.write('more of the body', resolve))
+  t.notOk(writeError)
 })
 
 t.test('a body that is too large or not JSON is refused with its own error', async (t) => {
