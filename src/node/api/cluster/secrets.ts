@@ -68,12 +68,7 @@ export const secretRoutes = (context: ApiContext): Route[] => [
       responses: { 200: secretRowSchema },
     },
     handler: async ({ params: { name }, body }): Promise<SecretRow> => {
-      if (!isSecretName(name)) {
-        throw badRequest(
-          `"${name}" is not a name for a secret`,
-          'use up to 128 letters, digits, "_", "." and "-", and begin with a letter or a digit',
-        )
-      }
+      requireSecretName(name)
       await readAndRequireFeature(context.store, 'secrets')
       const change = { value: valueOf(body), units: body.allowed?.map(patternOf) }
       const record = await saveSecret(context, name, change)
@@ -96,6 +91,7 @@ export const secretRoutes = (context: ApiContext): Route[] => [
       responses: { 200: removedSchema },
     },
     handler: async ({ params: { name }, query: { force } }) => {
+      requireSecretName(name)
       const [unit] = force ? [] : ((await readUnitsBySecret(context)).get(name) ?? [])
       if (unit !== undefined && (await readRecord(context.store, secrets, name)) !== undefined) {
         throw new JangadaError('JGD_CONFLICT', `${unit} uses the secret ${name}`, {
@@ -107,6 +103,14 @@ export const secretRoutes = (context: ApiContext): Route[] => [
     },
   }),
 ]
+
+function requireSecretName(name: string): void {
+  if (isSecretName(name)) return
+  throw badRequest(
+    `"${name}" is not a name for a secret`,
+    'use up to 128 letters, digits, "_", "." and "-", and begin with a letter or a digit',
+  )
+}
 
 function patternOf(text: string): string {
   const pattern = parseUnitPattern(text)
