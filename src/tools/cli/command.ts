@@ -43,12 +43,20 @@ export type GlobalArguments = CommandContext & InferredOptionTypes<typeof global
 interface CommandDefinition<T> extends Omit<CommandModule, 'builder' | 'handler'> {
   readonly builder: (yargs: Argv<GlobalArguments>) => Argv<T>
   readonly handler: (args: Arguments<T>) => Promise<void>
+  /** The handler reads `wordsAfterDashes`. Other commands refuse such words, which yargs would drop. */
+  readonly takesWordsAfterDashes?: true
 }
 
 /** Defines a command module. Its handler gets the types of the options that its builder declares. */
 export const defineCommand = <T>(definition: CommandDefinition<T>): CommandModule =>
   ({
     ...definition,
+    handler: async (args: Arguments<T>) => {
+      const [word] = definition.takesWordsAfterDashes === true ? [] : wordsAfterDashes(args)
+      if (word !== undefined)
+        throw usageError(`this command takes no arguments after "--": ${word}`)
+      await definition.handler(args)
+    },
     // Without `nargs` for the positional arguments, yargs would take a lone "-" for an option and drop it.
     builder: (yargs: Argv<GlobalArguments>) =>
       definition

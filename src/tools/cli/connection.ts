@@ -186,8 +186,9 @@ function addressOf(
     endpoint ?? '',
   )
   const host = match?.[1]
-  if (host === undefined) {
+  const port = Number(match?.[2] ?? apiPort)
+  if (host === undefined || port > 65_535) {
     throw usageError(`"${endpoint}" is not an endpoint`, 'use https://HOST:7381 or unix:///PATH')
   }
-  return { host: host.replace(/^\[|\]$/g, ''), port: Number(match?.[2] ?? apiPort) }
+  return { host: host.replace(/^\[|\]$/g, ''), port }
 }

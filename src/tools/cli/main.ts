@@ -54,6 +54,7 @@ export const createParser = (
     .updateStrings(yargsTexts)
     .parserConfiguration({
       'camel-case-expansion': false,
+      'dot-notation': false,
       'greedy-arrays': false,
       'parse-positional-numbers': false,
       'populate--': true,

@@ -15,9 +15,16 @@ const unitsMs: Readonly<Record<string, number>> = {
  */
 const lastOf = <T>(value: T | readonly T[]): T => (Array.isArray(value) ? value.at(-1) : value) as T
 
+/** yargs passes false for `--no-NAME`. */
+function lastText(value: unknown): string {
+  const last = lastOf(value)
+  if (typeof last === 'string') return last
+  throw new Error('an option that needs a value cannot begin with --no-')
+}
+
 /** An option with a value. */
 export const text = (describe: string) =>
-  ({ type: 'string', requiresArg: true, describe, coerce: lastOf<string> }) as const
+  ({ type: 'string', requiresArg: true, describe, coerce: lastText }) as const
 
 /**
  * The values that a shell can complete. Completion derives them from names such as `unit`, `machine` and `file`
@@ -52,7 +59,8 @@ export const wholeNumber = (describe: string, min = 1, max = Number.MAX_SAFE_INT
     requiresArg: true,
     describe,
     coerce: (value: string | number): number => {
-      const number = Number(lastOf(value))
+      // `Number` would read an empty text as 0.
+      const number = Number(String(lastOf(value)).trim() || Number.NaN)
       if (Number.isSafeInteger(number) && number >= min && number <= max) return number
       const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`
       throw new Error(`"${value}" is not a whole number ${range}`)

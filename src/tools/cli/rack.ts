@@ -92,6 +92,7 @@ const ls = defineCommand({
 const exec = defineCommand({
   command: 'exec <host>',
   describe: 'Run a command on a host',
+  takesWordsAfterDashes: true,
   builder: (yargs) =>
     yargs
       .usage('$0 rack exec <host> -- <command..>\n\nRun a command on a host')

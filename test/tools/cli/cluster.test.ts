@@ -223,6 +223,24 @@ t.test(
   },
 )
 
+t.test('arguments that yargs would let through are refused', async (t) => {
+  const { jangada } = await makeTestCluster(t)
+  for (const [line, err] of [
+    ['token -- ls', /takes no arguments after "--": ls/],
+    ['units --no-endpoint', /cannot begin with --no-/],
+    ['units --endpoint.host a', /unknown argument/],
+    ['units --endpoint https://10.0.0.1:99999', /is not an endpoint/],
+    ['init --address 0.0.0.0', /cannot connect to 0.0.0.0/],
+    ['init --address 224.0.0.1', /cannot connect to 224.0.0.1/],
+    ['events --since 5', /neither a time nor a duration/],
+    ['events --since 1000000s', /neither a time nor a duration/],
+    ['kv cas key value --revision=', /is not a whole number/],
+    ['kv put key --base64 --file value', /only for a value on the command line/],
+  ] as const) {
+    t.match(await jangada(line), { code: 2, err }, line)
+  }
+})
+
 t.test('relative paths become absolute, and an empty path is refused', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const configs: UpConfig[] = []

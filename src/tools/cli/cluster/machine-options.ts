@@ -26,6 +26,12 @@ const machineName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/
 
 const ipv4 = /^(?:(?:25[0-5]|2[0-4]\d|1?\d?\d)(?:\.(?!$)|$)){4}$/
 
+/** Excludes 0.0.0.0/8, multicast, and the reserved range with the broadcast address (RFC 6890). */
+function isUnicast(address: string): boolean {
+  const firstByte = Number.parseInt(address, 10)
+  return firstByte > 0 && firstByte < 224
+}
+
 /** Throws JGD_USAGE. */
 export function machineConfig(
   args: Pick<GlobalArguments, 'environment'> & InferredOptionTypes<typeof machineOptions>,
@@ -40,6 +46,9 @@ export function machineConfig(
   }
   if (address !== undefined && !ipv4.test(address)) {
     throw usageError(`"${address}" is not an IPv4 address`, '"ip addr" lists the addresses')
+  }
+  if (address !== undefined && !isUnicast(address)) {
+    throw usageError(`other machines cannot connect to ${address}`, '"ip addr" lists the addresses')
   }
   return {
     stateDirectory: absolutePathOf(args, 'state-dir') ?? stateDirectory,

@@ -16,6 +16,7 @@ import { planForCluster, uploadOptions } from './up.ts'
 export const job = defineCommand({
   command: 'job <service>',
   describe: 'Run a service to completion, once or for each row of a table',
+  takesWordsAfterDashes: true,
   builder: (yargs) =>
     withProjectOptions(yargs)
       .usage('$0 compose job <service> [-- command..]\n\nRun a service as a job')

@@ -67,6 +67,7 @@ export const logs = defineCommand({
 export const exec = defineCommand({
   command: 'exec <service>',
   describe: 'Run a command in a container of a service',
+  takesWordsAfterDashes: true,
   builder: (yargs) =>
     withProjectOptions(yargs)
       .usage('$0 compose exec <service> <command..>\n\nRun a command in a container of a service')

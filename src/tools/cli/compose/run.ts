@@ -60,6 +60,7 @@ export const depsOption = {
 export const run = defineCommand({
   command: 'run <service>',
   describe: 'Run a command once, in a new container of a service',
+  takesWordsAfterDashes: true,
   builder: (yargs) =>
     withProjectOptions(yargs)
       .usage('$0 compose run <service> [command..]\n\nRun a command once, in a new container')

@@ -14,6 +14,7 @@ const attachedRetentionMs = 3_600_000
 export const run = defineCommand({
   command: 'run <image>',
   describe: 'Run a command once, in a new container on some machine',
+  takesWordsAfterDashes: true,
   builder: (yargs) =>
     yargs
       .usage('$0 run [options] <image> [--] [command..]\n\nRun a command once, in a new container')

@@ -8,6 +8,7 @@ import type { CompareAndSwapKeyRequest } from '../generated/api.ts'
 export const cas = defineCommand({
   command: 'cas <key> [value]',
   describe: 'Write a value only if the key has not changed',
+  takesWordsAfterDashes: true,
   builder: (yargs) =>
     yargs
       .positional('key', { type: 'string', demandOption: true, describe: 'The key to write' })

@@ -8,6 +8,7 @@ import { valueOf, valueOptions, valuePositional } from './values.ts'
 export const put = defineCommand({
   command: 'put <key> [value]',
   describe: 'Write a value',
+  takesWordsAfterDashes: true,
   builder: (yargs) =>
     yargs
       .positional('key', { type: 'string', demandOption: true, describe: 'The key to write' })
@@ -44,6 +45,9 @@ async function write(
 ): Promise<KvPutResponse> {
   if ((value === undefined) === (file === undefined)) {
     throw usageError('give either a value or --file', 'jangada kv put --help')
+  }
+  if (file !== undefined && base64 === true) {
+    throw usageError('--base64 is only for a value on the command line', 'decode the file first')
   }
   const node = openNode(args)
   if (file !== undefined) {

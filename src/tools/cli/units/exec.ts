@@ -20,6 +20,7 @@ const outputBytesMax = 16 * 1024 * 1024
 export const exec = defineCommand({
   command: 'exec <unit>',
   describe: 'Run a command in the container of a unit',
+  takesWordsAfterDashes: true,
   builder: (yargs) =>
     yargs
       .usage('$0 exec <unit> -- <command..>\n\nRun a command in the container of a unit')
