@@ -12,6 +12,7 @@ import {
   rm,
   stat,
   symlink,
+  truncate,
   utimes,
   writeFile,
 } from 'node:fs/promises'
@@ -197,15 +198,23 @@ function pathInside(root: string, relative: string): string {
   return path.join(root, relative)
 }
 
-/** Creates a file that only its owner can read. Rejects with JGD_CONFLICT when the name is taken. */
+/** A key with its certificates has less than 2 KiB. */
+const privateFileBytes = 8192
+
+/**
+ * Creates a file that only its owner can read, and reserves space for it, so that a full disk shows before there is
+ * anything to lose. Rejects with JGD_CONFLICT when the name is taken, and otherwise with JGD_USAGE.
+ */
 export async function createPrivateFile(name: string): Promise<{
   readonly write: (text: string) => Promise<void>
   readonly remove: () => Promise<void>
 }> {
   try {
-    await writeFile(name, '', { mode: 0o600, flag: 'wx' })
+    await writeFile(name, '\n'.repeat(privateFileBytes), { mode: 0o600, flag: 'wx' })
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') {
+    const { code, syscall } = error as NodeJS.ErrnoException
+    if (syscall === 'write') await rm(name, { force: true })
+    if (code !== 'EEXIST') {
       throw new JangadaError('JGD_USAGE', `cannot create ${name}: ${describeError(error)}`)
     }
     throw new JangadaError('JGD_CONFLICT', `the file ${name} exists, and is not replaced`, {
@@ -213,7 +222,10 @@ export async function createPrivateFile(name: string): Promise<{
     })
   }
   return {
-    write: (text) => writeFile(name, text),
+    write: async (text) => {
+      await writeFile(name, text, { flag: 'r+' })
+      await truncate(name, Buffer.byteLength(text))
+    },
     remove: () => rm(name, { force: true }),
   }
 }

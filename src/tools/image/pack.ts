@@ -2,16 +2,22 @@
  * `jangada image pack` packs any Linux system, such as a live system, into an image. Machines can boot the image, but
  * do not join the cluster.
  */
+import { randomUUID } from 'node:crypto'
 import path from 'node:path'
 import { concat, toLatin1 } from '../../base/encoding/bytes.ts'
-import { JangadaError } from '../../base/errors.ts'
+import { describeError, JangadaError } from '../../base/errors.ts'
 import {
   imageFormat,
   type ImageManifest,
   parseImageManifest,
 } from '../../base/machines/image-manifest.ts'
 import { digestOfFile, sha256OfText } from '../../platform/crypto/digest.ts'
-import { moveTree, openFile } from '../../platform/files/file-tree.ts'
+import {
+  moveTree,
+  openFile,
+  removeTree,
+  unreadableFileError,
+} from '../../platform/files/file-tree.ts'
 import { writeArchive, writeChecksum } from './build.ts'
 
 export interface PackOptions {
@@ -25,7 +31,7 @@ export interface PackOptions {
   readonly output: string
 }
 
-/** Rejects with JGD_IMAGE_FORMAT when machines could not boot the image, and with JGD_USAGE for a missing file. */
+/** Rejects with JGD_IMAGE_FORMAT when machines could not boot the image, and with JGD_USAGE for a file that cannot be read or written. */
 export async function packImage(
   options: PackOptions,
 ): Promise<{ readonly path: string; readonly sha256: string; readonly size: number }> {
@@ -42,8 +48,13 @@ export async function packImage(
   }
   const files: { name: string; sha256: string; size: number }[] = []
   for (const [name, file] of paths) {
-    await openFile(file)
-    files.push({ name, ...(await digestOfFile(file)) })
+    if (path.resolve(file) === path.resolve(options.output)) {
+      throw new JangadaError('JGD_USAGE', `the image would replace its own input ${file}`)
+    }
+    const digest = await digestOfFile(file).catch((error: unknown) => {
+      throw unreadableFileError(file, error)
+    })
+    files.push({ name, ...digest })
   }
   const digest = sha256OfText(files.map(({ sha256 }) => sha256).join('\n')).slice(0, 12)
   const manifest: ImageManifest = {
@@ -57,8 +68,14 @@ export async function packImage(
     files,
   }
   parseImageManifest(JSON.stringify(manifest))
-  await writeArchive(`${options.output}.new`, manifest, paths)
-  await moveTree(`${options.output}.new`, options.output)
+  const partialFile = path.join(path.dirname(options.output), `jangada-${randomUUID()}.part`)
+  try {
+    await writeArchive(partialFile, manifest, paths)
+    await moveTree(partialFile, options.output)
+  } catch (error) {
+    await removeTree(partialFile).catch(() => undefined)
+    throw new JangadaError('JGD_USAGE', `cannot write ${options.output}: ${describeError(error)}`)
+  }
   const archive = await digestOfFile(options.output)
   await writeChecksum(options.output, archive.sha256)
   return { path: options.output, ...archive }

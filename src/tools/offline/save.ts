@@ -1,5 +1,6 @@
 /** Saves a snapshot from a node to a file, atomically. */
-import { open, rename, rm, stat } from 'node:fs/promises'
+import { randomUUID } from 'node:crypto'
+import { lstat, open, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
 import { verifySnapshot, type SnapshotReport } from './snapshot-file.ts'
@@ -9,7 +10,7 @@ const fileMode = 0o600
 
 /**
  * Saves the snapshot. The file gets its final name only when it is complete, verified and durable. Rejects with
- * JGD_CONFLICT when the file exists and `replace` is not set, JGD_WAL_DAMAGED when the received data is not a
+ * JGD_CONFLICT when the file exists and `replace` is not set or it is not a regular file, JGD_WAL_DAMAGED when the received data is not a
  * complete snapshot, or JGD_DISK_FAILED. A failure leaves no partial file.
  */
 export async function saveSnapshot(
@@ -17,12 +18,18 @@ export async function saveSnapshot(
   chunks: AsyncIterable<Uint8Array>,
   { replace }: { readonly replace: boolean },
 ): Promise<SnapshotReport> {
-  if (!replace && (await stat(file).catch(() => undefined)) !== undefined) {
+  const existing = await lstat(file).catch(() => undefined)
+  if (existing?.isFile() === false) {
+    throw new JangadaError('JGD_CONFLICT', `${file} exists, and is not a regular file`, {
+      hint: 'give the name of a new file',
+    })
+  }
+  if (!replace && existing !== undefined) {
     throw new JangadaError('JGD_CONFLICT', `${file} already exists`, {
       hint: 'use another file, or add --replace',
     })
   }
-  const partialFile = `${file}.part`
+  const partialFile = path.join(path.dirname(file), `jangada-${randomUUID()}.part`)
   try {
     await write(partialFile, chunks)
     const report = await verifySnapshot(partialFile)
@@ -30,18 +37,17 @@ export async function saveSnapshot(
     await syncDirectory(path.dirname(path.resolve(file)))
     return { ...report, path: file }
   } catch (error) {
-    await rm(partialFile, { force: true })
+    await rm(partialFile).catch(() => undefined)
     if (!(error instanceof Error) || !('code' in error) || error instanceof JangadaError)
       throw error
     throw new JangadaError('JGD_DISK_FAILED', `cannot write ${file}: ${String(error.code)}`, {
-      hint: 'check the free space and the permissions',
+      hint: 'check the path, the free space and the permissions',
       cause: error,
     })
   }
 }
 
 async function write(partialFile: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-  await rm(partialFile, { force: true })
   const handle = await open(partialFile, 'wx', fileMode)
   try {
     for await (const chunk of chunks) await handle.writeFile(chunk)

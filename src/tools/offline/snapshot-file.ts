@@ -64,7 +64,9 @@ export async function readSnapshotFile(path: string): Promise<ReadSnapshot> {
       throw unreadableSnapshotError(path, error.message.replace(`${path} is `, ''))
     if (!(error instanceof DiskError)) throw error
     const code = error.reason === 'ENOENT' ? 'JGD_NOT_FOUND' : 'JGD_DISK_FAILED'
-    throw new JangadaError(code, `cannot read ${path}: ${error.reason}`, { cause: error })
+    const hint =
+      'check that the path names a file from "jangada snapshot save", and that you may read it'
+    throw new JangadaError(code, `cannot read ${path}: ${error.reason}`, { hint, cause: error })
   }
 }
 

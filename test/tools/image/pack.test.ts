@@ -1,4 +1,4 @@
-import { mkdtemp, writeFile } from 'node:fs/promises'
+import { mkdtemp, readdir, writeFile } from 'node:fs/promises'
 import os from 'node:os'
 import path from 'node:path'
 import t from 'tap'
@@ -68,5 +68,16 @@ t.test('the files of another system become an image that a node imports', async 
     const packing = packImage({ ...options, ...change })
     await t.rejects(packing, { code: 'JGD_IMAGE_FORMAT', message }, String(message))
   }
-  await t.rejects(packImage({ ...options, initramfs: 'missing' }), { code: 'JGD_USAGE' })
+  const before = await readdir(directory)
+  for (const [change, message] of [
+    [{ initramfs: 'missing' }, /cannot read missing/],
+    [{ initramfs: directory }, /cannot read .*EISDIR/],
+    [{ output: options.initramfs }, /would replace its own input/],
+    [{ output: path.join(directory, 'missing/image') }, /cannot write/],
+    [{ output: `${directory}/.` }, /cannot write/],
+  ] as const) {
+    const packing = packImage({ ...options, ...change })
+    await t.rejects(packing, { code: 'JGD_USAGE', message }, String(message))
+  }
+  t.same(await readdir(directory), before, 'a failure leaves no file')
 })
