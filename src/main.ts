@@ -9,6 +9,9 @@ import { describeError } from './base/errors.ts'
 import { version } from './platform/version.ts'
 import type { CliEnvironment } from './tools/cli/environment.ts'
 
+/** What the command has done so far. Streamed output, such as that of `exec`, may never end. */
+const command = { hasRequestedChange: false, hasStreamedOutput: false }
+
 async function main(argv: readonly string[]): Promise<number> {
   if (argv.length === 1 && argv[0] === '--version') {
     process.stdout.write(`${version()}\n`)
@@ -50,8 +53,24 @@ async function main(argv: readonly string[]): Promise<number> {
     await runLateDiskProcess()
     return 0
   }
+  if (!hasWorkingDirectory()) {
+    process.stderr.write(
+      'jangada: the working directory was deleted (JGD_USAGE)\nnext: cd to another one\n',
+    )
+    return 2
+  }
   const { runCli } = await import('./tools/cli/main.ts')
   return runCli(argv, await environment())
+}
+
+/** yargs needs the working directory as soon as it is loaded. */
+function hasWorkingDirectory(): boolean {
+  try {
+    process.cwd()
+    return true
+  } catch {
+    return false
+  }
 }
 
 async function environment(): Promise<CliEnvironment> {
@@ -70,7 +89,10 @@ async function environment(): Promise<CliEnvironment> {
     version: version(),
     stdout: (text) => void process.stdout.write(text),
     stderr: (text) => void process.stderr.write(text),
-    stdoutBytes: (bytes) => writeBytes(process.stdout, bytes),
+    stdoutBytes: (bytes) => {
+      command.hasStreamedOutput = true
+      return writeBytes(process.stdout, bytes)
+    },
     stderrBytes: (bytes) => writeBytes(process.stderr, bytes),
     isOutputTty: process.stdout.isTTY,
     isErrorTty: process.stderr.isTTY,
@@ -90,7 +112,15 @@ async function environment(): Promise<CliEnvironment> {
     readVariable: (name) => process.env[name],
     absolutePath: (file) => path.resolve(file),
     configFiles: userConfigFiles(process.env),
-    openNode: openHttpClient,
+    openNode: (target) => {
+      const client = openHttpClient(target)
+      return {
+        request: (request) => {
+          command.hasRequestedChange ||= request.method !== 'GET'
+          return client.request(request)
+        },
+      }
+    },
     readFile: readUserFile,
     readDocumentation: async (page) => {
       const { embeddedAsset } = await import('./platform/assets.ts')
@@ -236,9 +266,16 @@ const writeBytes = (stream: NodeJS.WriteStream, bytes: Uint8Array): Promise<void
     stream.write(bytes, (error) => (error ? setImmediate(resolve) : resolve())),
   )
 
-// A reader such as `head` may close the pipe early. That is not an error.
+/**
+ * A reader such as `head` may close the pipe early. That is not an error, and ends a command that only prints. A command
+ * that changes the cluster continues without its messages, so that it does not stop halfway.
+ */
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-  process.exit(error.code === 'EPIPE' ? 0 : 1)
+  if (error.code !== 'EPIPE') {
+    process.stderr.write(`jangada: cannot write the output: ${error.message}\n`)
+    process.exit(1)
+  }
+  if (!command.hasRequestedChange || command.hasStreamedOutput) process.exit(0)
 })
 
 main(process.argv.slice(2)).then(
