@@ -96,6 +96,7 @@ const groups = [
       'test/platform/syslog',
       'test/regressions/boot/laptops-of-another-network',
       'test/regressions/port-in-use',
+      'test/daemon/one-node',
       'test/regressions/boot/rack-switched-on-together',
     ],
   },

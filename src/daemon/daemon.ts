@@ -2,10 +2,11 @@
  * `jangada up`: runs the node of this machine. It waits for an identity if there is none, and never creates a
  * cluster by itself.
  */
-import { isJangadaError, type JangadaError } from '../base/errors.ts'
+import { describeError, isJangadaError, JangadaError } from '../base/errors.ts'
 import { checkAndRecordHardware } from '../node/enrol/hardware.ts'
 import { finishIdentityChange, type IdentityFiles } from '../node/enrol/identity-files.ts'
 import { systemClock } from '../platform/clock.ts'
+import { lockDirectory } from '../platform/files/directory-lock.ts'
 import { exitInTime } from '../platform/runtime/exit-deadline.ts'
 import { raisePriority, nameProcess, systemHost } from '../platform/host/host.ts'
 import { setDaemonV8Flags, tuneGcWhenHeapIsLarge } from '../platform/runtime/large-heap.ts'
@@ -62,6 +63,7 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
   try {
     const files = await waitForIdentity(config, log, signal)
     if (files !== undefined) {
+      await lockStateDirectory(config, log)
       await requireSameHardware(config, files)
       const address = await waitForAddress(config, systemClock(), log, signal)
       const spending = spendBootNonce(config, files, log, signal).then((hasNewIdentity) => {
@@ -92,6 +94,18 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
     end.abort()
     flush()
   }
+}
+
+/** Two nodes would both append to the same log, and damage it. Their ports keep them apart only within one network namespace. */
+async function lockStateDirectory({ stateDirectory }: UpConfig, log: Log): Promise<void> {
+  const mayRun = await lockDirectory(stateDirectory).catch((error: unknown) => {
+    log.warn('cannot lock the state directory', { cause: describeError(error) })
+    return true
+  })
+  if (mayRun) return
+  throw new JangadaError('JGD_CONFLICT', `another node uses ${stateDirectory}`, {
+    hint: 'stop it first, for example: systemctl stop jangada',
+  })
 }
 
 /** Refuses a state directory that was copied from another machine. An in-memory directory cannot be a copy. */

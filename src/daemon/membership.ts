@@ -9,6 +9,7 @@ import { machineIdCandidates } from '../core/trust/machine-id.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import {
   type IdentityFiles,
+  keyPath,
   loadOrCreateKey,
   readIdentity,
   writeIdentity,
@@ -74,7 +75,7 @@ export interface InitOutcome {
 
 /**
  * Creates a cluster. Rejects with JGD_ALREADY_INITIALIZED when the state directory already belongs to a
- * cluster. `makeLog` creates the first member's Raft log, which begins with a snapshot. By default, the
+ * cluster, and with JGD_STATE_DIR when it has other files. `makeLog` creates the first member's Raft log, which begins with a snapshot. By default, the
  * snapshot is an empty store to which the given operations were applied; a restore begins with a saved state.
  */
 export async function initCluster(
@@ -106,8 +107,7 @@ export async function initCluster(
   await writePeers(disk, [{ machineId, address }])
   await saveNameAndAddress(disk, config)
   await writeHardware(disk, { smbiosUuid: facts.uuid, macs: facts.macs })
-  // The identity comes last: while it is missing, this machine belongs to no cluster and `init` may be
-  // repeated.
+  // The identity comes last: while it is missing, this machine belongs to no cluster.
   await writeIdentity(disk, created.files)
   return { clusterId: created.clusterId, machineId, adminToken: created.adminToken }
 }
@@ -281,12 +281,22 @@ async function readLine(disk: Disk, path: string): Promise<string | undefined> {
 
 async function requireNoIdentity(disk: Disk, config: MachineConfig): Promise<void> {
   const existing = await readIdentity(disk)
-  if (existing === undefined) return
+  if (existing === undefined) return requireNoForeignFiles(disk, config)
   throw new JangadaError(
     'JGD_ALREADY_INITIALIZED',
     `${config.stateDirectory} already belongs to cluster ${existing.clusterId}`,
     { hint: 'run "jangada up"; to leave that cluster, empty the directory first' },
   )
+}
+
+/** A node replaces and deletes files in its state directory, so the directory must not belong to somebody else. */
+async function requireNoForeignFiles(disk: Disk, { stateDirectory }: MachineConfig): Promise<void> {
+  const names = (await disk.list('')).filter((name) => name !== 'lost+found')
+  const [first] = names
+  if (first === undefined || names.some((name) => name.startsWith(keyPath))) return
+  throw new JangadaError('JGD_STATE_DIR', `${stateDirectory} is not empty: it contains ${first}`, {
+    hint: 'use a new or empty directory. If the files are from a failed "jangada init", delete them',
+  })
 }
 
 function joinDeps(): Parameters<typeof joinWithToken>[0] {

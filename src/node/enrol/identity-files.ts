@@ -14,7 +14,7 @@ import {
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
 import type { Crypto, KeyPair } from '../../ports/crypto.ts'
-import { replaceFile, type Disk } from '../../ports/files/disk.ts'
+import { type Disk, DiskError, replaceFile } from '../../ports/files/disk.ts'
 import { compileLazily, peerSchema, type Peer } from './messages.ts'
 
 export interface IdentityFiles {
@@ -29,7 +29,7 @@ export interface IdentityFiles {
 
 const identityPath = 'identity.json'
 const nextIdentityPath = 'identity-next.json'
-const keyPath = 'machine-key.pem'
+export const keyPath = 'machine-key.pem'
 const certificatePath = 'machine-cert.pem'
 const caCertificatePath = 'ca.pem'
 const peersPath = 'peers.json'
@@ -70,7 +70,7 @@ export async function writeIdentity(disk: Disk, files: IdentityFiles): Promise<v
 
 /** Completes an interrupted `writeIdentity`, if there is one. Rejects with JGD_STATE_DIR when its file is damaged. */
 export async function finishIdentityChange(disk: Disk): Promise<void> {
-  if (!(await disk.exists(nextIdentityPath))) return
+  if (!(await exists(disk, nextIdentityPath))) return
   const next = await readJson(disk, nextIdentityPath)
   if (!isNextIdentity(next)) throw damagedFileError(nextIdentityPath)
   await writeFiles(disk, next)
@@ -98,7 +98,7 @@ export const writeCertificate = (disk: Disk, certificatePem: string): Promise<vo
 
 /** Undefined when this machine belongs to no cluster. Rejects with JGD_STATE_DIR when a file is damaged. */
 export async function readIdentity(disk: Disk): Promise<IdentityFiles | undefined> {
-  if (!(await disk.exists(identityPath))) return undefined
+  if (!(await exists(disk, identityPath))) return undefined
   const identity = await readJson(disk, identityPath)
   if (!isIdentity(identity) || !isMachineId(identity.machineId))
     throw damagedFileError(identityPath)
@@ -136,6 +136,20 @@ export async function loadOrCreateKey(disk: Disk, crypto: Crypto): Promise<KeyPa
 }
 
 const json = (value: unknown): Uint8Array => utf8(`${JSON.stringify(value, undefined, 2)}\n`)
+
+/** Every command begins with this check, so it reports a state directory that cannot be entered. */
+async function exists(disk: Disk, path: string): Promise<boolean> {
+  try {
+    return await disk.exists(path)
+  } catch (cause) {
+    const reason = cause instanceof DiskError ? cause.reason : undefined
+    if (reason !== 'EACCES' && reason !== 'ENOTDIR') throw cause
+    throw new JangadaError('JGD_STATE_DIR', `cannot enter the state directory: ${reason}`, {
+      hint: reason === 'EACCES' ? 'use sudo' : 'give a directory as --state-dir',
+      cause,
+    })
+  }
+}
 
 async function readText(disk: Disk, path: string): Promise<string> {
   try {

@@ -1,5 +1,6 @@
 /** Snapshots of the state: saved during writes, verified, and restored as a new cluster. */
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createReadStream, existsSync, readdirSync, readFileSync } from 'node:fs'
+import { rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
 import { isJangadaError } from '../../../src/base/errors.ts'
@@ -22,6 +23,8 @@ import { saveSnapshot } from '../../../src/tools/offline/save.ts'
 import { verifySnapshot } from '../../../src/tools/offline/snapshot-file.ts'
 import { clock, digestsOf, machineIn, newCluster, put, startMember, readText } from './fixture.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+
+const partialFiles = (): string[] => readdirSync(at('')).filter((name) => name.endsWith('.part'))
 
 const neverAborted = new AbortController().signal
 
@@ -78,7 +81,7 @@ t.test('a snapshot has all writes from before the save, and none from during it'
   const report = await saveSnapshot(at('a.snapshot'), withWrites(), { replace: false })
   t.match(report, { clusterId: old.clusterId, userKeys: 41, units: 0, path: at('a.snapshot') })
   t.same(await verifySnapshot(at('a.snapshot')), report)
-  t.notOk(existsSync(at('a.snapshot.part')))
+  t.same(partialFiles(), [])
 })
 
 t.test('an existing file is not overwritten unless this is requested', async (t) => {
@@ -155,7 +158,25 @@ t.test('an interrupted transfer leaves no file', async (t) => {
     hint: /use another copy/,
   })
   t.notOk(existsSync(at('d.snapshot')))
-  t.notOk(existsSync(at('d.snapshot.part')))
+  t.same(partialFiles(), [])
+})
+
+t.test('saving replaces nothing but a regular file of the given name', async (t) => {
+  const save = (name: string) =>
+    saveSnapshot(at(name), createReadStream(at('a.snapshot')), { replace: true })
+  writeFileSync(at('e.snapshot.part'), 'notes')
+  await save('e.snapshot')
+  t.equal(readFileSync(at('e.snapshot.part'), 'utf8'), 'notes')
+  symlinkSync('/dev/null', at('device'))
+  await t.rejects(save('device'), { code: 'JGD_CONFLICT', message: /not a regular file/ })
+  await t.rejects(save('e.snapshot/x'), { code: 'JGD_DISK_FAILED', message: /ENOTDIR/ })
+})
+
+t.test("a new cluster is not created among somebody else's files", async (t) => {
+  const directory = t.testdir({ wal: { archive: { '0001': 'precious' } } })
+  await t.rejects(newCluster(directory), { code: 'JGD_STATE_DIR', message: /is not empty/ })
+  t.same(readdirSync(directory, { recursive: true }), ['wal', 'wal/archive', 'wal/archive/0001'])
+  await t.resolves(newCluster(t.testdir({ 'lost+found': {} })), 'a new file system counts as empty')
 })
 
 t.test('a restored snapshot is a new cluster with the same state', async (t) => {
