@@ -78,6 +78,7 @@ export async function createApp(
       reply.send(group?.toErrorBody(codedError(error, request), request, reply))
     },
   })
+  app.addHook('onRequest', ignoreAfterClose)
   app.addHook('onSend', dropUnreadBody)
   return app
 }
@@ -300,6 +301,13 @@ function closeGently(socket: Socket): void {
     socket.end()
     setTimeout(() => socket.destroy(), lingerMs).unref()
   }
+}
+
+/** A request that arrives after `closeGently` must not be executed, because it would get no response. */
+function ignoreAfterClose({ raw }: FastifyRequest, reply: FastifyReply, done: () => void): void {
+  if (!raw.socket.writableEnded) return done()
+  reply.hijack()
+  raw.socket.destroy()
 }
 
 /** Reads at most one chunk ahead, so that a slow client slows down the source. */

@@ -271,6 +271,23 @@ t.test('a client that is still uploading can read why it was refused', async (t)
   t.notOk(writeError)
 })
 
+t.test('a request behind a refused upload is not executed', async (t) => {
+  const socketFile = socketPath(t)
+  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }))
+  const socket = connect({ path: socketFile, allowHalfOpen: true }).resume()
+  const post = (url: string, length: number): string =>
+    `POST ${url} HTTP/1.1\r\nhost: x\r\ncontent-length: ${length}\r\n\r\n`
+  socket.write(post('/v1/nothing', 2))
+  await once(socket, 'end')
+  const body = JSON.stringify({ then: [{ op: 'put', key: 'late', value: 'x' }] })
+  socket.write(`{}${post('/v1/kv/txn', body.length)}${body}`)
+  // Only a write shows that the server has closed its side completely.
+  const writing = setInterval(() => socket.write('\r\n'), 10)
+  await once(socket, 'error')
+  clearInterval(writing)
+  t.notMatch((await node.ask('GET', '/v1/kv?prefix=')).text, 'late')
+})
+
 t.test('a body that is too large or not JSON is refused with its own error', async (t) => {
   const socketFile = socketPath(t)
   await serve(t, () => ({ kind: 'socket', path: socketFile }))
