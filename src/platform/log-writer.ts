@@ -12,12 +12,26 @@ const batchBytes = 4096
 /** Further lines are dropped while this many bytes wait. */
 export const pendingBytesMax = 16 * 2 ** 20
 
+/** `flush` waits this long for a slow reader. A node must exit within one second. */
+const flushMsMax = 500
+const flushRetryMs = 5
+
+const noBytes: Uint8Array = new Uint8Array(0)
+
+const isFull = (error: unknown): boolean =>
+  (error as NodeJS.ErrnoException | null)?.code === 'EAGAIN'
+
+const blockFor = (ms: number): void =>
+  void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
+
 /** Invariant: at most one asynchronous write is in progress, and `#pendingBytes` is the size of `#pending`. */
 export class LogWriter {
   readonly #descriptor: number
   #pending: Uint8Array[] = []
   #pendingBytes = 0
-  #timer: NodeJS.Timeout | undefined
+  /** The rest of the write in progress, while it waits for a full pipe. */
+  #refused = noBytes
+  #isScheduled = false
   #isWriting = false
 
   constructor(descriptor: number) {
@@ -34,11 +48,17 @@ export class LogWriter {
 
   /** Writes the pending lines before it returns. Never throws, and drops what the descriptor refuses. */
   flush(): void {
-    let bytes = this.#takePending()
-    try {
-      while (bytes.length > 0) bytes = bytes.subarray(writeSync(this.#descriptor, bytes))
-    } catch {
-      // There is no place left to report that the log cannot be written.
+    let bytes: Uint8Array = Buffer.concat([this.#refused, this.#takePending()])
+    this.#refused = noBytes
+    const deadlineMs = performance.now() + flushMsMax
+    while (bytes.length > 0) {
+      try {
+        bytes = bytes.subarray(writeSync(this.#descriptor, bytes))
+      } catch (error) {
+        // There is no place left to report that the log cannot be written.
+        if (!isFull(error) || performance.now() > deadlineMs) return
+        blockFor(flushRetryMs)
+      }
     }
   }
 
@@ -48,8 +68,10 @@ export class LogWriter {
   }
 
   #writeLater(): void {
-    this.#timer ??= setTimeout(() => {
-      this.#timer = undefined
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    setTimeout(() => {
+      this.#isScheduled = false
       this.#startWrite()
     }, flushDelayMs).unref()
   }
@@ -63,13 +85,23 @@ export class LogWriter {
   /** A full pipe gets the bytes later. After any other error they are dropped. */
   #writeAll(bytes: Uint8Array): void {
     write(this.#descriptor, bytes, (error, written) => {
-      if (error?.code === 'EAGAIN') setTimeout(() => this.#writeAll(bytes), flushDelayMs).unref()
+      if (isFull(error)) this.#retryLater(bytes)
       else if (error === null && written < bytes.length) this.#writeAll(bytes.subarray(written))
       else {
         this.#isWriting = false
         this.#scheduleWrite()
       }
     })
+  }
+
+  #retryLater(bytes: Uint8Array): void {
+    this.#refused = bytes
+    setTimeout(() => {
+      // `flush` may have taken the bytes meanwhile.
+      const refused = this.#refused
+      this.#refused = noBytes
+      this.#writeAll(refused)
+    }, flushDelayMs).unref()
   }
 
   #takePending(): Uint8Array {

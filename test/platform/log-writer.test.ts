@@ -55,6 +55,21 @@ t.test('a full pipe gets the rest when it is read again', async (t) => {
   t.ok(received.toString() === lines.join(''), 'every line arrives once, and in order')
 })
 
+t.test('`flush` also writes the lines that a full pipe has refused', async (t) => {
+  const { reader, writer } = openPipe(t)
+  t.teardown(() => closeSync(reader))
+  const line = `${'x'.repeat(99_999)}\n`
+  const received = Buffer.alloc(2 * line.length)
+  writer.write(line)
+  // The pipe holds 64 KiB. The writer learns that it is full, and then waits for its timer.
+  while (process.getActiveResourcesInfo().includes('FSReqCallback')) await pause(5)
+  const firstBytes = readSync(reader, received)
+  writer.write('the last line\n')
+  writer.flush()
+  const allBytes = firstBytes + readSync(reader, received, firstBytes, line.length, null)
+  t.ok(received.toString('utf8', 0, allBytes) === `${line}the last line\n`)
+})
+
 t.test('lines are dropped while too many wait', async (t) => {
   const file = path.join(t.testdir(), 'log')
   const writer = new LogWriter(open(t, file, 'a'))
