@@ -93,7 +93,10 @@ async function environment(): Promise<CliEnvironment> {
       command.hasStreamedOutput = true
       return writeBytes(process.stdout, bytes)
     },
-    stderrBytes: (bytes) => writeBytes(process.stderr, bytes),
+    stderrBytes: (bytes) => {
+      command.hasStreamedOutput = true
+      return writeBytes(process.stderr, bytes)
+    },
     isOutputTty: process.stdout.isTTY,
     isErrorTty: process.stderr.isTTY,
     colourVariables: { NO_COLOR: process.env['NO_COLOR'], TERM: process.env['TERM'] },
@@ -252,7 +255,7 @@ function interruptOnSignals(): AbortController {
 function interruptOnHangUp(controller: AbortController): void {
   const abort = (): void => controller.abort()
   process.on('SIGHUP', abort)
-  process.stderr.on('error', abort)
+  process.stderr.removeAllListeners('error').on('error', abort)
   process.stdout.removeAllListeners('error').on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE' && !controller.signal.aborted)
       process.stderr.write(`jangada: cannot write the output: ${error.message}\n`)
@@ -266,16 +269,20 @@ const writeBytes = (stream: NodeJS.WriteStream, bytes: Uint8Array): Promise<void
     stream.write(bytes, (error) => (error ? setImmediate(resolve) : resolve())),
   )
 
-/**
- * A reader such as `head` may close the pipe early. That is not an error, and ends a command that only prints. A command
- * that changes the cluster continues without its messages, so that it does not stop halfway.
- */
+/** A command that changes the cluster continues when nobody reads its messages, so that it does not stop halfway. */
+const mustContinue = (): boolean => command.hasRequestedChange && !command.hasStreamedOutput
+
+// A reader such as `head` may close the pipe early. That is not an error.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code !== 'EPIPE') {
     process.stderr.write(`jangada: cannot write the output: ${error.message}\n`)
     process.exit(1)
   }
-  if (!command.hasRequestedChange || command.hasStreamedOutput) process.exit(0)
+  if (!mustContinue()) process.exit(0)
+})
+
+process.stderr.on('error', () => {
+  if (!mustContinue()) process.exit(1)
 })
 
 main(process.argv.slice(2)).then(

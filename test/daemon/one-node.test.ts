@@ -63,12 +63,30 @@ t.test('a node whose log cannot be written keeps running, and can be stopped', a
 
 t.test('a command finishes its changes although nobody reads its output', async (t) => {
   const output = await runBesideNode(
-    `for name in ann bob eve; do jangada user add $name >/dev/null; done
+    `for name in ann bob eve joe; do jangada user add $name >/dev/null; done
     jangada user rm ann bob eve | true
-    echo users: $(jangada user ls --no-legend 2>/dev/null | wc -l)
+    echo users: $(jangada user ls --no-legend --fields name)
     jangada status >/dev/full; echo code $?`,
   )
-  t.match(output, /^users: 0\njangada: cannot write the output: ENOSPC.*\ncode 1\n$/)
+  t.match(output, /^users: joe\njangada: cannot write the output: ENOSPC.*\ncode 1\n$/)
+})
+
+t.test('a command that never ends by itself ends with its reader', async (t) => {
+  const output = await runBesideNode(
+    `lease=$(jangada kv lease grant 1m)
+    jangada kv lease keepalive $lease --every 1s | head -1 >/dev/null; echo codes \${PIPESTATUS[@]}`,
+  )
+  t.equal(output, 'codes 0 0\n')
+})
+
+t.test('a Compose project is restarted although nobody reads the progress', async (t) => {
+  const output = await runBesideNode(
+    `echo 'services: {web: {image: busybox}}' >compose.yaml
+    jangada compose -p shop up --no-wait &>/dev/null
+    timeout 5 jangada compose -p shop restart --no-wait 2>&1 | true
+    jangada unit-files --no-legend --fields dstate`,
+  )
+  t.match(output, /launched/)
 })
 
 t.test('a user keeps the old certificate if the disk has no space for the new one', async (t) => {

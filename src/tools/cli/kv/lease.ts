@@ -1,3 +1,4 @@
+import { utf8 } from '../../../base/encoding/bytes.ts'
 import type { KvLeasesResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
@@ -57,7 +58,9 @@ const keepalive = defineCommand({
     const node = openNode(args)
     for (;;) {
       const response = await node.renewKvLease(id)
-      environment.printLines(json ? `${JSON.stringify(response)}\n` : `lease ${id} renewed\n`)
+      const line = json ? JSON.stringify(response) : `lease ${id} renewed`
+      // Streamed output ends the command when its reader has ended, so that the lease expires.
+      await environment.stdoutBytes(utf8(`${line}\n`))
       if (intervalMs === undefined) return
       await environment.sleep(intervalMs)
       if (environment.signal.aborted) return
