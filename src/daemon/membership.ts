@@ -1,4 +1,5 @@
 /** Makes this machine part of a cluster: a new one, an existing one, or the one that booted the machine. */
+import { chmod } from 'node:fs/promises'
 import { assert } from '../base/assert.ts'
 import { fromUtf8, toHex, utf8 } from '../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../base/errors.ts'
@@ -25,6 +26,8 @@ import {
   joinWithToken,
 } from '../node/enrol/join.ts'
 import { createFirstMember } from '../node/replica/local-replica.ts'
+import { asidePrefix, walDirectory } from '../node/replica/log/directory.ts'
+import { walPaths } from '../node/wal/paths.ts'
 import { systemClock } from '../platform/clock.ts'
 import { runCommand } from '../platform/commands.ts'
 import { nodeCrypto } from '../platform/crypto/crypto.ts'
@@ -114,7 +117,7 @@ export async function initCluster(
 
 export type JoinProgress = Required<Pick<JoinInput, 'onPending' | 'onRetry'>>
 
-/** Resolves when the machine is admitted. Rejects with JGD_ALREADY_INITIALIZED and the errors of `joinWithToken`. */
+/** Resolves when the machine is admitted. Rejects like `initCluster`, and with the errors of `joinWithToken`. */
 export async function joinCluster(
   config: JoinConfig,
   progress: JoinProgress,
@@ -281,7 +284,7 @@ async function readLine(disk: Disk, path: string): Promise<string | undefined> {
 
 async function requireNoIdentity(disk: Disk, config: MachineConfig): Promise<void> {
   const existing = await readIdentity(disk)
-  if (existing === undefined) return requireNoForeignFiles(disk, config)
+  if (existing === undefined) return claimStateDirectory(disk, config)
   throw new JangadaError(
     'JGD_ALREADY_INITIALIZED',
     `${config.stateDirectory} already belongs to cluster ${existing.clusterId}`,
@@ -290,12 +293,16 @@ async function requireNoIdentity(disk: Disk, config: MachineConfig): Promise<voi
 }
 
 /** A node replaces and deletes files in its state directory, so the directory must not belong to somebody else. */
-async function requireNoForeignFiles(disk: Disk, { stateDirectory }: MachineConfig): Promise<void> {
+async function claimStateDirectory(disk: Disk, { stateDirectory }: MachineConfig): Promise<void> {
   const names = (await disk.list('')).filter((name) => name !== 'lost+found')
   const [first] = names
-  if (first === undefined || names.some((name) => name.startsWith(keyPath))) return
+  const wasUsedByJangada =
+    names.some((name) => name.startsWith(keyPath) || name.startsWith(asidePrefix)) ||
+    (await disk.exists(walPaths(walDirectory).segments))
+  // The directory may have existed with a wider mode. Then any user could hold its lock.
+  if (first === undefined || wasUsedByJangada) return chmod(stateDirectory, stateDirectoryMode)
   throw new JangadaError('JGD_STATE_DIR', `${stateDirectory} is not empty: it contains ${first}`, {
-    hint: 'use a new or empty directory. If the files are from a failed "jangada init", delete them',
+    hint: 'use a new or empty directory: --state-dir',
   })
 }
 

@@ -2,7 +2,6 @@
  * `jangada image pack` packs any Linux system, such as a live system, into an image. Machines can boot the image, but
  * do not join the cluster.
  */
-import { randomUUID } from 'node:crypto'
 import path from 'node:path'
 import { concat, toLatin1 } from '../../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
@@ -68,7 +67,7 @@ export async function packImage(
     files,
   }
   parseImageManifest(JSON.stringify(manifest))
-  const partialFile = path.join(path.dirname(options.output), `jangada-${randomUUID()}.part`)
+  const partialFile = `${options.output}.jangada-part`
   try {
     await writeArchive(partialFile, manifest, paths)
     await moveTree(partialFile, options.output)

@@ -1,5 +1,4 @@
 /** Saves a snapshot from a node to a file, atomically. */
-import { randomUUID } from 'node:crypto'
 import { lstat, open, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
@@ -29,7 +28,7 @@ export async function saveSnapshot(
       hint: 'use another file, or add --replace',
     })
   }
-  const partialFile = path.join(path.dirname(file), `jangada-${randomUUID()}.part`)
+  const partialFile = `${file}.jangada-part`
   try {
     await write(partialFile, chunks)
     const report = await verifySnapshot(partialFile)
@@ -48,6 +47,8 @@ export async function saveSnapshot(
 }
 
 async function write(partialFile: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  // An earlier run may have been killed.
+  await rm(partialFile, { force: true })
   const handle = await open(partialFile, 'wx', fileMode)
   try {
     for await (const chunk of chunks) await handle.writeFile(chunk)

@@ -1,7 +1,7 @@
 import { mkdtemp, readdir, writeFile } from 'node:fs/promises'
 import os from 'node:os'
 import path from 'node:path'
-import t from 'tap'
+import t, { type Test } from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { Assets } from '../../../src/node/assets/assets.ts'
 import { readTarZstd } from '../../../src/platform/files/archive.ts'
@@ -27,7 +27,7 @@ t.test('the version of a kernel is in its header', (t) => {
   t.end()
 })
 
-t.test('the files of another system become an image that a node imports', async (t) => {
+async function writeSystem(t: Test): Promise<{ directory: string; options: PackOptions }> {
   const directory = await mkdtemp(path.join(os.tmpdir(), 'jangada-pack-'))
   t.teardown(() => removeTree(directory))
   const file = async (name: string, content: Uint8Array): Promise<string> => {
@@ -42,6 +42,11 @@ t.test('the files of another system become an image that a node imports', async 
     kernelArguments: 'boot=live fetch={{filesystem.squashfs}}',
     output: path.join(directory, 'rescue.tar.zst'),
   }
+  return { directory, options }
+}
+
+t.test('the files of another system become an image that a node imports', async (t) => {
+  const { options } = await writeSystem(t)
   const { sha256 } = await packImage(options)
   const disk = new SimulatedDisk(new SeededRandom(1)).mount()
   const assets = await Assets.open({ disk, newSha256, unpack: readTarZstd, wallMs: () => 0 })
@@ -68,6 +73,10 @@ t.test('the files of another system become an image that a node imports', async 
     const packing = packImage({ ...options, ...change })
     await t.rejects(packing, { code: 'JGD_IMAGE_FORMAT', message }, String(message))
   }
+})
+
+t.test('files that cannot be read or written are usage errors', async (t) => {
+  const { directory, options } = await writeSystem(t)
   const before = await readdir(directory)
   for (const [change, message] of [
     [{ initramfs: 'missing' }, /cannot read missing/],

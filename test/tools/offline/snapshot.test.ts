@@ -1,6 +1,6 @@
 /** Snapshots of the state: saved during writes, verified, and restored as a new cluster. */
 import { createReadStream, existsSync, readdirSync, readFileSync } from 'node:fs'
-import { rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
 import { isJangadaError } from '../../../src/base/errors.ts'
@@ -24,7 +24,7 @@ import { verifySnapshot } from '../../../src/tools/offline/snapshot-file.ts'
 import { clock, digestsOf, machineIn, newCluster, put, startMember, readText } from './fixture.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
-const partialFiles = (): string[] => readdirSync(at('')).filter((name) => name.endsWith('.part'))
+const partialFiles = (): string[] => readdirSync(at('')).filter((name) => name.endsWith('-part'))
 
 const neverAborted = new AbortController().signal
 
@@ -173,10 +173,18 @@ t.test('saving replaces nothing but a regular file of the given name', async (t)
 })
 
 t.test("a new cluster is not created among somebody else's files", async (t) => {
-  const directory = t.testdir({ wal: { archive: { '0001': 'precious' } } })
-  await t.rejects(newCluster(directory), { code: 'JGD_STATE_DIR', message: /is not empty/ })
-  t.same(readdirSync(directory, { recursive: true }), ['wal', 'wal/archive', 'wal/archive/0001'])
-  await t.resolves(newCluster(t.testdir({ 'lost+found': {} })), 'a new file system counts as empty')
+  const foreign = t.testdir({ wal: { archive: { '0001': 'precious' } } })
+  await t.rejects(newCluster(foreign), { code: 'JGD_STATE_DIR', message: /is not empty/ })
+  t.same(readdirSync(foreign, { recursive: true }), ['wal', 'wal/archive', 'wal/archive/0001'])
+  for (const [situation, files] of [
+    ['a new file system', { 'lost+found': {} }],
+    ['a log that was set aside', { 'wal.aside-1': {} }],
+    ['an earlier attempt on a full disk', { wal: { segments: {} } }],
+  ] as const) {
+    const own = t.testdir(files)
+    await newCluster(own)
+    t.equal(statSync(own).mode & 0o777, 0o700, `${situation} is no obstacle`)
+  }
 })
 
 t.test('a restored snapshot is a new cluster with the same state', async (t) => {
