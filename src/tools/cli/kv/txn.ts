@@ -1,3 +1,4 @@
+import { utf8 } from '../../../base/encoding/bytes.ts'
 import type { KvTxnResponse } from '../../../node/api/kv/response-schemas.ts'
 import { readPiped } from '../cluster/prompt.ts'
 import { defineCommand, usageError } from '../command.ts'
@@ -6,7 +7,7 @@ import { printJson } from '../output.ts'
 import { valueText } from './values.ts'
 import type { RunTransactionRequest } from '../generated/api.ts'
 
-/** More than a node accepts, so that the node's error explains the limit. */
+/** This is far more than a node accepts. */
 const inputBytesMax = 8 * 2 ** 20
 
 export const txn = defineCommand({
@@ -36,6 +37,7 @@ export const txn = defineCommand({
       ? readPiped(environment, inputBytesMax)
       : environment.readFile(file))
     if (text === undefined) throw usageError(`the file ${file} does not exist`)
+    if (utf8(text).length >= inputBytesMax) throw usageError('the transaction has more than 8 MiB')
     const response = await openNode(args).runTransaction(parseJson(file, text))
     if (json) printJson(environment, response)
     else environment.printLines(resultLines(response))
