@@ -148,7 +148,9 @@ async function makeBlob(assets) {
     output: 'jangada.blob',
     disableExperimentalSEAWarning: true,
     useCodeCache: true,
-    execArgv: v8Flags,
+    // Node searches all arguments before "--" for --env-file, even those of the program. It would exit if that file is
+    // missing, and otherwise apply its NODE_OPTIONS.
+    execArgv: [...v8Flags, '--'],
     assets,
   }
   writeFileSync(path.join(buildDirectory, 'sea.json'), JSON.stringify(config, undefined, 2))
