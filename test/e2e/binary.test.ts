@@ -77,6 +77,21 @@ t.test('a file that cannot be read is a usage error, not an internal one', (t) =
   t.end()
 })
 
+t.test('Node does not take --env-file for an option of its own', (t) => {
+  const cwd = t.testdir({
+    'app.env': 'NODE_OPTIONS=--require ./missing.js\nTAG=7',
+    'compose.yaml': 'services: {web: {image: "web:${TAG}"}}',
+  })
+  const config = (file: string) =>
+    spawnSync(binary, ['compose', '-p', 'shop', '--env-file', file, 'config'], {
+      cwd,
+      encoding: 'utf8',
+    })
+  t.match(config('app.env'), { status: 0, stdout: /web:7/ })
+  t.match(config('typo.env'), { status: 1, stderr: /typo.env: the file does not exist/ })
+  t.end()
+})
+
 t.test('an unknown command exits with 2', (t) => {
   const { stderr, status } = spawnSync(binary, ['no-such-command'], { encoding: 'utf8' })
   t.equal(status, 2)

@@ -3,7 +3,15 @@ import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { isProjectName, type LocalComputer } from '../../base/units/projects.ts'
 import { mergeMappings, normalize, withoutResets } from './merge.ts'
 import { baseName, directoryOf, relativePath, resolvePath } from './paths.ts'
-import { Field, type Mapping, mappingOf, type Place, Report, type Value } from './values.ts'
+import {
+  Field,
+  type Mapping,
+  mappingOf,
+  type Place,
+  type Problem,
+  Report,
+  type Value,
+} from './values.ts'
 import { type Lookup, parseVariables } from './variables.ts'
 import { parseYaml } from './yaml.ts'
 
@@ -25,6 +33,8 @@ export interface LoadedProject {
   /** The variables of the shell and of `.env`. */
   readonly lookup: Lookup
   readonly computer: LocalComputer
+  /** An error because of which `name` may differ from what the user means, such as a missing file. */
+  readonly nameError?: Problem
 }
 
 /** In the order of precedence. */
@@ -79,10 +89,10 @@ export function loadProject(
   if (files[0] === undefined) return undefined
   const directory = resolve(options.projectDirectory ?? directoryOf(files[0]))
   const fromFiles = withVariableFiles({ ...shell, directory, lookup: fromStart }, envFiles)
-  const name =
-    options.projectName ??
-    (fromFiles('COMPOSE_PROJECT_NAME') ||
-      defaultNameOf(files, { ...shell, directory, lookup: fromFiles }))
+  const [variablesError] = report.errors
+  const written = readName(files, { ...shell, directory, lookup: fromFiles })
+  const name = options.projectName ?? (fromFiles('COMPOSE_PROJECT_NAME') || written.name)
+  const nameError = variablesError ?? written.error
   const lookup: Lookup = (each) => (each === 'COMPOSE_PROJECT_NAME' ? name : fromFiles(each))
   const root = loadFiles(files, { ...shell, directory, lookup })
   new Field(root, root.at, '', report).get('name').text()
@@ -91,21 +101,33 @@ export function loadProject(
       'use up to 63 lower-case letters, digits, "_" and "-", with --project-name or "name:"'
     report.error(root.at, `"${name}" is not a name for a project: ${rule}`)
   }
-  return { name, directory, root, lookup, computer }
+  return { name, directory, root, lookup, computer, ...(nameError && { nameError }) }
 }
 
 /** The last `name` in the files, or else the name of the directory. The files may use it as `$COMPOSE_PROJECT_NAME`. */
-function defaultNameOf(paths: readonly string[], context: Context): string {
-  // The files are read again when the name is known, and their problems are reported then.
-  const report = new Report()
-  const written = paths
-    .flatMap((path) => readDocuments(path, { ...context, report }))
-    .map((root) => new Field(root, root.at, '', report).get('name').text())
-    .findLast(Boolean)
-  return (written ?? baseName(context.directory))
+function readName(
+  paths: readonly string[],
+  context: Context,
+): { readonly name: string; readonly error: Problem | undefined } {
+  let written: string | undefined
+  let error: Problem | undefined
+  for (const path of paths) {
+    // The files are read again when the name is known, and their problems are reported then.
+    const report = new Report()
+    const roots = readDocuments(path, { ...context, report })
+    if (roots.length === 0) error ??= report.errors[0]
+    for (const root of roots) {
+      const field = new Field(root, root.at, '', report).get('name')
+      written = field.text() || written
+      if (root.entries.has('name'))
+        error ??= report.errors.find(({ line }) => line === field.at.line)
+    }
+  }
+  const name = (written ?? baseName(context.directory))
     .toLowerCase()
     .replaceAll(/[^a-z0-9_-]/g, '')
     .replace(/^[_-]+/, '')
+  return { name, error }
 }
 
 function findFiles(computer: LocalComputer, directory: string): readonly string[] {
@@ -139,7 +161,7 @@ function withVariableFiles(
   const combined: Lookup = (name) => lookup(name) ?? variables.get(name)
   for (const path of paths.length > 0 ? paths : [resolvePath(directory, '.env')]) {
     const [bytes, at] = [computer.read(path), placeOfFile(computer, path)]
-    if (bytes === undefined && paths.length > 0) report.error(at, 'the file does not exist')
+    if (bytes === undefined && paths.length > 0) report.error(at, missingFileText(computer, path))
     const text = bytes === undefined ? '' : fromUtf8(bytes)
     parseVariables(text, lookup, at, report, variables)
   }
@@ -164,11 +186,14 @@ function readDocuments(
   const isBounded = depth <= depthMax && reads.count <= readsMax
   const bytes = isBounded ? computer.read(path) : undefined
   if (bytes !== undefined) return parseYaml(fromUtf8(bytes), at, lookup, report).map(normalize)
-  if (isBounded) report.error(at, 'the file does not exist')
+  if (isBounded) report.error(at, missingFileText(computer, path))
   else if (depth > depthMax) report.error(at, 'the file includes or extends itself')
   else report.error(at, `the project includes or extends files more than ${readsMax} times`)
   return []
 }
+
+const missingFileText = (computer: LocalComputer, path: string): string =>
+  computer.kindOf(path) === undefined ? 'the file does not exist' : 'this is not a regular file'
 
 const without = (mapping: Mapping, key: string): Mapping =>
   mappingOf(

@@ -83,7 +83,7 @@ t.test('files that cannot be read or written are usage errors', async (t) => {
     [{ initramfs: directory }, /cannot read .*EISDIR/],
     [{ output: options.initramfs }, /would replace its own input/],
     [{ output: path.join(directory, 'missing/image') }, /cannot write/],
-    [{ output: `${directory}/.` }, /cannot write/],
+    [{ output: directory }, /cannot write/],
   ] as const) {
     const packing = packImage({ ...options, ...change })
     await t.rejects(packing, { code: 'JGD_USAGE', message }, String(message))

@@ -59,6 +59,8 @@ export const job = defineCommand({
         'raise deploy.replicas, or add --range or --table',
       )
     await requireFreeName(args, name)
+    // A mistyped path must not start the dependencies.
+    if (args.table !== undefined && args.table !== '-') await args.environment.openFile(args.table)
     const range = count > 1 ? ({ kind: 'range', first: 1, last: count } as const) : args.range
     // A deployment deletes the project's unused secrets, so it must come before the job's secrets are stored.
     if (args.deps) await startDependencies(plan, service.name, current.number, prepare)

@@ -100,8 +100,8 @@ async function packMount(
   { source, label, at }: BlobMountPlan,
   { files, uploadPaths }: PrepareOptions,
 ): Promise<PackedBlob> {
-  const hint = `to upload it anyway: --upload ${label}; to start with an empty volume in its place: --volume ${label}`
-  const refuse = (reason: string): never => {
+  const volumeHint = `to start with an empty volume in its place: --volume ${label}`
+  const refuse = (reason: string, hint = volumeHint): never => {
     throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...at, reason }), { hint })
   }
   const blob = await files.pack(source).catch((error: unknown) => refuse((error as Error).message))
@@ -111,6 +111,7 @@ async function packMount(
   if (blob.bytes <= uploadBytesMax || isChosen) return blob
   return refuse(
     `${label} has ${sizeText(blob.bytes)}, and may be the data of a service that ran on this computer`,
+    `to upload it anyway: --upload ${label}; ${volumeHint}`,
   )
 }
 

@@ -70,9 +70,18 @@ export async function readProject(args: ProjectArguments): Promise<LocalProject>
   )
 }
 
-/** The name of the project. With `--project-name`, no file is needed. Missing variables do not matter here. */
-export const projectNameOf = async (args: ProjectArguments): Promise<string> =>
-  args['project-name'] ?? (await readProject(args)).loaded.name
+/**
+ * The name of the project. With `--project-name`, no file is needed. Rejects with JGD_COMPOSE_INVALID if an error makes the
+ * name uncertain, because the command would then act on another project. Other errors do not matter here.
+ */
+export async function projectNameOf(args: ProjectArguments): Promise<string> {
+  if (args['project-name'] !== undefined) return args['project-name']
+  const { name, nameError } = (await readProject(args)).loaded
+  if (nameError === undefined) return name
+  throw new JangadaError('JGD_COMPOSE_INVALID', problemText(nameError), {
+    hint: 'correct this, or name the project with --project-name',
+  })
+}
 
 export const problemText = ({ file, line, reason }: Problem): string =>
   `${file}${line === 0 ? '' : `:${line}`}: ${reason}`
