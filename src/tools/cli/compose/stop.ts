@@ -8,6 +8,7 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { requestState } from '../unit-changes/change-units.ts'
 import { pollMs } from '../unit-changes/options.ts'
+import { startWithRetries } from '../unit-changes/restart-units.ts'
 import {
   chooseServices,
   deploy,
@@ -19,7 +20,10 @@ import {
 import { containerName } from './ps.ts'
 import { finishDeployment, type Rollout, type WaitArguments, waitOptions } from './wait.ts'
 
-/** Resolves with true when no reachable machine has a container of these units. */
+/** After this time, the list of units shows this command's own changes. */
+const listLagMsMax = 5000
+
+/** Resolves with true when no reachable machine has a container of these units, except those that were started again. */
 async function waitUntilStopped(
   args: WaitArguments,
   node: NodeClient,
@@ -28,15 +32,25 @@ async function waitUntilStopped(
 ): Promise<boolean> {
   const { environment, json } = args
   const remaining = new Set(units)
-  const endMs = environment.monotonicMs() + args['wait-timeout'] * 1000
+  const startMs = environment.monotonicMs()
+  const endMs = startMs + args['wait-timeout'] * 1000
   for (;;) {
     const { units: rows } = await node.listUnits()
+    const isListCurrent = environment.monotonicMs() - startMs > listLagMsMax
     for (const unit of remaining) {
       const rowsOfUnit = rows.filter(({ name }) => name === unit)
       const hasContainer = rowsOfUnit.some(
         ({ sub, active, containerId }) =>
           sub !== 'lost' && (active !== 'inactive' || containerId !== undefined),
       )
+      if (isListCurrent && rowsOfUnit.some(({ desired }) => desired === 'launched')) {
+        remaining.delete(unit)
+        environment.stderr(
+          `${containerName(project, unit)}: another command has started it again\n`,
+        )
+        args.setExitCode(1)
+        continue
+      }
       if (hasContainer) continue
       remaining.delete(unit)
       const text = rowsOfUnit.some(({ sub }) => sub === 'lost')
@@ -149,10 +163,8 @@ type WaitOverrides = Pick<Rollout, 'start' | 'monitorMs'>
 
 async function startServices(
   args: WaitArguments & { services: string[] },
-  node: NodeClient,
   project: string,
-  waitOverrides?: WaitOverrides,
-): Promise<void> {
+): Promise<Rollout> {
   // Ignore Ctrl-C for these requests, or an interrupted `restart` would leave the services stopped.
   const uninterrupted = openNode({
     ...args,
@@ -162,7 +174,7 @@ async function startServices(
   const { services, number } = current
   const start = chooseServices(current, args.services).map(({ name }) => name)
   const response = await deploy(uninterrupted, project, { services, start, basedOn: number })
-  await finishDeployment(args, node, { project, response, services, start, ...waitOverrides })
+  return { project, response, services, start }
 }
 
 const withServices = (yargs: Parameters<typeof withProjectOptions>[0]) =>
@@ -182,7 +194,8 @@ export const start = defineCommand({
   command: 'start [services..]',
   describe: 'Start services that were stopped or have failed',
   builder: withServices,
-  handler: async (args) => startServices(args, openNode(args), await projectNameOf(args)),
+  handler: async (args) =>
+    finishDeployment(args, openNode(args), await startServices(args, await projectNameOf(args))),
 })
 
 export const restart = defineCommand({
@@ -198,9 +211,14 @@ export async function restartServices(
   waitOverrides?: WaitOverrides,
 ): Promise<void> {
   const node = openNode(args)
+  // These errors leave nothing stopped.
+  chooseServices(await readRevision(node, project), args.services)
+  let rollout: Rollout
   try {
     await stopServices({ ...args, wait: true }, node, project)
   } finally {
-    await startServices(args, node, project, waitOverrides)
+    const again = { what: `the project ${project}`, command: `jangada compose -p ${project} start` }
+    rollout = await startWithRetries(args.environment, again, () => startServices(args, project))
   }
+  await finishDeployment(args, node, { ...rollout, ...waitOverrides })
 }

@@ -80,7 +80,8 @@ export async function finishDeployment(
     const wait = new RolloutWait(args, node, project, units)
     const { code, failed, rollbackCause } = await wait.run(response.number, monitorMs)
     if (rollbackCause !== undefined) await followRollback(args, node, rollout, rollbackCause)
-    setExitCode(code)
+    // A restart may have failed to stop a container before.
+    if (code !== 0) setExitCode(code)
     if (rollbackCause !== undefined) return
     if (failed !== undefined) {
       const back = response.number > 1 ? '; to go back: jangada compose rollback' : ''

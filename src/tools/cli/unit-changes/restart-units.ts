@@ -84,29 +84,30 @@ export async function stopAndLaunch(
     hasStopped = result === 'succeeded'
   } finally {
     // Launch the unit again in every case, even if no agent confirmed the stop.
-    await launchWithRetries(environment, uninterruptedNode, name)
+    await startWithRetries(environment, { what: name, command: `jangada start ${name}` }, () =>
+      requestState(uninterruptedNode, name, 'launched'),
+    )
   }
   return { hasStopped, output }
 }
 
-/** After the last attempt it throws an error with the command to run by hand. */
-async function launchWithRetries(
+/** Repeats the second half of a restart. After the last attempt it throws an error with the `command` to run by hand. */
+export async function startWithRetries<T>(
   { sleep }: Pick<CliEnvironment, 'sleep'>,
-  node: NodeClient,
-  name: string,
-): Promise<void> {
+  { what, command }: { readonly what: string; readonly command: string },
+  start: () => Promise<T>,
+): Promise<T> {
   for (let attempt = 1; ; attempt += 1) {
     try {
-      await requestState(node, name, 'launched')
-      return
+      return await start()
     } catch (error) {
       if (!isJangadaError(error)) throw error
       if (attempt === attemptsMax) {
         throw new JangadaError(
           error.code,
-          `${name} may be stopped, and was not started again: ${error.message}`,
+          `${what} may be stopped, and was not started again: ${error.message}`,
           {
-            hint: `when the cluster answers again: jangada start ${name}`,
+            hint: `when the cluster answers again: ${command}`,
           },
         )
       }
