@@ -9,8 +9,12 @@ import { describeError } from './base/errors.ts'
 import { version } from './platform/version.ts'
 import type { CliEnvironment } from './tools/cli/environment.ts'
 
-/** What the command has done so far. Streamed output, such as that of `exec`, may never end. */
-const command = { hasRequestedChange: false, hasStreamedOutput: false }
+/** What happens when nobody reads the output any more. See `CliEnvironment.whenOutputCloses`. */
+let onOutputClosed: (() => void) | undefined
+let isOutputLost = false
+
+/** After SIGHUP, nobody waits for the command. It has this long to clean up. */
+const hangUpMsMax = 30_000
 
 async function main(argv: readonly string[]): Promise<number> {
   if (argv.length === 1 && argv[0] === '--version') {
@@ -89,14 +93,8 @@ async function environment(): Promise<CliEnvironment> {
     version: version(),
     stdout: (text) => void process.stdout.write(text),
     stderr: (text) => void process.stderr.write(text),
-    stdoutBytes: (bytes) => {
-      command.hasStreamedOutput = true
-      return writeBytes(process.stdout, bytes)
-    },
-    stderrBytes: (bytes) => {
-      command.hasStreamedOutput = true
-      return writeBytes(process.stderr, bytes)
-    },
+    stdoutBytes: (bytes) => writeBytes(process.stdout, bytes),
+    stderrBytes: (bytes) => writeBytes(process.stderr, bytes),
     isOutputTty: process.stdout.isTTY,
     isErrorTty: process.stderr.isTTY,
     colourVariables: { NO_COLOR: process.env['NO_COLOR'], TERM: process.env['TERM'] },
@@ -115,15 +113,7 @@ async function environment(): Promise<CliEnvironment> {
     readVariable: (name) => process.env[name],
     absolutePath: (file) => path.resolve(file),
     configFiles: userConfigFiles(process.env),
-    openNode: (target) => {
-      const client = openHttpClient(target)
-      return {
-        request: (request) => {
-          command.hasRequestedChange ||= request.method !== 'GET'
-          return client.request(request)
-        },
-      }
-    },
+    openNode: openHttpClient,
     readFile: readUserFile,
     readDocumentation: async (page) => {
       const { embeddedAsset } = await import('./platform/assets.ts')
@@ -146,7 +136,10 @@ async function environment(): Promise<CliEnvironment> {
     sleep: (ms) => sleep(clock, ms, signal),
     timeout: (ms) => AbortSignal.timeout(ms),
     signal,
-    interruptOnHangUp: () => interruptOnHangUp(interrupt),
+    whenOutputCloses: (action) => {
+      if (action === 'interrupt') onOutputClosed = () => interrupt.abort()
+      else onOutputClosed ??= () => process.exit()
+    },
     up: async (options) => {
       const { runDaemon } = await import('./daemon/daemon.ts')
       await runDaemon(options, signal)
@@ -238,7 +231,7 @@ const imageBuild: CliEnvironment['imageBuild'] = async (options) => {
   })
 }
 
-/** Aborts on the first SIGINT or SIGTERM. A second signal ends the process immediately. */
+/** Aborts on SIGHUP, SIGINT and SIGTERM. A second SIGINT or SIGTERM ends the process immediately. */
 function interruptOnSignals(): AbortController {
   const controller = new AbortController()
   let isSecond = false
@@ -249,18 +242,11 @@ function interruptOnSignals(): AbortController {
       controller.abort()
     })
   }
-  return controller
-}
-
-function interruptOnHangUp(controller: AbortController): void {
-  const abort = (): void => controller.abort()
-  process.on('SIGHUP', abort)
-  process.stderr.removeAllListeners('error').on('error', abort)
-  process.stdout.removeAllListeners('error').on('error', (error: NodeJS.ErrnoException) => {
-    if (error.code !== 'EPIPE' && !controller.signal.aborted)
-      process.stderr.write(`jangada: cannot write the output: ${error.message}\n`)
-    abort()
+  process.on('SIGHUP', () => {
+    controller.abort()
+    setTimeout(() => process.exit(129), hangUpMsMax).unref()
   })
+  return controller
 }
 
 /** Resolves when the bytes are written. After a failure, it resolves when the stream has emitted its error. */
@@ -269,25 +255,21 @@ const writeBytes = (stream: NodeJS.WriteStream, bytes: Uint8Array): Promise<void
     stream.write(bytes, (error) => (error ? setImmediate(resolve) : resolve())),
   )
 
-/** A command that changes the cluster continues when nobody reads its messages, so that it does not stop halfway. */
-const mustContinue = (): boolean => command.hasRequestedChange && !command.hasStreamedOutput
-
-// A reader such as `head` may close the pipe early. That is not an error.
+/** A reader such as `head` may close the pipe early, and a terminal may be closed. Any other error means lost output. */
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-  if (error.code !== 'EPIPE') {
+  const isClosed = error.code === 'EPIPE' || (error.code === 'EIO' && process.stdout.isTTY)
+  if (!isClosed && !isOutputLost) {
+    isOutputLost = true
     process.stderr.write(`jangada: cannot write the output: ${error.message}\n`)
-    process.exit(1)
+    process.exitCode ||= 1
   }
-  if (!mustContinue()) process.exit(0)
+  onOutputClosed?.()
 })
-
-process.stderr.on('error', () => {
-  if (!mustContinue()) process.exit(1)
-})
+process.stderr.on('error', () => onOutputClosed?.())
 
 main(process.argv.slice(2)).then(
   (code) => {
-    process.exitCode = code
+    process.exitCode = code === 0 && isOutputLost ? 1 : code
   },
   (error: unknown) => {
     const reason = escapeControlCharacters(describeError(error))

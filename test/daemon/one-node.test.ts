@@ -74,9 +74,12 @@ t.test('a command finishes its changes although nobody reads its output', async 
 t.test('a command that never ends by itself ends with its reader', async (t) => {
   const output = await runBesideNode(
     `lease=$(jangada kv lease grant 1m)
-    jangada kv lease keepalive $lease --every 1s | head -1 >/dev/null; echo codes \${PIPESTATUS[@]}`,
+    while sleep 0.2; do jangada kv put key value; jangada secret set key <log; jangada secret rm key; done &>/dev/null &
+    for command in "kv lease keepalive $lease --every 1s" 'kv watch key' 'events --follow'; do
+      jangada $command | head -1 >/dev/null; echo codes \${PIPESTATUS[@]}
+    done`,
   )
-  t.equal(output, 'codes 0 0\n')
+  t.equal(output, 'codes 0 0\n'.repeat(3))
 })
 
 t.test('a Compose project is restarted although nobody reads the progress', async (t) => {

@@ -241,6 +241,19 @@ t.test('replicas are updated one by one, and a failed update is rolled back', as
   await api.run('jangada compose down')
 })
 
+t.test('a restart leaves no service stopped when its terminal is closed', async (t) => {
+  const slow = project('slow')
+  const service = '{image: "busybox:jangada", command: sleep 99999, stop_grace_period: 5s}'
+  await slow.write('compose.yaml', `services: {web: ${service}}`)
+  await slow.run('jangada compose up --no-spread')
+  const unitFiles = 'jangada unit-files --fields unit,dstate'
+  await slow.shell(`{ jangada compose restart & }
+    until ${unitFiles} | grep -q 'slow-web.* loaded' || ! kill -0 $!; do sleep 0.2; done
+    kill -HUP $!; wait`)
+  t.match(await slow.run(unitFiles), /slow-web@1.service +launched/)
+  await slow.run('jangada compose down --no-wait')
+})
+
 t.test('"up" says what has failed', async (t) => {
   const broken = project('broken')
   // The health check is needed: without it, "up" would succeed if the exit were reported more than a second late.

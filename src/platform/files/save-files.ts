@@ -1,5 +1,5 @@
 /** Writes files whose names come from a container, and so may be hostile. */
-import { mkdir, writeFile } from 'node:fs/promises'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { hasControlCharacters } from '../../base/text/control-characters.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
@@ -45,9 +45,14 @@ async function save(directory: string, { name, bytes }: ResultFile): Promise<boo
     return true
   } catch (error) {
     if (nameErrorCodes.has(codeOf(error))) return false
+    // A truncated file must not pass for the result.
+    await rm(file, { force: true }).catch(() => undefined)
     throw writeError(file, error)
   }
 }
 
 const writeError = (file: string, cause: unknown): JangadaError =>
-  new JangadaError('JGD_USAGE', `cannot write ${file}: ${describeError(cause)}`, { cause })
+  new JangadaError('JGD_USAGE', `cannot write ${file}: ${describeError(cause)}`, {
+    cause,
+    hint: 'check the free space and the permissions',
+  })

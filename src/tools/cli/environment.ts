@@ -90,10 +90,14 @@ export interface CliEnvironment {
   readonly sleep: (ms: number) => Promise<void>
   /** A signal that aborts after `ms`. It does not keep the process alive. */
   readonly timeout: (ms: number) => AbortSignal
-  /** Aborts on Ctrl-C. */
+  /** Aborts on Ctrl-C, on SIGTERM, and when the terminal is closed. */
   readonly signal: AbortSignal
-  /** From now on, a closed terminal or output pipe aborts `signal` instead of ending the process, which can then clean up. */
-  interruptOnHangUp(): void
+  /**
+   * By default, a command continues when its output cannot be written, so that it never stops halfway through a change. A
+   * command whose output may never end must call this. `interrupt` aborts `signal`, so that the command can clean up. It is
+   * not overridden by a later `exit`.
+   */
+  whenOutputCloses(action: 'exit' | 'interrupt'): void
   /** Runs the node until the signal aborts. */
   readonly up: (config: UpConfig) => Promise<void>
   readonly init: (config: InitConfig) => Promise<NewCluster>

@@ -12,6 +12,7 @@ import type { ApiContext } from '../../../src/node/api/context.ts'
 import { readScaleTarget } from '../../../src/node/api/autoscalers/target.ts'
 import { permissionsOf } from '../../../src/node/api/permissions.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
+import { openFile } from '../../../src/platform/files/file-tree.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
 import { ids, machine, type Node, putUnitState } from '../../node/api/fixture.ts'
@@ -50,6 +51,7 @@ async function shop(
           ...projectFiles(directory),
           variables: { FROM_SHELL: 'yes' },
         }),
+        openFile,
         terminal: pipedTerminal(''),
         monotonicMs: () => nowMs,
         sleep: async (ms) => {
@@ -381,6 +383,50 @@ t.test('"down" removes the container of a killed "run" only with --remove-orphan
   t.match((await compose('down')).err, 'orphan: this container of "compose run" stays')
   t.match(await compose('down --remove-orphans'), { code: 0, err: 'orphan: removed' })
   t.notMatch((await jangada('unit-files')).out, 'orphan')
+})
+
+t.test('"down" removes nothing if an error makes the name of the project uncertain', async (t) => {
+  const { write, compose, directory } = await shop(t)
+  write(web)
+  await compose('up')
+  writeFileSync(path.join(directory, 'broken.yaml'), 'name: test\nservices: {')
+  writeFileSync(path.join(directory, 'unset.yaml'), 'name: ${STAGE:?}\nservices: {}')
+  for (const [options, err] of [
+    ['-f compose.yaml -f typo.yaml', /typo.yaml: the file does not exist/],
+    ['-f compose.yaml -f .', /this is not a regular file/],
+    ['-f compose.yaml -f broken.yaml', /broken.yaml:2/],
+    ['-f compose.yaml -f unset.yaml', /unset.yaml:1/],
+    ['--env-file typo.env', /typo.env: the file does not exist/],
+  ] as const) {
+    t.match(await compose(`${options} down`), { code: 1, err }, options)
+  }
+  write('web: {image: "${IMAGE:?}"}')
+  t.match(await compose('down'), { code: 0, err: /shop is removed/ }, 'other errors do not matter')
+})
+
+t.test('"restart" starts the services again although the node is away for a moment', async (t) => {
+  const { node, write, compose, jangada } = await shop(t)
+  write(web)
+  await compose('up')
+  const transact = node.store.transact.bind(node.store)
+  let writes = 0
+  node.store.transact = (transaction) =>
+    ++writes === 2
+      ? Promise.reject(new JangadaError('JGD_NO_QUORUM', 'no leader'))
+      : transact(transaction)
+  t.match(await compose('restart'), { code: 0 })
+  t.ok(writes > 2, 'the start was repeated')
+  t.match((await jangada('unit-files --fields dstate')).out, 'launched')
+})
+
+t.test('a refused "job" starts no dependency, and a refused "run" says why', async (t) => {
+  const { write, compose, jangada } = await shop(t)
+  write(db, 'load: {image: "load:1", depends_on: [db]}')
+  t.match(await compose('job load --table typo.csv'), { code: 2, err: /typo.csv/ })
+  t.notMatch((await jangada('unit-files')).out, 'shop-db')
+  const { code, err } = await compose('run --no-deps --env= load id')
+  t.not(code, 0)
+  t.notMatch(err, 'does not exist')
 })
 
 t.test('"up --no-deps" leaves the dependencies as they are', async (t) => {

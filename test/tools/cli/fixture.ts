@@ -146,7 +146,7 @@ const testEnvironment = (
   sleep: () => new Promise((resolve) => setImmediate(resolve)),
   timeout: (ms) => AbortSignal.timeout(ms),
   signal: new AbortController().signal,
-  interruptOnHangUp: () => undefined,
+  whenOutputCloses: () => undefined,
   up: notAvailable,
   init: notAvailable,
   join: notAvailable,

@@ -103,6 +103,7 @@ async function followEvents(
 ): Promise<void> {
   const { environment } = args
   const node = openNode(args)
+  environment.whenOutputCloses('exit')
   let after = revision
   let isDisconnected = false
   while (!environment.signal.aborted) {

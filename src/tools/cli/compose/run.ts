@@ -107,7 +107,7 @@ export const run = defineCommand({
     )
     const [prepared] = await prepareServices(plan, prepare, services)
     const unit = `${plan.name}-${name}@1.service`
-    environment.interruptOnHangUp()
+    environment.whenOutputCloses('interrupt')
     try {
       await node.submitUnit(unit, { file: prepared?.file, desired: 'launched' })
       args.setExitCode(await runAttached(args, node, { unit, hasTerminal }))
@@ -117,8 +117,8 @@ export const run = defineCommand({
       await openNode({ ...args, environment: { ...environment, signal } })
         .destroyUnit(unit)
         .catch((error: unknown) => {
-          // If the cluster refused the unit, the unit does not exist. JGD_NOT_FOUND must not hide that refusal.
-          if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
+          // If the cluster refused the unit, the unit does not exist. This error must not hide that refusal.
+          if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
         })
     }
   },

@@ -34,6 +34,8 @@ export const results = defineCommand({
   handler: async (args) => {
     const { environment, json, output, format = json ? 'json' : 'csv' } = args
     if (json && format === 'csv') throw usageError('--json and --format csv exclude each other')
+    if (output === '') throw usageError('the value of --output is empty')
+    if (output === undefined) environment.whenOutputCloses('exit')
     const node = openNode(args)
     const { job, columns } = await node.getJob(args.job)
     const counts = { results: 0, otherFiles: 0 }

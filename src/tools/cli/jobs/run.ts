@@ -59,7 +59,7 @@ export const run = defineCommand({
     const body = await readNewJob({ ...args, retention }, { file, fileName: 'jangada run' })
     const job = await startJob(args, args.name ?? newName(environment), body)
     if (detach) return waitUnlessDetached(args, job)
-    environment.interruptOnHangUp()
+    environment.whenOutputCloses('interrupt')
     const waitsForMachine = args.deadline !== undefined
     const attached = new AttachedRun(args, job, { hasTerminal, attempts, waitsForMachine })
     try {

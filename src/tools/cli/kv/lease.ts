@@ -1,4 +1,3 @@
-import { utf8 } from '../../../base/encoding/bytes.ts'
 import type { KvLeasesResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
@@ -56,11 +55,10 @@ const keepalive = defineCommand({
   handler: async (args) => {
     const { environment, id, every: intervalMs, json } = args
     const node = openNode(args)
+    environment.whenOutputCloses('exit')
     for (;;) {
       const response = await node.renewKvLease(id)
-      const line = json ? JSON.stringify(response) : `lease ${id} renewed`
-      // Streamed output ends the command when its reader has ended, so that the lease expires.
-      await environment.stdoutBytes(utf8(`${line}\n`))
+      environment.printLines(json ? `${JSON.stringify(response)}\n` : `lease ${id} renewed\n`)
       if (intervalMs === undefined) return
       await environment.sleep(intervalMs)
       if (environment.signal.aborted) return

@@ -35,6 +35,7 @@ export const watch = defineCommand({
   handler: async (args) => {
     const { environment, key, prefix } = args
     const range = prefix ? { prefix: key } : { key }
+    environment.whenOutputCloses('exit')
     let { revision } = args
     let hasAnswered = false
     let isDisconnected = false

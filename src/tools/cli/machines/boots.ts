@@ -132,6 +132,7 @@ async function followBoots(
     `${nameOf(boot)} ${boot.stage}${boot.problem === null ? '' : `: ${boot.problem.cause}`}`
   // A pending machine may report the MAC address of another one.
   const keyOf = (boot: BootRow): string => boot.machine ?? boot.mac
+  environment.whenOutputCloses('exit')
   let known = new Map(first.boots.map((boot) => [keyOf(boot), lineOf(boot)]))
   while (!environment.signal.aborted) {
     await environment.sleep(pollMs)

@@ -87,6 +87,7 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
   const { environment, json } = args
   const { unit, machine, hasTerminal } = request
   const { terminal, signal } = environment
+  environment.whenOutputCloses('exit')
   const commandEnded = new AbortController()
   const accepted = Promise.withResolvers<void>()
   const input = inputFrames(environment, request, accepted.promise, commandEnded.signal)

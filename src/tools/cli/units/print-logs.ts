@@ -39,6 +39,7 @@ export async function printLogs(
   query: LogsQuery,
   format: LogFormat,
 ): Promise<void> {
+  environment.whenOutputCloses('exit')
   const printer = new LogPrinter(environment, format)
   try {
     for await (const records of readLogs(node, query)) await printer.print(records)
