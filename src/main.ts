@@ -10,7 +10,7 @@ import { version } from './platform/version.ts'
 import type { CliEnvironment } from './tools/cli/environment.ts'
 
 /** What happens when nobody reads the output any more. See `CliEnvironment.whenOutputCloses`. */
-let onOutputClosed: (() => void) | undefined
+let onOutputClosed: ((exitCode?: number) => void) | undefined
 let isOutputLost = false
 
 /** After SIGHUP, nobody waits for the command. It has this long to clean up. */
@@ -133,12 +133,12 @@ async function environment(): Promise<CliEnvironment> {
     projectFiles: async () => (await import('./platform/files/project-files.ts')).projectFiles(),
     monotonicMs: () => clock.monotonicMs(),
     wallMs: () => clock.wallMs(),
-    sleep: (ms) => sleep(clock, ms, signal),
+    sleep: (ms, options) => sleep(clock, ms, options?.ignoresInterrupt ? undefined : signal),
     timeout: (ms) => AbortSignal.timeout(ms),
     signal,
     whenOutputCloses: (action) => {
       if (action === 'interrupt') onOutputClosed = () => interrupt.abort()
-      else onOutputClosed ??= () => process.exit()
+      else onOutputClosed ??= (exitCode) => process.exit(exitCode ?? process.exitCode)
     },
     up: async (options) => {
       const { runDaemon } = await import('./daemon/daemon.ts')
@@ -265,7 +265,8 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   }
   onOutputClosed?.()
 })
-process.stderr.on('error', () => onOutputClosed?.())
+// A command that stops only because of its standard error has not written all of its output.
+process.stderr.on('error', () => onOutputClosed?.(1))
 
 main(process.argv.slice(2)).then(
   (code) => {

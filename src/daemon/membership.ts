@@ -87,6 +87,15 @@ export async function initCluster(
 ): Promise<InitOutcome> {
   const disk = await openStateDirectory(config)
   await requireNoIdentity(disk, config)
+  if (await disk.exists(walPaths(walDirectory).identity)) {
+    throw new JangadaError(
+      'JGD_WAL_FOREIGN',
+      `${config.stateDirectory} has a log, but no identity`,
+      {
+        hint: 'if an earlier "jangada init" has failed, empty the directory. Otherwise restore identity.json',
+      },
+    )
+  }
   const deps = { crypto: nodeCrypto(), clock: systemClock(), entropy: kernelEntropy() }
   const facts = await machineFacts(config)
   const [machineId] = machineIdCandidates({ smbiosUuid: facts.uuid, macs: facts.macs })

@@ -75,21 +75,21 @@ t.test('a command that never ends by itself ends with its reader', async (t) => 
   const output = await runBesideNode(
     `lease=$(jangada kv lease grant 1m)
     while sleep 0.2; do jangada kv put key value; jangada secret set key <log; jangada secret rm key; done &>/dev/null &
-    for command in "kv lease keepalive $lease --every 1s" 'kv watch key' 'events --follow'; do
+    for command in "kv lease keepalive $lease --every 1s" 'kv watch key' {events,audit}' --follow'; do
       jangada $command | head -1 >/dev/null; echo codes \${PIPESTATUS[@]}
     done`,
   )
-  t.equal(output, 'codes 0 0\n'.repeat(3))
+  t.equal(output, 'codes 0 0\n'.repeat(4))
 })
 
 t.test('a Compose project is restarted although nobody reads the progress', async (t) => {
   const output = await runBesideNode(
     `echo 'services: {web: {image: busybox}}' >compose.yaml
     jangada compose -p shop up --no-wait &>/dev/null
-    timeout 5 jangada compose -p shop restart --no-wait 2>&1 | true
+    jangada compose -p shop restart --no-wait 2>&1 | true; echo code \${PIPESTATUS[0]}
     jangada unit-files --no-legend --fields dstate`,
   )
-  t.match(output, /launched/)
+  t.match(output, /^code 0\n[^]*launched/)
 })
 
 t.test('a user keeps the old certificate if the disk has no space for the new one', async (t) => {

@@ -243,13 +243,14 @@ t.test('replicas are updated one by one, and a failed update is rolled back', as
 
 t.test('a restart leaves no service stopped when its terminal is closed', async (t) => {
   const slow = project('slow')
-  const service = '{image: "busybox:jangada", command: sleep 99999, stop_grace_period: 5s}'
+  const service = '{image: "busybox:jangada", command: sleep 99999, stop_grace_period: 30s}'
   await slow.write('compose.yaml', `services: {web: ${service}}`)
   await slow.run('jangada compose up --no-spread')
   const unitFiles = 'jangada unit-files --fields unit,dstate'
-  await slow.shell(`{ jangada compose restart & }
+  const { stdout } = await slow.shell(`{ jangada compose restart & }
     until ${unitFiles} | grep -q 'slow-web.* loaded' || ! kill -0 $!; do sleep 0.2; done
-    kill -HUP $!; wait`)
+    kill -HUP $!; wait $!; echo code $?`)
+  t.match(stdout, 'code 130', 'the signal came while the container stopped')
   t.match(await slow.run(unitFiles), /slow-web@1.service +launched/)
   await slow.run('jangada compose down --no-wait')
 })

@@ -89,10 +89,13 @@ export function loadProject(
   if (files[0] === undefined) return undefined
   const directory = resolve(options.projectDirectory ?? directoryOf(files[0]))
   const fromFiles = withVariableFiles({ ...shell, directory, lookup: fromStart }, envFiles)
-  const [variablesError] = report.errors
+  // A missing file with variables might have set the name. Its error has no line.
+  const missingFileError = report.errors.find(({ line }) => line === 0)
   const written = readName(files, { ...shell, directory, lookup: fromFiles })
   const name = options.projectName ?? (fromFiles('COMPOSE_PROJECT_NAME') || written.name)
-  const nameError = variablesError ?? written.error
+  const nameError = fromShell('COMPOSE_PROJECT_NAME')
+    ? undefined
+    : (missingFileError ?? written.error)
   const lookup: Lookup = (each) => (each === 'COMPOSE_PROJECT_NAME' ? name : fromFiles(each))
   const root = loadFiles(files, { ...shell, directory, lookup })
   new Field(root, root.at, '', report).get('name').text()
@@ -118,9 +121,10 @@ function readName(
     if (roots.length === 0) error ??= report.errors[0]
     for (const root of roots) {
       const field = new Field(root, root.at, '', report).get('name')
+      if (!root.entries.has('name')) continue
       written = field.text() || written
-      if (root.entries.has('name'))
-        error ??= report.errors.find(({ line }) => line === field.at.line)
+      // An unset variable is only a warning, but changes the name too. A name without problems overrides earlier files.
+      error = [...report.errors, ...report.warnings].find(({ line }) => line === field.at.line)
     }
   }
   const name = (written ?? baseName(context.directory))

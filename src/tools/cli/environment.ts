@@ -87,7 +87,8 @@ export interface CliEnvironment {
   readonly projectFiles: () => Promise<ProjectFiles>
   readonly monotonicMs: () => number
   readonly wallMs: () => number
-  readonly sleep: (ms: number) => Promise<void>
+  /** Ends early when `signal` aborts, except with `ignoresInterrupt`. */
+  readonly sleep: (ms: number, options?: { readonly ignoresInterrupt: true }) => Promise<void>
   /** A signal that aborts after `ms`. It does not keep the process alive. */
   readonly timeout: (ms: number) => AbortSignal
   /** Aborts on Ctrl-C, on SIGTERM, and when the terminal is closed. */

@@ -10,7 +10,8 @@ export function timeOf(
 ): number | undefined {
   if (value === undefined) return undefined
   // A date needs a year, and more than that: `Date.parse` would take the number 10 for October 2001.
-  const dateMs = /\b\d{4}\b/.test(value) && /\D/.test(value) ? Date.parse(value) : Number.NaN
+  const dateMs =
+    /\b\d{4}\b/.test(value) && Number.isNaN(Number(value)) ? Date.parse(value) : Number.NaN
   const atMs = /^\d{1,6}(?:[smhd]|min)$/.test(value) ? nowMs - durationMs(value) : dateMs
   if (Number.isFinite(atMs)) return Math.max(0, Math.floor(atMs))
   throw usageError(`${option} ${value} is neither a time nor a duration`, 'use 2h, or 2026-05-01')

@@ -2,6 +2,7 @@
  * `jangada image pack` packs any Linux system, such as a live system, into an image. Machines can boot the image, but
  * do not join the cluster.
  */
+import { randomBytes } from 'node:crypto'
 import path from 'node:path'
 import { concat, toLatin1 } from '../../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
@@ -67,7 +68,8 @@ export async function packImage(
     files,
   }
   parseImageManifest(JSON.stringify(manifest))
-  const partialFile = `${options.output}.jangada-part`
+  // The name is unique, because another run may write the same file at the same time.
+  const partialFile = `${options.output}.${randomBytes(6).toString('hex')}.part`
   try {
     await writeArchive(partialFile, manifest, paths)
     await moveTree(partialFile, options.output)

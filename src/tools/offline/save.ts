@@ -1,4 +1,5 @@
 /** Saves a snapshot from a node to a file, atomically. */
+import { randomBytes } from 'node:crypto'
 import { lstat, open, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
@@ -28,7 +29,8 @@ export async function saveSnapshot(
       hint: 'use another file, or add --replace',
     })
   }
-  const partialFile = `${file}.jangada-part`
+  // The name is unique, because another run may write the same file at the same time.
+  const partialFile = `${file}.${randomBytes(6).toString('hex')}.part`
   try {
     await write(partialFile, chunks)
     const report = await verifySnapshot(partialFile)
@@ -47,8 +49,6 @@ export async function saveSnapshot(
 }
 
 async function write(partialFile: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-  // An earlier run may have been killed.
-  await rm(partialFile, { force: true })
   const handle = await open(partialFile, 'wx', fileMode)
   try {
     for await (const chunk of chunks) await handle.writeFile(chunk)

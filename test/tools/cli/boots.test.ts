@@ -267,7 +267,7 @@ t.test(
       admission('joined', 1),
       machine(n4, 'n4', { status: 'lost', address: '10.88.0.4' }),
     )
-    const silent = await jangada('power on n4 --timeout 1s', { sleep: pause })
+    const silent = await jangada('power on n4 --timeout 1s', { sleep: (ms) => pause(ms) })
     t.match(silent, { code: 1, err: /n4 has not begun to boot within 1s[^]*enable Wake-on-LAN/ })
   },
 )

@@ -232,6 +232,7 @@ t.test('arguments that yargs would let through are refused', async (t) => {
     ['units --endpoint https://10.0.0.1:99999', /is not an endpoint/],
     ['init --address 0.0.0.0', /cannot connect to 0.0.0.0/],
     ['init --address 224.0.0.1', /cannot connect to 224.0.0.1/],
+    ['events --since=-3600', /neither a time nor a duration/],
     ['events --since 5', /neither a time nor a duration/],
     ['events --since 1000000s', /neither a time nor a duration/],
     ['kv cas key value --revision=', /is not a whole number/],

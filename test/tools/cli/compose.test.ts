@@ -15,6 +15,8 @@ import { decideAndCommit } from '../../../src/node/cluster-state/record-access.t
 import { openFile } from '../../../src/platform/files/file-tree.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
+import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
+import { startWithRetries } from '../../../src/tools/cli/unit-changes/restart-units.ts'
 import { ids, machine, type Node, putUnitState } from '../../node/api/fixture.ts'
 import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
@@ -391,7 +393,9 @@ t.test('"down" removes nothing if an error makes the name of the project uncerta
   await compose('up')
   writeFileSync(path.join(directory, 'broken.yaml'), 'name: test\nservices: {')
   writeFileSync(path.join(directory, 'unset.yaml'), 'name: ${STAGE:?}\nservices: {}')
+  writeFileSync(path.join(directory, 'suffix.yaml'), 'name: shop${SUFFIX}\nservices: {}')
   for (const [options, err] of [
+    ['-f suffix.yaml', /SUFFIX is not set/],
     ['-f compose.yaml -f typo.yaml', /typo.yaml: the file does not exist/],
     ['-f compose.yaml -f .', /this is not a regular file/],
     ['-f compose.yaml -f broken.yaml', /broken.yaml:2/],
@@ -401,7 +405,19 @@ t.test('"down" removes nothing if an error makes the name of the project uncerta
     t.match(await compose(`${options} down`), { code: 1, err }, options)
   }
   write('web: {image: "${IMAGE:?}"}')
-  t.match(await compose('down'), { code: 0, err: /shop is removed/ }, 'other errors do not matter')
+  writeFileSync(path.join(directory, '.env'), 'PASSWORD=${SECRET:?}')
+  const down = await compose('-f unset.yaml -f compose.yaml down')
+  t.match(down, { code: 0, err: /shop is removed/ }, 'other errors do not matter')
+})
+
+t.test('an interrupted restart still pauses between its attempts to start', async (t) => {
+  const pauses: unknown[] = []
+  const sleep: CliEnvironment['sleep'] = async (_, options) => void pauses.push(options)
+  const failing = () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'the node restarts'))
+  await t.rejects(startWithRetries({ sleep }, { what: 'shop', command: 'start' }, failing), {
+    message: /shop may be stopped/,
+  })
+  t.match(pauses, [{ ignoresInterrupt: true }])
 })
 
 t.test('"restart" starts the services again although the node is away for a moment', async (t) => {

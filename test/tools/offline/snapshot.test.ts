@@ -24,7 +24,8 @@ import { verifySnapshot } from '../../../src/tools/offline/snapshot-file.ts'
 import { clock, digestsOf, machineIn, newCluster, put, startMember, readText } from './fixture.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
-const partialFiles = (): string[] => readdirSync(at('')).filter((name) => name.endsWith('-part'))
+const partialFiles = (): string[] =>
+  readdirSync(at('')).filter((name) => /\.\w{12}\.part$/.test(name))
 
 const neverAborted = new AbortController().signal
 

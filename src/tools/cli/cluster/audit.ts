@@ -112,6 +112,7 @@ async function followEntries(
   node: NodeClient,
   query: QueryOf<'readAuditLog'>,
 ): Promise<void> {
+  environment.whenOutputCloses('exit')
   const { signal, sleep, wallMs } = environment
   /** The time of each printed entry, by the text of the entry. */
   let printed = new Map<string, number>()

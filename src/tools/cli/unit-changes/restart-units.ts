@@ -111,7 +111,7 @@ export async function startWithRetries<T>(
           },
         )
       }
-      await sleep(attemptPauseMs)
+      await sleep(attemptPauseMs, { ignoresInterrupt: true })
     }
   }
 }
