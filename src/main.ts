@@ -9,7 +9,7 @@ import { describeError } from './base/errors.ts'
 import { version } from './platform/version.ts'
 import type { CliEnvironment } from './tools/cli/environment.ts'
 
-/** What happens when nobody reads the output any more. See `CliEnvironment.whenOutputCloses`. */
+/** This handler runs after a failed write to standard output or error. `CliEnvironment.whenOutputCloses` sets it. */
 let onOutputClosed: ((exitCode?: number) => void) | undefined
 let isOutputLost = false
 
