@@ -6,12 +6,11 @@
 import path from 'node:path'
 import { escapeControlCharacters } from './base/text/control-characters.ts'
 import { describeError } from './base/errors.ts'
+import { StandardOutput, writeBytes } from './platform/standard-output.ts'
 import { version } from './platform/version.ts'
 import type { CliEnvironment } from './tools/cli/environment.ts'
 
-/** This handler runs after a failed write to standard output or error. `CliEnvironment.whenOutputCloses` sets it. */
-let onOutputClosed: ((exitCode?: number) => void) | undefined
-let isOutputLost = false
+const output = new StandardOutput()
 
 /** After SIGHUP, nobody waits for the command. It has this long to clean up. */
 const hangUpMsMax = 30_000
@@ -137,8 +136,8 @@ async function environment(): Promise<CliEnvironment> {
     timeout: (ms) => AbortSignal.timeout(ms),
     signal,
     whenOutputCloses: (action) => {
-      if (action === 'interrupt') onOutputClosed = () => interrupt.abort()
-      else onOutputClosed ??= (exitCode) => process.exit(exitCode ?? process.exitCode)
+      if (action === 'interrupt') output.onClosed = () => interrupt.abort()
+      else output.onClosed ??= (exitCode) => process.exit(exitCode ?? process.exitCode)
     },
     up: async (options) => {
       const { runDaemon } = await import('./daemon/daemon.ts')
@@ -249,28 +248,9 @@ function interruptOnSignals(): AbortController {
   return controller
 }
 
-/** Resolves when the bytes are written. After a failure, it resolves when the stream has emitted its error. */
-const writeBytes = (stream: NodeJS.WriteStream, bytes: Uint8Array): Promise<void> =>
-  new Promise((resolve) =>
-    stream.write(bytes, (error) => (error ? setImmediate(resolve) : resolve())),
-  )
-
-/** A reader such as `head` may close the pipe early, and a terminal may be closed. Any other error means lost output. */
-process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-  const isClosed = error.code === 'EPIPE' || (error.code === 'EIO' && process.stdout.isTTY)
-  if (!isClosed && !isOutputLost) {
-    isOutputLost = true
-    process.stderr.write(`jangada: cannot write the output: ${error.message}\n`)
-    process.exitCode ||= 1
-  }
-  onOutputClosed?.()
-})
-// A command that stops only because of its standard error has not written all of its output.
-process.stderr.on('error', () => onOutputClosed?.(1))
-
 main(process.argv.slice(2)).then(
   (code) => {
-    process.exitCode = code === 0 && isOutputLost ? 1 : code
+    process.exitCode = code === 0 && output.isLost ? 1 : code
   },
   (error: unknown) => {
     const reason = escapeControlCharacters(describeError(error))

@@ -77,9 +77,11 @@ export interface InitOutcome {
 }
 
 /**
- * Creates a cluster. Rejects with JGD_ALREADY_INITIALIZED when the state directory already belongs to a
- * cluster, and with JGD_STATE_DIR when it has other files. `makeLog` creates the first member's Raft log, which begins with a snapshot. By default, the
- * snapshot is an empty store to which the given operations were applied; a restore begins with a saved state.
+ * Creates a cluster. Rejects with JGD_ALREADY_INITIALIZED when the state directory already belongs to a cluster, and
+ * with JGD_STATE_DIR when it has other files.
+ *
+ * `makeLog` creates the first member's Raft log, which begins with a snapshot. By default, the snapshot is an empty
+ * store to which the given operations were applied. A restore begins with a saved state.
  */
 export async function initCluster(
   config: InitConfig,
@@ -87,6 +89,7 @@ export async function initCluster(
 ): Promise<InitOutcome> {
   const disk = await openStateDirectory(config)
   await requireNoIdentity(disk, config)
+  await claimStateDirectory(disk, config)
   if (await disk.exists(walPaths(walDirectory).identity)) {
     throw new JangadaError(
       'JGD_WAL_FOREIGN',
@@ -134,6 +137,7 @@ export async function joinCluster(
 ): Promise<IdentityFiles> {
   const disk = await openStateDirectory(config)
   await requireNoIdentity(disk, config)
+  await claimStateDirectory(disk, config)
   const clusterAddress = parseHostPort(config.host, config.ports.api)
   const deps = joinDeps()
   const outcome = await joinWithToken(deps, config.token, {
@@ -293,7 +297,7 @@ async function readLine(disk: Disk, path: string): Promise<string | undefined> {
 
 async function requireNoIdentity(disk: Disk, config: MachineConfig): Promise<void> {
   const existing = await readIdentity(disk)
-  if (existing === undefined) return claimStateDirectory(disk, config)
+  if (existing === undefined) return
   throw new JangadaError(
     'JGD_ALREADY_INITIALIZED',
     `${config.stateDirectory} already belongs to cluster ${existing.clusterId}`,
