@@ -357,7 +357,7 @@ export class NodeForwarder {
   }
 
   /** When this or another machine last saw each token and user. */
-  readonly readLastUses: ApiContext['readLastUses'] = async (machine) => {
+  readonly readLastCredentialUses: ApiContext['readLastCredentialUses'] = async (machine) => {
     const { audit, machineId } = this.#options
     if (machine === machineId) return audit.lastUses()
     return checkLastUses(await this.#callMachine(machine, 'audit.last-uses', {}))

@@ -8,7 +8,7 @@
  *     Bug: the number at the beginning of the patch's file name, a dot, and a description of the bug
  *     Source: where the bug was found first
  *     Test: the file, a colon, and the title of the test
- *     Failure: a regular expression that matches the failing assertion in the test's output
+ *     Failing assertion: a regular expression that matches the assertion's message or diff in the test's output
  *     Note: optional; how the bug here differs from the original
  */
 import { type ChildProcess, execFile, fork } from 'node:child_process'
@@ -52,7 +52,7 @@ export function parsePlant(name: string, patch: string): Plant {
   if (number === undefined) throw new Error(`${name}: its bug has no number`)
   const [, file = '', test] = /^(\S+\.test\.ts): (.+)$/.exec(field('Test')) ?? []
   if (test === undefined) throw new Error(`${name}: "Test" is a file, a colon and a name`)
-  const failure = new RegExp(field('Failure'))
+  const failure = new RegExp(field('Failing assertion'))
   return { name, number: Number(number), bug, source: field('Source'), file, test, failure, patch }
 }
 

@@ -49,7 +49,7 @@ const harmless = [
   'Bug: 1. nothing at all',
   'Source: here',
   'Test: test/core/raft/quorum.test.ts: an election is pending exactly as long as the missing votes can change its result',
-  'Failure: .',
+  'Failing assertion: .',
   '--- a/src/core/raft/quorum.ts',
   '+++ b/src/core/raft/quorum.ts',
   '@@ -1,2 +1,3 @@',
@@ -81,7 +81,7 @@ t.test('a different failure than the expected one does not count', async (t) => 
 })
 
 t.test('the error for an incomplete header names the missing line', async (t) => {
-  for (const word of ['Bug', 'Source', 'Test', 'Failure']) {
+  for (const word of ['Bug', 'Source', 'Test', 'Failing assertion']) {
     const text = harmless.replace(new RegExp(`^${word}: .*\n`, 'm'), '')
     t.throws(() => parsePlant('x.patch', text), {
       message: `x.patch: its header has no line "${word}: …"`,

@@ -70,7 +70,7 @@ function placementProblems({ records }: SimulatedCluster): string[] {
   const { decisions } = plan(snapshot)
   // The leader places units on these machines only after their engine has answered for a while.
   const unavailable = snapshot.machines.filter(
-    (each) => each.engineDown ?? each.diskReadOnly ?? false,
+    (each) => each.engineDown ?? each.readonlyFilesystem ?? false,
   )
   return [
     ...unavailable.map(({ id }) => `machine ${id.slice(-2)} takes no units yet`),

@@ -9,8 +9,8 @@ const partMax = 16
 /** The number of items that are sorted or copied in one part. */
 const sortedMax = 128
 
-/** Runs a generator to its end without interruption. */
-export function runWithoutPause<T>(parts: Generator<undefined, T>): T {
+/** Runs a generator to its end, without letting the event loop run. */
+export function runWithoutYielding<T>(parts: Generator<undefined, T>): T {
   for (;;) {
     const part = parts.next()
     if (part.done === true) return part.value

@@ -54,11 +54,15 @@ const sharedPoolMax = 4096
  * authenticated, so a flood of invented MAC addresses must leave addresses for admitted machines too: clients
  * without admission use at most seven eighths of the pool.
  */
-export function mayAddUnadmitted(pool: Pool, clients: UnadmittedClients, boots: boolean): boolean {
+export function mayAddUnadmitted(
+  pool: Pool,
+  clients: UnadmittedClients,
+  isNetbootClient: boolean,
+): boolean {
   const size = Math.min(poolSize(pool), sharedPoolMax)
   const isBelow = (count: number, share: number): boolean =>
     count < Math.max(1, Math.floor(size * share))
-  return isBelow(clients.all, 7 / 8) && (boots || isBelow(clients.notBooting, 1 / 2))
+  return isBelow(clients.all, 7 / 8) && (isNetbootClient || isBelow(clients.notBooting, 1 / 2))
 }
 
 /**

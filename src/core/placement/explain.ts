@@ -76,7 +76,7 @@ export class Explainer {
     const own = obstacleFor(unit)
     if (own !== undefined || group === undefined || groups.homesOf(group).length > 0) return own
     for (const member of groups.membersOf(group)) {
-      const cause = member.endedOn === undefined ? obstacleFor(member) : undefined
+      const cause = member.endedOnMachine === undefined ? obstacleFor(member) : undefined
       if (cause !== undefined) return { kind: 'groupMember', member: member.name, cause }
     }
     return undefined
@@ -90,7 +90,7 @@ export class Explainer {
 export const withoutFaults = (snapshot: Snapshot): Snapshot => ({
   ...snapshot,
   machines: snapshot.machines.map(
-    ({ engineDown: _engineDown, diskReadOnly: _diskReadOnly, ...machine }) => ({
+    ({ engineDown: _engineDown, readonlyFilesystem: _readonlyFilesystem, ...machine }) => ({
       ...machine,
       drain: 'none',
     }),
@@ -122,7 +122,7 @@ function reasonsFor(
     const obstacle =
       explainedObstacle(unit, each, cluster) ??
       (isHere ? engineReady.findObstacle(unit, each, cluster) : oldCopy)
-    if (unit.isJobInstance === true && unit.endedOn !== undefined) {
+    if (unit.isJobInstance === true && unit.endedOnMachine !== undefined) {
       const verdict = isHere ? 'placed' : 'refused'
       return { machine, verdict, obstacle, text: staysForResultText, units }
     }

@@ -10,7 +10,7 @@
  */
 import { assert } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachYielding, runWithoutPause, sortYielding } from '../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding, sortYielding } from '../../base/concurrency/parts.ts'
 import { Availability } from './availability.ts'
 import {
   placementsPastDrainDeadline,
@@ -45,7 +45,7 @@ const refusalsBeforeFullCheck = 16
  */
 const unwantedShare = 1 / 16
 
-export const plan = (snapshot: Snapshot): Plan => runWithoutPause(planYielding(snapshot))
+export const plan = (snapshot: Snapshot): Plan => runWithoutYielding(planYielding(snapshot))
 
 /** Like `plan`, but yields where the caller can do other work. The snapshot must not change meanwhile. */
 export function* planYielding(snapshot: Snapshot): Generator<undefined, Plan> {
@@ -187,7 +187,7 @@ class PlanBuilder {
   #removeDuplicates(unit: SchedulerUnit): void {
     const machineIds = [...this.#cluster.machinesOf(unit.name)].toSorted()
     if (this.#cluster.isFinished(unit)) {
-      this.#removeAllBut(unit.endedOn, unit, machineIds)
+      this.#removeAllBut(unit.endedOnMachine, unit, machineIds)
       return
     }
     const suitable = machineIds.filter((id) => this.#retention.canStay(unit, id))
@@ -211,11 +211,11 @@ class PlanBuilder {
    * A unit that has ended keeps one placement: on the machine where it ended, if it is still placed there.
    */
   #removeAllBut(
-    endedOn: MachineId | undefined,
+    endedOnMachine: MachineId | undefined,
     unit: SchedulerUnit,
     machineIds: readonly MachineId[],
   ): void {
-    const keptMachine = machineIds.find((id) => id === endedOn) ?? machineIds[0]
+    const keptMachine = machineIds.find((id) => id === endedOnMachine) ?? machineIds[0]
     for (const machine of machineIds) {
       if (machine !== keptMachine) this.#unplace(unit, machine, { kind: 'duplicate' })
     }
@@ -384,7 +384,7 @@ class PlanBuilder {
     const hasLeft = readyMachinesOf(unit).length === 0
     const stopsFirst = oldCopies.machinesOf(unit.name).size > 0
     return groups.membersOf(group).some((member) => {
-      if (member === unit || member.endedOn !== undefined) return false
+      if (member === unit || member.endedOnMachine !== undefined) return false
       return [...oldCopies.machinesOf(member.name)].some((id) => {
         if (!readyMachinesOf(member).includes(id)) return !stopsFirst
         return !hasLeft && !(stopsFirst && this.#mayStopFirst(member, id))
@@ -516,7 +516,7 @@ class PlanBuilder {
     this.#cluster.place(unit, state)
     this.#availability.recordPlaced(unit, machine)
     // Units that followed a replaced unit leave with it.
-    if (unit.rules.replaces.length > 0) runWithoutPause(this.#removeAllBroken())
+    if (unit.rules.replaces.length > 0) runWithoutYielding(this.#removeAllBroken())
   }
 
   #unplace(unit: SchedulerUnit, machine: MachineId, reason: UnplaceReason): void {

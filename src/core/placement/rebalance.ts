@@ -28,11 +28,14 @@ const machineChecksMax = 2_000_000
 
 /**
  * At most `max` moves, planned one after the other. Each one gives the unit a machine that ranks higher.
- * These units stay where they are: global units, instances of jobs, groups, units that follow another one or are
- * followed, units that must never run twice, and units that would have to replace another one. Yields where the caller
- * can do other work.
+ * These units stay where they are: global units, instances of jobs, groups, units that have `MachineOf=` or are named
+ * in one, units that must never run twice, and units that would have to replace another one. Yields after each unit,
+ * so that the caller can let the event loop run.
  */
-export function* rebalanceYielding(snapshot: Snapshot, max: number): Generator<undefined, Move[]> {
+export function* planRebalanceYielding(
+  snapshot: Snapshot,
+  max: number,
+): Generator<undefined, Move[]> {
   const cluster = yield* schedulerStateYielding(withoutStoppingUnits(snapshot))
   const moves: Move[] = []
   let checksLeft = machineChecksMax
@@ -53,10 +56,16 @@ function movableUnits(snapshot: Snapshot, cluster: SchedulerState): SchedulerUni
     const [machine] = cluster.machinesOf(name)
     return machine === undefined ? 0 : (cluster.machines.get(machine)?.units.size ?? 0)
   }
-  const mustStay = ({ name, wanted, rules, endedOn, isJobInstance }: SchedulerUnit): boolean =>
+  const mustStay = ({
+    name,
+    wanted,
+    rules,
+    endedOnMachine,
+    isJobInstance,
+  }: SchedulerUnit): boolean =>
     !wanted ||
     isJobInstance === true ||
-    endedOn !== undefined ||
+    endedOnMachine !== undefined ||
     rules.global ||
     rules.group !== undefined ||
     rules.fencing === 'stop' ||
@@ -91,7 +100,7 @@ function findBetterMachine(unit: SchedulerUnit, cluster: SchedulerState): Move |
   let best: MachineState = current
   for (const state of cluster.candidates) {
     if (state === current || compareScore(state, best) >= 0) continue
-    if (isPacked && packedOn(state) <= packedOn(current)) continue
+    if (isPacked && packedShare(state) <= packedShare(current)) continue
     const mayRun = obstacleOf(unit, state, cluster) === undefined
     if (mayRun && victimsOf(unit, state, cluster).length === 0) best = state
   }
@@ -102,11 +111,11 @@ function findBetterMachine(unit: SchedulerUnit, cluster: SchedulerState): Move |
 }
 
 /**
- * The share of the machine that units with `Strategy=pack` reserve; if they reserve nothing, a value that
- * grows with their number. A unit with `Strategy=pack` moves only to a machine where such units reserve more.
+ * The share of the machine that units with `Strategy=pack` reserve. If they reserve nothing, their number breaks the
+ * tie, scaled to stay below any real share. A unit with `Strategy=pack` moves only to a machine with a larger share.
  * Otherwise it would chase units with `Strategy=spread` forever, because they would keep moving away from it.
  */
-function packedOn({ units, machine: { capacity } }: MachineState): number {
+function packedShare({ units, machine: { capacity } }: MachineState): number {
   const packed = [...units.values()].filter(({ rules }) => rules.strategy === 'pack')
   const share = (resource: keyof Capacity): number =>
     packed.reduce((sum, { needs }) => sum + needs[resource], 0) / Math.max(1, capacity[resource])

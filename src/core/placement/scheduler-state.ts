@@ -9,7 +9,7 @@
 import { spreadValueOf } from '../../base/units/placement-rules.ts'
 import { assert, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { Groups } from './constraints/group.ts'
 import { ColocatedDependents } from './constraints/machine-of.ts'
@@ -75,7 +75,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   get replacesRelation(): ReplacesRelation {
-    this.#replacesRelation ??= runWithoutPause(this.replacesRelationYielding())
+    this.#replacesRelation ??= runWithoutYielding(this.replacesRelationYielding())
     return this.#replacesRelation
   }
 
@@ -130,8 +130,8 @@ export class SchedulerState implements SchedulerView {
    * names it in `MachineOf=`, and its whole group has ended. An ended job instance is always finished: it must stay on the
    * machine that holds its result.
    */
-  isFinished({ name, endedOn, rules, isJobInstance }: SchedulerUnit): boolean {
-    if (endedOn === undefined) return false
+  isFinished({ name, endedOnMachine, rules, isJobInstance }: SchedulerUnit): boolean {
+    if (endedOnMachine === undefined) return false
     if (isJobInstance === true) return true
     if (rules.group !== undefined && this.groups.isActive(rules.group)) return false
     return ![...this.colocatedDependents.dependentsOf(name)].some(
@@ -283,7 +283,7 @@ export class SchedulerState implements SchedulerView {
     const names = group === undefined ? machineOf : this.groups.endedMembersOf(group)
     for (const name of names) {
       const unitState = this.#units.get(name as UnitName)
-      if (unitState?.unit.endedOn !== undefined) this.#updateSets(unitState)
+      if (unitState?.unit.endedOnMachine !== undefined) this.#updateSets(unitState)
     }
   }
 

@@ -3,7 +3,7 @@
  * grows with the changes. The plans are the same as those of `plan` for the same cluster.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { runWithoutPause } from '../../base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { SchedulerState } from './scheduler-state.ts'
 import { type PlanInput, planFrom } from './plan.ts'
 import { lacksCapacity } from './constraints/capacity.ts'
@@ -59,7 +59,7 @@ export class Scheduler {
    * map of the returned plan.
    */
   plan(input: PlanInput): Plan {
-    return runWithoutPause(this.planYielding(input))
+    return runWithoutYielding(this.planYielding(input))
   }
 
   /** Like `plan`, but yields where the caller can do other work. Do not use the scheduler while it is paused. */

@@ -72,12 +72,12 @@ function readyAmong(ids: Iterable<MachineId>, { machines }: SchedulerState): Mac
 
 /** Undefined for a unit without a group, and for a unit that may choose the machine of its group. */
 function homesOfGroup(
-  { rules: { group }, endedOn }: SchedulerUnit,
+  { rules: { group }, endedOnMachine }: SchedulerUnit,
   cluster: SchedulerState,
 ): MachineState[] | undefined {
   if (group === undefined) return undefined
   const homes = cluster.groups.homesOf(group)
-  if (homes.length === 0 && endedOn === undefined) return undefined
+  if (homes.length === 0 && endedOnMachine === undefined) return undefined
   return homes.flatMap((id) => cluster.machines.get(id) ?? [])
 }
 

@@ -28,7 +28,7 @@ export interface SchedulerMachine {
   /** The container engine does not answer; see `constraints/engine-ready.ts`. */
   readonly engineDown?: true
   /** The container engine cannot write to its disk; see `constraints/readonly-filesystem.ts`. */
-  readonly diskReadOnly?: true
+  readonly readonlyFilesystem?: true
   /**
    * The conditions that make the machine the last resort, such as `DiskPressure`; see `compareConditions` in
    * `ranking.ts`. Never empty.
@@ -38,7 +38,7 @@ export interface SchedulerMachine {
 
 /** Returns the machine as it would be after waking. Assumes that a boot clears any fault of its engine or disk. */
 export function asWoken(machine: SchedulerMachine): SchedulerMachine {
-  const { power: _power, engineDown: _engine, diskReadOnly: _disk, ...rest } = machine
+  const { power: _power, engineDown: _engine, readonlyFilesystem: _disk, ...rest } = machine
   return { ...rest, status: 'ready' }
 }
 
@@ -65,7 +65,7 @@ export interface SchedulerUnit {
    * The machine where the unit ended permanently. The unit stays there and is not placed again, unless other
    * units follow it (`MachineOf=`): then its placement moves with them, unless it is a job instance. No agent starts it.
    */
-  readonly endedOn?: MachineId
+  readonly endedOnMachine?: MachineId
 }
 
 /** A placement whose unit file has changed since the unit was placed. */

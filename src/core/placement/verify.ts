@@ -9,7 +9,7 @@
  */
 import { assertNever, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { drainFor } from './constraints/drain.ts'
 import { oldCopiesIn, withoutStoppingUnits } from './constraints/fencing.ts'
 import { ReplacesRelation } from './constraints/replaces.ts'
@@ -35,26 +35,28 @@ export interface Violation {
 
 /** The rules that `decisions`, or the cluster after them, would break. */
 export const violationsOf = (snapshot: Snapshot, decisions: readonly Decision[]): Violation[] =>
-  runWithoutPause(
+  runWithoutYielding(
     violationsYielding(snapshot, decisions, ReplacesRelation.fromUnits(snapshot.units)),
   )
 
 /** The rules that the placements in `snapshot` break. Placements on lost machines are not checked. */
 export function checkPlacements(snapshot: Snapshot): Violation[] {
-  const cluster = runWithoutPause(clusterIn(snapshot))
-  return runWithoutPause(placementViolations(cluster, ReplacesRelation.fromUnits(snapshot.units)))
+  const cluster = runWithoutYielding(clusterIn(snapshot))
+  return runWithoutYielding(
+    placementViolations(cluster, ReplacesRelation.fromUnits(snapshot.units)),
+  )
 }
 
 /** The rules that any prefix of `decisions` would break. Also checks that each decision itself is allowed. */
 export function checkPlan(snapshot: Snapshot, decisions: readonly Decision[]): Violation[] {
-  const cluster = runWithoutPause(clusterIn(snapshot))
+  const cluster = runWithoutYielding(clusterIn(snapshot))
   const replacesRelation = ReplacesRelation.fromUnits(snapshot.units)
-  return runWithoutPause(planViolations(cluster, snapshot, decisions, replacesRelation))
+  return runWithoutYielding(planViolations(cluster, snapshot, decisions, replacesRelation))
 }
 
 /** The snapshot as it will be once `decisions` are committed. */
 export const afterPlan = (snapshot: Snapshot, decisions: readonly Decision[]): Snapshot =>
-  runWithoutPause(afterPlanYielding(snapshot, decisions))
+  runWithoutYielding(afterPlanYielding(snapshot, decisions))
 
 /** Like `violationsOf`, but yields where the caller can do other work. */
 export function* violationsYielding(
@@ -385,7 +387,7 @@ class GroupLocations {
     const members = this.#members.get(group) ?? []
     members.push(unit)
     this.#members.set(group, members)
-    if (unit.wanted && unit.endedOn === undefined) this.#staysOn.set(unit.name, new Set())
+    if (unit.wanted && unit.endedOnMachine === undefined) this.#staysOn.set(unit.name, new Set())
   }
 
   get isEmpty(): boolean {

@@ -21,8 +21,7 @@ interface KeyRange {
  */
 export function* latestPages(
   items: readonly Item[],
-  count: number,
-  pageSize: number,
+  { count, pageSize }: { readonly count: number; readonly pageSize: number },
 ): Generator<KeyRange[]> {
   const latest = sortByAge(items).toReversed().slice(0, count)
   for (let at = 0; at < latest.length; at += pageSize) {
@@ -30,34 +29,38 @@ export function* latestPages(
   }
 }
 
+/** How many events of each kind are kept. */
 export interface EventQuotas {
   /** Unauthenticated clients can cause these events, so they must not displace the others. */
   readonly refusals: number
-  readonly others: number
+  readonly nonRefusals: number
   /**
-   * Routine events say that a unit or job was started, placed or stopped. They count towards `others`. When that quota
-   * is full, routine events beyond this number are deleted first. So starting 50,000 units does not push out the events
-   * about machines.
+   * Routine events say that a unit or job was started, placed or stopped. They count towards `nonRefusals`. When that
+   * quota is full, routine events beyond this number are deleted first. So starting 50,000 units does not push out the
+   * events about machines.
    */
   readonly routine: number
 }
 
 /** Returns up to `atMost` of the `items` that exceed the quotas, as key ranges: the oldest refusals first. */
-export function oldestRanges(
+export function rangesToDelete(
   items: readonly Item[],
   quotas: EventQuotas,
   atMost: number,
 ): KeyRange[] {
-  const others = items.filter((item) => !isRefusal(item))
-  const routine = others.filter(({ key }) => isRoutineKey(key))
-  const routineKept = Math.max(quotas.routine, quotas.others - (others.length - routine.length))
+  const nonRefusals = items.filter((item) => !isRefusal(item))
+  const routine = nonRefusals.filter(({ key }) => isRoutineKey(key))
+  const routineKept = Math.max(
+    quotas.routine,
+    quotas.nonRefusals - (nonRefusals.length - routine.length),
+  )
   const surplusRoutine = new Set(oldestBeyond(routine, routineKept))
   const surplusItems = [
     ...oldestBeyond(items.filter(isRefusal), quotas.refusals),
     ...surplusRoutine,
     ...oldestBeyond(
-      others.filter((item) => !surplusRoutine.has(item)),
-      quotas.others,
+      nonRefusals.filter((item) => !surplusRoutine.has(item)),
+      quotas.nonRefusals,
     ),
   ]
   return keyRangesOf(items, new Set(surplusItems.slice(0, atMost)))

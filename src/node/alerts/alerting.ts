@@ -69,7 +69,7 @@ export class Alerting {
    * Lets the leader send a test alert and its resolution to a receiver, without retries. Rejects with JGD_NOT_FOUND or
    * JGD_NO_QUORUM.
    */
-  async testReceiver(name: string): Promise<SendResult> {
+  async sendTestAlert(name: string): Promise<SendResult> {
     const { leaderMachine, machine, connections } = this.#options
     const leader = await leaderMachine()
     if (leader === machine().id) return this.#sendTest(name)

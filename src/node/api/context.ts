@@ -57,7 +57,7 @@ export interface ApiContext {
   /** The audit log of any machine. Rejects with JGD_MACHINE_UNREACHABLE or JGD_FORBIDDEN. */
   readonly readAudit: (machine: MachineId, query: AuditQuery) => Promise<readonly AuditEntry[]>
   /** When each token and user was last seen on that machine, by id or name. Rejects as `readAudit` does. */
-  readonly readLastUses: (machine: MachineId) => Promise<Readonly<Record<string, number>>>
+  readonly readLastCredentialUses: (machine: MachineId) => Promise<Readonly<Record<string, number>>>
   /** `POST /v1/ca/rotation`, forwarded like `enrol`. */
   readonly rotateCa: (request: RotationRequest) => Promise<RotationOutcome>
   /**
@@ -120,7 +120,7 @@ export interface ApiContext {
   /** Enables Wake-on-LAN on a machine. Rejects when the machine does not answer. */
   readonly preparePowerOff: (machine: MachineId) => Promise<WakeReport>
   /** Lets the leader send a test to a receiver of alerts. Rejects with JGD_NOT_FOUND or JGD_NO_QUORUM. */
-  readonly testReceiver: (name: string) => Promise<SendResult>
+  readonly sendTestAlert: (name: string) => Promise<SendResult>
   /** Whether a secret of a project has this value. Only a voter can tell, so this may reject with JGD_UNREACHABLE. */
   readonly secretMatches: (request: SecretComparison) => Promise<boolean>
   /** The files and images of projects, and the tables and results of jobs. Absent only in tests. */

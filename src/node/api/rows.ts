@@ -2,7 +2,7 @@
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
-import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { type Capacity, noNeeds } from '../../base/units/resources.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
@@ -199,7 +199,7 @@ const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 
  * rows, because they never run.
  */
 export const unitRows = (records: ClusterRecords, onlyUnit?: string): UnitRow[] =>
-  runWithoutPause(unitRowsYielding(records, onlyUnit))
+  runWithoutYielding(unitRowsYielding(records, onlyUnit))
 
 export function* unitRowsYielding(
   records: ClusterRecords,

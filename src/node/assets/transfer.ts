@@ -2,7 +2,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 
-/** A quarter of a link with 1 Gbit/s, which also carries the heartbeats and the consensus. */
+/** About a quarter of a 1 Gbit/s link, to leave room for heartbeats and Raft traffic. */
 export const bytesPerSecondMax = 32 * 1024 * 1024
 /** Shorter pauses would only cost processor time. */
 export const pauseMsMin = 20
@@ -27,13 +27,16 @@ export async function* readSlowly(
 export async function* onlyBytes(items: AsyncIterable<unknown>): AsyncGenerator<Uint8Array> {
   for await (const item of items) {
     if (!(item instanceof Uint8Array)) {
-      throw new JangadaError('JGD_BAD_REQUEST', 'the other node sent no bytes')
+      throw new JangadaError(
+        'JGD_BAD_REQUEST',
+        'the other node sent an item that is not binary data',
+      )
     }
     yield item
   }
 }
 
-/** A machine that has lost its connection may ask again before this node notices the loss. */
+/** Two, so that a machine can retry while its broken transfer still counts as active. */
 const transfersPerMachineMax = 2
 
 /** Limits the transfers that this node sends at the same time, so that one stolen worker cannot occupy all of them. */
@@ -48,7 +51,7 @@ export class TransferLimit {
     this.#transfersMax = transfersMax
   }
 
-  /** Yields the chunks of `read` for this machine. Throws JGD_OVERLOADED before the first one. */
+  /** Yields the chunks to send to `machine`. If a limit is reached, throws JGD_OVERLOADED instead. */
   async *send(machine: string, read: () => AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     const toMachine = this.#receivers.filter((each) => each === machine).length
     if (toMachine >= this.#perMachineMax || this.#receivers.length >= this.#transfersMax) {

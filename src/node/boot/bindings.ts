@@ -1,5 +1,5 @@
 /**
- * The interfaces through which the boot server (`bootd.ts`) reads facts about the cluster, and reads and
+ * The interfaces through which a boot node (`bootd.ts`) reads facts about the cluster, and reads and
  * writes bindings.
  */
 import type { Binding } from '../../core/netboot/dhcp/link.ts'
@@ -17,7 +17,7 @@ export interface ServedSubnet extends Subnet {
   readonly link?: Link
 }
 
-/** A subnet whose machines reach the boot nodes through relays. Its `address` is any of its addresses. */
+/** A subnet whose machines reach the boot nodes through relays. `address` only identifies the subnet, not this node. */
 export interface RelayedSubnet extends ServedSubnet {
   readonly relays: readonly Ipv4[]
 }
@@ -30,9 +30,9 @@ export interface BootLink extends ServedSubnet {
 export interface BindRequest {
   readonly mac: Mac
   readonly subnet: ServedSubnet
-  /** The client is firmware or iPXE, which boots over the network. */
-  readonly boots: boolean
-  /** An address that the machine declined and still uses, as its request shows. The machine gets it back. */
+  /** Whether the client is firmware or iPXE, and not an operating system. */
+  readonly isNetbootClient: boolean
+  /** Set when the client renews an address that it had declined. The DECLINE was false, so it gets the address back. */
   readonly address?: Ipv4 | undefined
 }
 
@@ -69,7 +69,7 @@ export interface BootingMachine {
 export interface BootCluster {
   /** `needsSerial`: a different profile might apply if the machine reported its serial number. */
   profileFor(machine: BootingMachine): Promise<Profile & { readonly needsSerial: boolean }>
-  /** How many drives the machine tries when it cannot boot over the network: `countBootDrives`. */
+  /** How many drives the machine tries when it cannot boot over the network. See `countBootDrives`. */
   bootDriveCount(machine: Pick<BootingMachine, 'mac' | 'uuid'>): number
   /** The host name that DHCP gives to the machine; undefined for none. */
   hostnameFor(mac: Mac): string | undefined
@@ -79,9 +79,9 @@ export interface BootCluster {
   caPin(): string
   readonly clusterId: string
   /** The addresses at which nodes of this cluster serve DHCP. */
-  bootServers(): readonly Ipv4[]
+  bootNodeAddresses(): readonly Ipv4[]
   /** Whether a boot node runs the `jangada` binary with this digest. */
-  isNodeBinary(sha256: string): boolean
+  isBootNodeBinary(sha256: string): boolean
   /** The addresses of the other nodes that boot machines on this subnet and have all these files. */
   otherBootNodes(subnet: Subnet, files: readonly string[]): readonly Ipv4[]
   /** The subnets on which nodes of this cluster serve DHCP. */

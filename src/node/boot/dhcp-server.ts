@@ -250,15 +250,15 @@ class Server implements DhcpServer {
       this.#waiting.set(key, packet)
       return
     }
-    const boots = classifyClient(packet.options).kind !== 'os'
+    const isNetbootClient = classifyClient(packet.options).kind !== 'os'
     if (this.#isLeftToOther(packet)) {
       // The machine may need this node later, if the other node fails.
-      if (boots) this.#options.boots.begin(mac, 'full')
+      if (isNetbootClient) this.#options.boots.begin(mac, 'full')
       return this.#countDropped('left-to-other-node')
     }
     if (this.#waiting.size >= bindingsInFlightMax) return this.#countDropped('too-many-waiting')
     this.#waiting.set(key, packet)
-    void this.#bind({ mac, subnet, boots, address }, key, this.#options.clock.wallMs())
+    void this.#bind({ mac, subnet, isNetbootClient, address }, key, this.#options.clock.wallMs())
   }
 
   /**
@@ -427,7 +427,7 @@ class Server implements DhcpServer {
   }
 
   #servers(): readonly Ipv4[] {
-    const others = this.#options.cluster.bootServers()
+    const others = this.#options.cluster.bootNodeAddresses()
     // Another program on a machine of the cluster may serve DHCP at an address of that machine.
     const { otherServer } = this.#mode
     return [this.#options.link.address, ...others.filter((address) => address !== otherServer)]

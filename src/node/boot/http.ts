@@ -278,7 +278,7 @@ async function findFile(options: BootHttpOptions, path: string): Promise<ServedF
   const size = isOwnBinary ? binary.size : (await assets.stat(sha256))?.size
   if (size === undefined) return undefined
   // Compress only `jangada` binaries, because any host on the link can send this request.
-  if (isCompressed && !isOwnBinary && !options.cluster.isNodeBinary(sha256)) return undefined
+  if (isCompressed && !isOwnBinary && !options.cluster.isBootNodeBinary(sha256)) return undefined
   if (isOwnBinary || isCompressed) {
     // Without a compressed copy, the machine asks the other boot nodes for it, and then for the original.
     const content = isCompressed ? binary.compressed?.(sha256) : binary

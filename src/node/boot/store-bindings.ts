@@ -251,10 +251,10 @@ export class StoreBindings implements Bindings {
   }
 
   /** Records that the client uses its address. Resolves when this, or another write of the binding, is committed. */
-  #startRenewal(existing: StoredBinding, { subnet, boots }: BindRequest): Promise<void> {
+  #startRenewal(existing: StoredBinding, { subnet, isNetbootClient }: BindRequest): Promise<void> {
     // Record the longer lease time: if the reply is lost, the client's previous lease still applies.
     const leaseSeconds = Math.max(subnet.settings().leaseSeconds, existing.value.leaseSeconds ?? 0)
-    return this.#recordUse(existing, { leaseSeconds, ...(boots && { boots: true }) })
+    return this.#recordUse(existing, { leaseSeconds, ...(isNetbootClient && { boots: true }) })
   }
 
   #recordUse(
@@ -299,7 +299,7 @@ export class StoreBindings implements Bindings {
 
   /** Binds the claimed address, and ends the machine's `existing` binding on the subnet. */
   async #write(
-    { mac, subnet, boots }: BindRequest,
+    { mac, subnet, isNetbootClient }: BindRequest,
     { address, previous }: Claim,
     existing: StoredBinding | undefined,
   ): Promise<void> {
@@ -313,7 +313,7 @@ export class StoreBindings implements Bindings {
       boundMs: nowMs,
       seenMs: nowMs,
       leaseSeconds: subnet.settings().leaseSeconds,
-      ...(boots && { boots: true }),
+      ...(isNetbootClient && { boots: true }),
       ...(isReserved && { reserved: true }),
     }
     const replaced = [previous, existing].filter((binding) => binding !== undefined)
@@ -347,7 +347,7 @@ export class StoreBindings implements Bindings {
 
   /** Throws JGD_POOL_FULL with a plain message, because an operator has to act. */
   #chooseAddress(request: BindRequest): Ipv4 {
-    const { mac, subnet, boots } = request
+    const { mac, subnet, isNetbootClient } = request
     const { pool, leaseSeconds } = subnet.settings()
     const name = formatSubnet(subnet)
     const nowMs = this.#options.clock.wallMs()
@@ -361,7 +361,7 @@ export class StoreBindings implements Bindings {
     const reservedAddress = parseIpv4(reservation?.value.address ?? '')
     if (reservedAddress !== undefined) return reservedAddress
     const count = this.#countUnadmitted(subnet)
-    if (!this.#isAdmitted(mac) && !mayAddUnadmitted(pool, count, boots)) {
+    if (!this.#isAdmitted(mac) && !mayAddUnadmitted(pool, count, isNetbootClient)) {
       throw this.#poolFull(
         subnet,
         `${count.all} machines that are not admitted hold addresses of ${name}`,
@@ -423,7 +423,7 @@ export class StoreBindings implements Bindings {
       const isCounted = this.#copy.bindingAt(address)?.value.mac === request.mac
       if (isCounted || !poolContains(pool, address) || this.#isAdmitted(request.mac)) continue
       all += 1
-      if (!request.boots) notBooting += 1
+      if (!request.isNetbootClient) notBooting += 1
     }
     return { all, notBooting }
   }

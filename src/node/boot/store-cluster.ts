@@ -1,4 +1,4 @@
-/** The facts about the cluster that the boot server (`bootd.ts`) needs, kept up to date from the store. */
+/** The facts about the cluster that a boot node (`bootd.ts`) needs, kept up to date from the store. */
 import { countBootDrives } from '../../core/disks/boot-drives.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
 import {
@@ -127,8 +127,8 @@ export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
       [...new Set([ownAddress(), ...joinHosts])].map((address) => `${address}:${enrolPort}`),
     caPin,
     clusterId: options.clusterId,
-    bootServers: () => servers,
-    isNodeBinary: (sha256) => files.values.some(({ binary }) => binary?.sha256 === sha256),
+    bootNodeAddresses: () => servers,
+    isBootNodeBinary: (sha256) => files.values.some(({ binary }) => binary?.sha256 === sha256),
     otherBootNodes: (subnet, digests) =>
       bootNodes.flatMap(({ id, addresses: all }) => {
         const node = files.get(id)?.value

@@ -66,7 +66,8 @@ export async function readEvents(
     ...(at !== undefined && { at }),
   })
   let found: EventRecord[] = []
-  for (const page of latestPages(keys.items, matches ? Infinity : count, eventsPerPage)) {
+  const paging = { count: matches ? Infinity : count, pageSize: eventsPerPage }
+  for (const page of latestPages(keys.items, paging)) {
     const older = recordsOf(await readPage(store, page, keys.revision))
     found = [...(matches ? older.filter(matches) : older), ...found]
     if (found.length >= count) break
@@ -120,7 +121,8 @@ async function* readEventsAfter(
   const keys = await listAll(store, events.range, 'local', { keysOnly: true })
   const count = keys.items.filter(({ createRevision }) => createRevision > after).length
   let batch: KeyValue[] = []
-  for (const page of [...latestPages(keys.items, count, eventsPerPage)].toReversed()) {
+  const newestFirst = [...latestPages(keys.items, { count, pageSize: eventsPerPage })]
+  for (const page of newestFirst.toReversed()) {
     for (const item of await readPage(store, page, keys.revision)) {
       const last = batch.at(-1)?.createRevision ?? after
       if (batch.length >= eventsPerBatch && item.createRevision > last) {

@@ -1,6 +1,6 @@
 /** Records of one kind, kept up to date by `follow`. */
 import type { Revision } from '../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { RangeCopy } from './follow.ts'
@@ -35,7 +35,7 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
   }
 
   reset(items: readonly KeyValue[], at: Revision): void {
-    runWithoutPause(this.resetYielding(items, at))
+    runWithoutYielding(this.resetYielding(items, at))
   }
 
   *resetYielding(items: readonly KeyValue[], at: Revision): Generator<undefined> {

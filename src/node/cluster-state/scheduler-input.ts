@@ -357,7 +357,7 @@ const isSame = (a: unknown, b: unknown): boolean =>
 
 const isSameUnit = (a: SchedulerUnit | undefined, b: SchedulerUnit | undefined): boolean =>
   a?.wanted === b?.wanted &&
-  a?.endedOn === b?.endedOn &&
+  a?.endedOnMachine === b?.endedOnMachine &&
   a?.isJobInstance === b?.isJobInstance &&
   isSame(a?.rules, b?.rules) &&
   isSame(a?.needs, b?.needs) &&

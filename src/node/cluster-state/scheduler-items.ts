@@ -61,7 +61,7 @@ export function withHistory(
   return {
     ...unit,
     ...(crashes && { crashes }),
-    ...(ended && { endedOn: machineId(ended.machine), needs: needsOfEndedUnit(unit.needs) }),
+    ...(ended && { endedOnMachine: machineId(ended.machine), needs: needsOfEndedUnit(unit.needs) }),
     ...(ended && unit.isJobInstance && { rules: rulesOfEndedInstance(unit, ended.machine) }),
   }
 }
@@ -111,13 +111,16 @@ export function toSchedulerMachine(
 
 function conditionsOf({
   conditions = [],
-}: MachineRecord): Pick<SchedulerMachine, 'engineDown' | 'diskReadOnly' | 'lastResortConditions'> {
+}: MachineRecord): Pick<
+  SchedulerMachine,
+  'engineDown' | 'readonlyFilesystem' | 'lastResortConditions'
+> {
   // Only problems are recorded: a record with `EngineReady` means that the engine is not ready.
   const hasProblem = (type: ConditionType): boolean => conditions.some((each) => each.type === type)
   const lastResortConditions = lastResortConditionTypes.filter(hasProblem)
   return {
     ...(hasProblem('EngineReady') && { engineDown: true }),
-    ...(hasProblem('ReadonlyFilesystem') && { diskReadOnly: true }),
+    ...(hasProblem('ReadonlyFilesystem') && { readonlyFilesystem: true }),
     ...(lastResortConditions.length > 0 && { lastResortConditions }),
   }
 }

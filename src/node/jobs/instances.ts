@@ -1,7 +1,7 @@
 /** The instances of one job, by their phase, and the placements of the instances of all jobs. */
 import type { Revision } from '../../base/ids.ts'
 import { type JobInstance, jobNameOf } from '../../base/units/jobs.ts'
-import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import type { InstanceCounts } from '../../core/jobs/pace.ts'
 import { placements } from '../../core/records/keyspace.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
@@ -115,7 +115,7 @@ export class InstancePlacements implements RangeCopy {
   }
 
   reset(items: readonly KeyValue[]): void {
-    runWithoutPause(this.resetYielding(items))
+    runWithoutYielding(this.resetYielding(items))
   }
 
   *resetYielding(items: readonly KeyValue[]): Generator<undefined> {

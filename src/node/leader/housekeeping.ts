@@ -6,7 +6,7 @@
 import { describeError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
 import { crashes, events, nonces, units } from '../../core/records/keyspace.ts'
-import { oldestRanges } from '../../core/records/latest.ts'
+import { rangesToDelete } from '../../core/records/latest.ts'
 import { isObsolete } from '../../core/placement/constraints/crash-loop.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
@@ -129,9 +129,9 @@ export class Housekeeping {
 
   async #deletionsOfEvents(): Promise<Operation[]> {
     const { items } = await this.#context.store.range({ ...events.range, keysOnly: true }, 'local')
-    const quotas = { refusals: refusalEventsMax, others: eventsMax, routine: eventsMax / 2 }
+    const quotas = { refusals: refusalEventsMax, nonRefusals: eventsMax, routine: eventsMax / 2 }
     // A transaction with more deletions than allowed would be refused, in this round and in every later round.
-    const old = oldestRanges(items, quotas, eventsPerRound).slice(0, deletionsPerRound)
+    const old = rangesToDelete(items, quotas, eventsPerRound).slice(0, deletionsPerRound)
     return old.map(({ key, rangeEnd }) => ({ kind: 'delete', key, rangeEnd }))
   }
 

@@ -45,7 +45,7 @@ const filterSchema = Type.Object({
 })
 export type LineFilter = Readonly<Type.Static<typeof filterSchema>>
 
-/** The streaming call `logs.read`: the last lines of a unit on a machine. */
+/** The streaming call `logs.read`: the last log lines of a unit on a machine. */
 const readSchema = Type.Object({
   unit: name,
   filter: filterSchema,

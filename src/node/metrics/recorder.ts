@@ -2,7 +2,7 @@
 import { utf8 } from '../../base/encoding/bytes.ts'
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { type MachineStatus, statusOf } from '../../base/machines/status.ts'
-import { forEachYielding, runWithoutPause } from '../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { clusterKey, type Frame, type RowKey, RowsBuilder } from '../../core/metrics/frame.ts'
 import {
   type ClusterSeries,
@@ -108,7 +108,7 @@ export class Recorder {
       for (const key of keys) units.add(key, values)
     }
     const key = previous?.key ?? rowKeyOf(machine, newSha256)
-    const unitRows = runWithoutPause(units.build())
+    const unitRows = runWithoutYielding(units.build())
     this.#reports.set(machine, { receivedMs, key, usage, unitKeys, unitRows, unitCounts })
   }
 

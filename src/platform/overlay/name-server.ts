@@ -12,11 +12,10 @@ import type { ResolveName } from '../../ports/network/overlay.ts'
 const refused = 5
 /** The containers of a service change within seconds. nginx and Java cache a response for its whole TTL. */
 const ttlSeconds = 1
-/**
- * The maximum size of a response without EDNS (RFC 1035), and the largest response that fits into a packet of the
- * overlay.
- */
-const [responseBytesMin, responseBytesMax] = [512, 1232]
+/** The maximum size of a response in RFC 1035. */
+const bytesMaxWithoutEdns = 512
+/** The largest response that fits into a packet of the overlay. */
+const bytesMaxWithEdns = 1232
 
 export async function serveNames(
   address: string,
@@ -60,10 +59,10 @@ export function responseTo(
       flags: (flags & dns.RECURSION_DESIRED) | dns.RECURSION_AVAILABLE | result,
       questions,
     } as const
-    const offered = additionals.find((each) => each.type === 'OPT')?.udpPayloadSize ?? 0
-    const bytesMax = Math.min(responseBytesMax, Math.max(responseBytesMin, offered))
-    // A record has its name, 2 bytes that frame the name, and 14 other bytes. A truncated response would make the client
-    // ask again over TCP, so the response has as many addresses as fit.
+    const clientUdpSize = additionals.find((each) => each.type === 'OPT')?.udpPayloadSize ?? 0
+    const bytesMax = Math.min(bytesMaxWithEdns, Math.max(bytesMaxWithoutEdns, clientUdpSize))
+    // A record has its name, 2 bytes that frame the name, and 14 other bytes. Send the addresses that fit, without the
+    // truncation flag: the client would retry over TCP, which this server does not serve.
     const count = Math.floor((bytesMax - dns.encodingLength(empty)) / (name.length + 16))
     const answers = (question.type === 'A' ? (addresses ?? []) : [])
       .slice(0, Math.max(1, count))

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { evaluate, overflowSubject, titleOf } from '../../../src/core/alerts/evaluate.ts'
 import { restoreTimers, saveTimers } from '../../../src/core/alerts/timers.ts'
 import { unitNotPlaced as rule } from '../../../src/core/alerts/unit-rules.ts'
@@ -43,7 +43,7 @@ class Leader {
     for (const endMs = this.#nowMs + seconds * 1000; this.#nowMs < endMs; this.#nowMs += stepMs) {
       const times = { nowMs: this.#nowMs, wallMs: this.#nowMs, lastGroupMs: this.#lastGroupMs }
       const input = { rule, problems, firing: this.firing, timers: this.#timers, ...times }
-      const result = runWithoutPause(evaluate({ ...input, alertsMax: alertsPerRuleMax }))
+      const result = runWithoutYielding(evaluate({ ...input, alertsMax: alertsPerRuleMax }))
       this.#timers = result.timers
       for (const alert of [...result.fired, ...result.updated])
         this.firing.set(alert.subject, alert)

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { findRow, rowBytesOf, RowsBuilder } from '../../../src/core/metrics/frame.ts'
 import { type TableName, tables } from '../../../src/core/metrics/series.ts'
 import fc from '../../support/fast-check.ts'
@@ -7,7 +7,7 @@ import fc from '../../support/fast-check.ts'
 function stored(table: TableName, value: number | null): number | null | undefined {
   const builder = new RowsBuilder(table, 'sum')
   builder.add(7, [value])
-  return findRow(table, runWithoutPause(builder.build()), 7)?.[0]
+  return findRow(table, runWithoutYielding(builder.build()), 7)?.[0]
 }
 
 t.test('usage is stored within 0.05 %, from a ten-thousandth of a core to 256 TiB', async (t) => {
@@ -35,7 +35,7 @@ t.test('rows of one key are combined, and a null does not count', async (t) => {
     builder.add(2 ** 51, [1, null, null])
     builder.add(5, [100])
     builder.add(2 ** 51, [3, 8, null])
-    const rows = runWithoutPause(builder.build())
+    const rows = runWithoutYielding(builder.build())
     t.strictSame(findRow('units', rows, 2 ** 51)?.slice(0, 3), expected)
     t.equal(findRow('units', rows, 5)?.[0], 100)
     t.equal(findRow('units', rows, 6), undefined)
@@ -45,5 +45,8 @@ t.test('rows of one key are combined, and a null does not count', async (t) => {
 t.test('a frame has no more rows than its table allows', async (t) => {
   const builder = new RowsBuilder('machines', 'sum')
   for (let key = 0; key < 5000; key += 1) builder.add(key, [1])
-  t.equal(runWithoutPause(builder.build()).length, tables.machines.rowsMax * rowBytesOf('machines'))
+  t.equal(
+    runWithoutYielding(builder.build()).length,
+    tables.machines.rowsMax * rowBytesOf('machines'),
+  )
 })

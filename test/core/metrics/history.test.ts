@@ -1,5 +1,5 @@
 import t from 'tap'
-import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { type Frame, rowBytesOf, RowsBuilder } from '../../../src/core/metrics/frame.ts'
 import { History } from '../../../src/core/metrics/history.ts'
 import { historyMs, resolutions, tableNames, tables } from '../../../src/core/metrics/series.ts'
@@ -11,14 +11,14 @@ const key = 7
 function frameOf(atMs: number, cpuCores: number): Frame {
   const builder = new RowsBuilder('units', 'sum')
   builder.add(key, [cpuCores])
-  return { table: 'units', stepMs, atMs, rows: runWithoutPause(builder.build()) }
+  return { table: 'units', stepMs, atMs, rows: runWithoutYielding(builder.build()) }
 }
 
 /** Records as a leader does. The unit uses as many cores as hours have passed since midnight. Returns the last time. */
 function record(history: History, fromMs: number, forMs: number): number {
   for (let atMs = fromMs; atMs < fromMs + forMs; atMs += stepMs) {
     history.add(frameOf(atMs, Math.floor((atMs - midnightMs) / hourMs)), atMs)
-    if (atMs % (2 * minuteMs) === 0) runWithoutPause(history.downsample(atMs))
+    if (atMs % (2 * minuteMs) === 0) runWithoutYielding(history.downsample(atMs))
   }
   return fromMs + forMs - stepMs
 }
@@ -64,7 +64,7 @@ t.test(
     const nowMs = midnightMs + 3 * hourMs
     const firstPoints = () => read(history, historyMs, nowMs).cores.slice(0, 2)
     t.strictSame(firstPoints(), [1, null], 'from the finer frames')
-    runWithoutPause(history.downsample(nowMs))
+    runWithoutYielding(history.downsample(nowMs))
     t.strictSame(firstPoints(), [1, null], 'from the coarse frames')
   },
 )

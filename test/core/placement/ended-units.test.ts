@@ -4,7 +4,7 @@ import { unitName } from '../../../src/base/ids.ts'
 import { gib, id, machine, rebalance, applyPlan, threeMachines, unit } from './fixture.ts'
 
 const name = 'job.service'
-const ended = { ...unit(name), endedOn: id(1) }
+const ended = { ...unit(name), endedOnMachine: id(1) }
 const placementsOn = (...numbers: readonly number[]) =>
   numbers.map((n) => ({ unit: unitName(name), machine: id(n) }))
 

@@ -4,10 +4,10 @@
  */
 import t from 'tap'
 import { type MachineId, machineId, unitName } from '../../../src/base/ids.ts'
-import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { afterPlan, checkPlacements, checkPlan } from '../../../src/core/placement/verify.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
-import { type Move, rebalanceYielding } from '../../../src/core/placement/rebalance.ts'
+import { type Move, planRebalanceYielding } from '../../../src/core/placement/rebalance.ts'
 import { noNeeds, type Needs } from '../../../src/base/units/resources.ts'
 import type {
   SchedulerMachine,
@@ -73,8 +73,9 @@ export const placementReasons = (
   snapshot: Snapshot,
   target: SchedulerUnit,
   nameOf?: (machine: MachineId) => string,
-): MachineReason[] => runWithoutPause(Explainer.fromSnapshotYielding(snapshot)).why(target, nameOf)
+): MachineReason[] =>
+  runWithoutYielding(Explainer.fromSnapshotYielding(snapshot)).why(target, nameOf)
 
 /** The result of `jangada rebalance`, computed without yielding. */
 export const rebalance = (snapshot: Snapshot, max: number): Move[] =>
-  runWithoutPause(rebalanceYielding(snapshot, max))
+  runWithoutYielding(planRebalanceYielding(snapshot, max))

@@ -45,16 +45,18 @@ export const machineArbitrary: fc.Arbitrary<SchedulerMachine> = fc
     drain: mostly(fc.constantFrom<SchedulerMachine['drain']>('replacing', 'now'), 'none'),
     memoryGib: fc.integer({ min: 1, max: 4 }),
     engineDown: mostly(fc.constant(true), false),
-    diskReadOnly: mostly(fc.constant(true), false),
+    readonlyFilesystem: mostly(fc.constant(true), false),
     hasPressure: mostly(fc.constant(true), false),
   })
-  .map(({ n, zone, disk, status, drain, memoryGib, engineDown, diskReadOnly, hasPressure }) => ({
-    ...machine(n, { zone, ...disk }, status, drain),
-    ...(engineDown && { engineDown }),
-    ...(diskReadOnly && { diskReadOnly }),
-    ...(hasPressure && { lastResortConditions: ['DiskPressure' as const] }),
-    capacity: { memoryBytes: memoryGib * gib, nanoCpus: 2e9 },
-  }))
+  .map(
+    ({ n, zone, disk, status, drain, memoryGib, engineDown, readonlyFilesystem, hasPressure }) => ({
+      ...machine(n, { zone, ...disk }, status, drain),
+      ...(engineDown && { engineDown }),
+      ...(readonlyFilesystem && { readonlyFilesystem }),
+      ...(hasPressure && { lastResortConditions: ['DiskPressure' as const] }),
+      capacity: { memoryBytes: memoryGib * gib, nanoCpus: 2e9 },
+    }),
+  )
 
 export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
   .record({
@@ -102,15 +104,25 @@ export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
       }),
       undefined,
     ),
-    endedOn: mostly(fc.integer({ min: 1, max: machinesMax }), undefined),
+    endedOnMachine: mostly(fc.integer({ min: 1, max: machinesMax }), undefined),
     isJobInstance: mostly(fc.constant(true), false),
   })
   .map(
-    ({ name, wanted, memoryGib, ports, volumes, crashes, endedOn, isJobInstance, ...rules }) => ({
+    ({
+      name,
+      wanted,
+      memoryGib,
+      ports,
+      volumes,
+      crashes,
+      endedOnMachine,
+      isJobInstance,
+      ...rules
+    }) => ({
       ...unit(name, rules, wanted, { memoryBytes: memoryGib * gib, ports, volumes }),
       ...(crashes !== undefined && { crashes }),
       ...(isJobInstance && { isJobInstance }),
-      ...(endedOn !== undefined && !rules.global && { endedOn: id(endedOn) }),
+      ...(endedOnMachine !== undefined && !rules.global && { endedOnMachine: id(endedOnMachine) }),
     }),
   )
 

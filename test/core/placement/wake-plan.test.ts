@@ -1,5 +1,5 @@
 import t from 'tap'
-import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import type { SchedulerMachine, Snapshot } from '../../../src/core/placement/types.ts'
 import {
   type WakeInput,
@@ -18,7 +18,7 @@ const needing = (gibs: number, count: number) =>
   range(count).map((n) => unit(`app@${n}.service`, {}, true, { memoryBytes: gibs * gib }))
 
 const planOf = (snapshot: Partial<Snapshot>, input: Partial<WakeInput> = {}) =>
-  runWithoutPause(
+  runWithoutYielding(
     wakePlanYielding(
       { machines: [], units: [], placements: [], ...snapshot },
       { starting: new Set(), unreachable: new Set(), ...input },

@@ -2,66 +2,66 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { Cluster, restoredWithVoters } from './cluster.ts'
-import { at, id, joint, IsolatedMember, term, noCommit } from './isolated-member.ts'
+import { logIndex, id, joint, MemberWithScriptedPeers, term, noCommit } from './scripted-peers.ts'
 
 t.test('a vote survives a restart, and is sent only after it is durable', async (t) => {
-  const isolated = new IsolatedMember()
+  const subject = new MemberWithScriptedPeers()
   const request = {
     kind: 'voteRequest',
-    lastIndex: at(1),
+    lastIndex: logIndex(1),
     lastTerm: term(1),
     ...noCommit,
   } as const
   const message = { ...request, from: id(2), to: id(1), term: term(2), transfer: false }
-  isolated.member.step({ kind: 'receive', message: message, nowMs: 0 })
-  t.equal(isolated.last('voteResponse', 2), undefined, 'the vote is not durable yet')
-  isolated.member.syncAll()
-  t.match(isolated.last('voteResponse', 2), { granted: true })
-  isolated.member.restart(0)
-  isolated.receive({ ...request, from: id(3), term: term(2), transfer: false })
-  t.match(isolated.last('voteResponse', 3), { granted: false })
+  subject.member.step({ kind: 'receive', message: message, nowMs: 0 })
+  t.equal(subject.last('voteResponse', 2), undefined, 'the vote is not durable yet')
+  subject.member.syncAll()
+  t.match(subject.last('voteResponse', 2), { granted: true })
+  subject.member.restart(0)
+  subject.receive({ ...request, from: id(3), term: term(2), transfer: false })
+  t.match(subject.last('voteResponse', 3), { granted: false })
 })
 
 t.test('a vote must be synced, even without new entries', async (t) => {
-  const isolated = new IsolatedMember()
-  const logPosition = { lastIndex: at(1), lastTerm: term(1), ...noCommit }
-  isolated.receive({
+  const subject = new MemberWithScriptedPeers()
+  const logPosition = { lastIndex: logIndex(1), lastTerm: term(1), ...noCommit }
+  subject.receive({
     kind: 'voteRequest',
     from: id(2),
     term: term(2),
     transfer: false,
     ...logPosition,
   })
-  const append = isolated.effects.find((effect) => effect.kind === 'append')
+  const append = subject.effects.find((effect) => effect.kind === 'append')
   t.match(append, { entries: [], hardState: { vote: 2 }, mustSync: true })
 })
 
 t.test('a candidate’s vote for itself counts only in the term in which it was cast', async (t) => {
-  const isolated = new IsolatedMember()
-  isolated.member.step({ kind: 'campaign' })
-  isolated.member.step({ kind: 'campaign' })
+  const subject = new MemberWithScriptedPeers()
+  subject.member.step({ kind: 'campaign' })
+  subject.member.step({ kind: 'campaign' })
   t.equal(
-    isolated.status.term,
+    subject.status.term,
     3,
     'it is a candidate for the second time, and neither term is on disk',
   )
-  isolated.member.sync()
+  subject.member.sync()
   const granted = { kind: 'voteResponse', from: id(2), term: term(3), granted: true } as const
-  isolated.member.step({
+  subject.member.step({
     kind: 'receive',
     message: { ...granted, to: id(1), ...noCommit },
     nowMs: 0,
   })
-  t.equal(isolated.status.role, 'candidate', 'its own vote in term 3 is not durable yet')
-  isolated.member.sync()
-  t.equal(isolated.status.role, 'leader')
+  t.equal(subject.status.role, 'candidate', 'its own vote in term 3 is not durable yet')
+  subject.member.sync()
+  t.equal(subject.status.role, 'leader')
 })
 
 t.test('a candidate with a majority does not lead before its own vote is durable', async (t) => {
   // Otherwise it could lose power, become a candidate again in the same term, and lead that term
   // with other entries.
-  const isolated = new IsolatedMember()
-  isolated.member.step({ kind: 'campaign' })
+  const subject = new MemberWithScriptedPeers()
+  subject.member.step({ kind: 'campaign' })
   for (const from of [id(2), id(3)]) {
     const granted = {
       kind: 'voteResponse',
@@ -70,34 +70,34 @@ t.test('a candidate with a majority does not lead before its own vote is durable
       term: term(2),
       granted: true,
     } as const
-    isolated.member.step({ kind: 'receive', message: { ...granted, ...noCommit }, nowMs: 0 })
+    subject.member.step({ kind: 'receive', message: { ...granted, ...noCommit }, nowMs: 0 })
   }
-  t.equal(isolated.status.role, 'candidate')
-  isolated.member.syncAll()
-  t.equal(isolated.status.role, 'leader')
+  t.equal(subject.status.role, 'candidate')
+  subject.member.syncAll()
+  t.equal(subject.status.role, 'leader')
 })
 
 t.test('in a joint configuration an election needs both majorities', async (t) => {
-  const isolated = new IsolatedMember(joint([1, 4, 5], [1, 2, 3]))
-  isolated.campaign(4, 5)
-  t.equal(isolated.status.role, 'candidate', 'no majority of the outgoing voters')
-  isolated.campaign(2, 4)
-  t.equal(isolated.status.role, 'leader')
+  const subject = new MemberWithScriptedPeers(joint([1, 4, 5], [1, 2, 3]))
+  subject.campaign({ votesFrom: [4, 5] })
+  t.equal(subject.status.role, 'candidate', 'no majority of the outgoing voters')
+  subject.campaign({ votesFrom: [2, 4] })
+  t.equal(subject.status.role, 'leader')
 })
 
 t.test('a machine that lost its disk does not vote under its old member id', async (t) => {
   // Five voters. Voter 4 lost its disk and came back with id 6, which is in no configuration.
-  const isolated = new IsolatedMember(restoredWithVoters(1, 2, 3, 4, 5))
-  isolated.campaign(2, 6)
-  t.equal(isolated.status.role, 'candidate', 'two of five voters, and one vote that does not count')
-  isolated.receive({
+  const subject = new MemberWithScriptedPeers(restoredWithVoters(1, 2, 3, 4, 5))
+  subject.campaign({ votesFrom: [2, 6] })
+  t.equal(subject.status.role, 'candidate', 'two of five voters, and one vote that does not count')
+  subject.receive({
     kind: 'voteResponse',
     from: id(3),
-    term: isolated.status.term,
+    term: subject.status.term,
     granted: true,
     ...noCommit,
   })
-  t.equal(isolated.status.role, 'leader')
+  t.equal(subject.status.role, 'leader')
 })
 
 t.test('a partitioned member that returns with a higher term causes no deadlock', async (t) => {

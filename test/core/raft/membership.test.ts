@@ -5,7 +5,7 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { configOfVoters } from '../../../src/core/raft/config.ts'
 import type { ConfigEntry, MemberChange, ProposalId } from '../../../src/core/raft/types.ts'
 import { Cluster, restoredWithVoters } from './cluster.ts'
-import { at, entry, id, IsolatedMember, term, noCommit } from './isolated-member.ts'
+import { logIndex, entry, id, MemberWithScriptedPeers, term, noCommit } from './scripted-peers.ts'
 
 const change = (kind: 'addVoter' | 'addLearner' | 'remove', member: number): MemberChange => ({
   kind: 'simple',
@@ -23,48 +23,48 @@ const propose = (memberChange: MemberChange) =>
   ({ kind: 'changeMembers', proposalId: 9 as ProposalId, change: memberChange }) as const
 
 t.test('a response from before a removal is ignored after the member is re-added', async (t) => {
-  const isolated = new IsolatedMember()
-  isolated.campaign(2)
-  isolated.accept(2, 2)
-  isolated.accept(3, 2)
+  const subject = new MemberWithScriptedPeers()
+  subject.campaign({ votesFrom: [2] })
+  subject.receiveAccepted({ from: 2, match: 2 })
+  subject.receiveAccepted({ from: 3, match: 2 })
   const lateResponse = {
-    ...isolated.last('append', 3),
+    ...subject.last('append', 3),
     kind: 'appendAccepted',
-    match: at(2),
+    match: logIndex(2),
     from: id(3),
   }
-  isolated.member.step(propose(change('remove', 3)))
-  isolated.member.syncAll()
-  isolated.accept(2, 3)
-  t.same(isolated.status.config.voters, [1, 2])
-  isolated.member.step(propose(change('addVoter', 3)))
-  isolated.member.syncAll()
-  isolated.accept(2, 4)
-  t.same(isolated.status.config.voters, [1, 2, 3])
-  isolated.receive(lateResponse as never)
-  const returned = isolated.status.progress.find((each) => each.id === 3)
+  subject.member.step(propose(change('remove', 3)))
+  subject.member.syncAll()
+  subject.receiveAccepted({ from: 2, match: 3 })
+  t.same(subject.status.config.voters, [1, 2])
+  subject.member.step(propose(change('addVoter', 3)))
+  subject.member.syncAll()
+  subject.receiveAccepted({ from: 2, match: 4 })
+  t.same(subject.status.config.voters, [1, 2, 3])
+  subject.receive(lateResponse as never)
+  const returned = subject.status.progress.find((each) => each.id === 3)
   t.match(returned, { match: 0, state: 'probe' })
 })
 
 t.test('single-step membership changes by two leaders never overlap', async (t) => {
   // The log holds a change of an earlier leader. Whether it is committed is unknown.
-  const isolated = new IsolatedMember({
+  const subject = new MemberWithScriptedPeers({
     ...restoredWithVoters(1, 2, 3, 4),
-    hardState: { term: term(2), vote: id(0), commit: at(1) },
+    hardState: { term: term(2), vote: id(0), commit: logIndex(1) },
     entries: [configEntry(2, 2, change('remove', 4))],
   })
-  isolated.campaign(2, 3)
-  t.equal(isolated.status.role, 'leader')
-  isolated.member.step(propose(change('remove', 3)))
-  t.match(isolated.effects.at(-1), { kind: 'proposalDropped', reason: 'memberChangePending' })
-  isolated.member.syncAll()
-  isolated.accept(2, 3)
-  isolated.accept(3, 3)
-  isolated.member.syncAll()
-  t.same(isolated.status.config.voters, [1, 2, 3])
-  isolated.member.step(propose(change('remove', 3)))
+  subject.campaign({ votesFrom: [2, 3] })
+  t.equal(subject.status.role, 'leader')
+  subject.member.step(propose(change('remove', 3)))
+  t.match(subject.effects.at(-1), { kind: 'proposalDropped', reason: 'memberChangePending' })
+  subject.member.syncAll()
+  subject.receiveAccepted({ from: 2, match: 3 })
+  subject.receiveAccepted({ from: 3, match: 3 })
+  subject.member.syncAll()
+  t.same(subject.status.config.voters, [1, 2, 3])
+  subject.member.step(propose(change('remove', 3)))
   t.match(
-    isolated.effects.find((effect) => effect.kind === 'proposalAppended'),
+    subject.effects.find((effect) => effect.kind === 'proposalAppended'),
     { index: 4 },
   )
 })
@@ -72,18 +72,21 @@ t.test('single-step membership changes by two leaders never overlap', async (t) 
 t.test('a learner that does not know of its promotion still votes', async (t) => {
   const restored = restoredWithVoters(2, 3)
   const config = { ...restored.snapshot.config, learners: [id(1)] }
-  const isolated = new IsolatedMember({ ...restored, snapshot: { ...restored.snapshot, config } })
-  const logPosition = { lastIndex: at(5), lastTerm: term(2), ...noCommit }
-  isolated.receive({
+  const subject = new MemberWithScriptedPeers({
+    ...restored,
+    snapshot: { ...restored.snapshot, config },
+  })
+  const logPosition = { lastIndex: logIndex(5), lastTerm: term(2), ...noCommit }
+  subject.receive({
     kind: 'voteRequest',
     from: id(2),
     term: term(3),
     transfer: false,
     ...logPosition,
   })
-  t.match(isolated.last('voteResponse', 2), { granted: true })
-  isolated.member.step({ kind: 'campaign' })
-  t.equal(isolated.status.role, 'follower', 'but it does not start an election itself')
+  t.match(subject.last('voteResponse', 2), { granted: true })
+  subject.member.step({ kind: 'campaign' })
+  t.equal(subject.status.role, 'follower', 'but it does not start an election itself')
 })
 
 t.test('a leader that removed itself stops leading', async (t) => {
@@ -92,7 +95,7 @@ t.test('a leader that removed itself stops leading', async (t) => {
   leader.step(propose(change('remove', leader.id)))
   cluster.settle()
   t.match(leader.raft.status(), { role: 'follower', leader: 0 })
-  cluster.propose(leader, 'from the past')
+  cluster.propose(leader, 'proposed after the removal')
   t.match(cluster.effects.at(-1)?.effect, { kind: 'proposalDropped', reason: 'notLeader' })
   t.not(cluster.elect().id, leader.id)
   cluster.runFor(1_000)
@@ -104,11 +107,11 @@ t.test('a leader that removed itself stops leading', async (t) => {
 // contain the sender's commit index, from which the receiver learns that the change is committed.
 
 t.test('a refused vote carries the commit index', async (t) => {
-  // The member knows that it was removed at 3. It appended entry 4 itself, and that entry can never
+  // The member knows that entry 3 removed it. It appended entry 4 itself, and that entry can never
   // be committed.
-  const isolated = new IsolatedMember({
-    hardState: { term: term(2), vote: id(1), commit: at(3) },
-    snapshot: { index: at(3), term: term(2), config: configOfVoters(id(2)) },
+  const subject = new MemberWithScriptedPeers({
+    hardState: { term: term(2), vote: id(1), commit: logIndex(3) },
+    snapshot: { index: logIndex(3), term: term(2), config: configOfVoters(id(2)) },
     entries: [entry(2, 4)],
   })
   const voteRequest = {
@@ -117,62 +120,63 @@ t.test('a refused vote carries the commit index', async (t) => {
     lastTerm: term(2),
     transfer: false,
   } as const
-  isolated.receive({ ...voteRequest, term: term(3), lastIndex: at(3), ...noCommit })
-  t.match(isolated.last('voteResponse', 2), { granted: false, commit: 3, commitTerm: 2 })
+  subject.receive({ ...voteRequest, term: term(3), lastIndex: logIndex(3), ...noCommit })
+  t.match(subject.last('voteResponse', 2), { granted: false, commit: 3, commitTerm: 2 })
 })
 
 t.test('a candidate that learns that the other voter was removed wins alone', async (t) => {
-  const isolated = new IsolatedMember({
+  const subject = new MemberWithScriptedPeers({
     ...restoredWithVoters(1, 2),
-    hardState: { term: term(2), vote: id(0), commit: at(1) },
+    hardState: { term: term(2), vote: id(0), commit: logIndex(1) },
     entries: [configEntry(2, 2, change('remove', 2))],
   })
-  isolated.member.step({ kind: 'campaign' })
-  isolated.member.syncAll()
+  subject.member.step({ kind: 'campaign' })
+  subject.member.syncAll()
   const refusal = { kind: 'voteResponse', from: id(2), term: term(3), granted: false } as const
-  isolated.receive({ ...refusal, commit: at(2), commitTerm: term(1) })
-  t.equal(isolated.status.commit, 1, 'an entry with another term is a different entry')
-  isolated.member.step({ kind: 'campaign' })
-  isolated.member.syncAll()
-  isolated.receive({ ...refusal, term: term(4), commit: at(2), commitTerm: term(2) })
-  t.match(isolated.status, { role: 'follower', commit: 2, config: { voters: [1] } })
-  isolated.campaign()
-  t.equal(isolated.status.role, 'leader')
+  subject.receive({ ...refusal, commit: logIndex(2), commitTerm: term(1) })
+  t.equal(subject.status.commit, 1, 'an entry with another term is a different entry')
+  subject.member.step({ kind: 'campaign' })
+  subject.member.syncAll()
+  subject.receive({ ...refusal, term: term(4), commit: logIndex(2), commitTerm: term(2) })
+  t.match(subject.status, { role: 'follower', commit: 2, config: { voters: [1] } })
+  subject.campaign()
+  t.equal(subject.status.role, 'leader')
 })
 
 t.test('a member with an outdated configuration does not become a candidate', async (t) => {
   // This member founded the cluster alone. The addition of voter 2 is committed, but this slow machine has
   // not applied it yet.
-  const isolated = new IsolatedMember({
+  const subject = new MemberWithScriptedPeers({
     ...restoredWithVoters(1),
-    hardState: { term: term(2), vote: id(0), commit: at(2) },
+    hardState: { term: term(2), vote: id(0), commit: logIndex(2) },
     entries: [configEntry(2, 2, change('addVoter', 2))],
   })
-  isolated.member.raft.step({ kind: 'campaign' })
-  t.equal(isolated.status.role, 'follower', 'in its own configuration it would be the only voter')
-  isolated.member.run()
-  isolated.campaign()
-  t.match(isolated.status, { role: 'candidate', config: { voters: [1, 2] } })
+  // Unlike `member.step`, this carries out no effects, so the committed entry stays unapplied until `run`.
+  subject.member.raft.step({ kind: 'campaign' })
+  t.equal(subject.status.role, 'follower', 'in its own configuration it would be the only voter')
+  subject.member.run()
+  subject.campaign()
+  t.match(subject.status, { role: 'candidate', config: { voters: [1, 2] } })
 })
 
 t.test('a candidate that learns of a new voter does not win by the old majority', async (t) => {
-  const isolated = new IsolatedMember({
+  const subject = new MemberWithScriptedPeers({
     ...restoredWithVoters(1, 2, 3),
-    hardState: { term: term(2), vote: id(0), commit: at(1) },
+    hardState: { term: term(2), vote: id(0), commit: logIndex(1) },
     entries: [configEntry(2, 2, change('addVoter', 4))],
   })
-  isolated.member.step({ kind: 'campaign' })
-  isolated.member.syncAll()
+  subject.member.step({ kind: 'campaign' })
+  subject.member.syncAll()
   const vote = { kind: 'voteResponse', from: id(2), term: term(3), granted: true } as const
-  isolated.receive({ ...vote, commit: at(2), commitTerm: term(2) })
-  t.match(isolated.status, { role: 'follower', config: { voters: [1, 2, 3, 4] } })
+  subject.receive({ ...vote, commit: logIndex(2), commitTerm: term(2) })
+  t.match(subject.status, { role: 'follower', config: { voters: [1, 2, 3, 4] } })
 })
 
 t.test('a learner learns of its promotion from a vote request and may campaign', async (t) => {
   const restored = restoredWithVoters(2)
   const config = { ...restored.snapshot.config, learners: [id(1)] }
-  const isolated = new IsolatedMember({
-    hardState: { term: term(2), vote: id(0), commit: at(1) },
+  const subject = new MemberWithScriptedPeers({
+    hardState: { term: term(2), vote: id(0), commit: logIndex(1) },
     snapshot: { ...restored.snapshot, config },
     entries: [configEntry(2, 2, change('addVoter', 1)), entry(2, 3)],
   })
@@ -182,11 +186,11 @@ t.test('a learner learns of its promotion from a vote request and may campaign',
     lastTerm: term(2),
     transfer: false,
   } as const
-  const logPosition = { lastIndex: at(2), commit: at(2), commitTerm: term(2) }
-  isolated.receive({ ...voteRequest, term: term(3), ...logPosition })
-  t.match(isolated.last('voteResponse', 2), { granted: false }, 'its own log is longer')
-  isolated.campaign(2)
-  t.equal(isolated.status.role, 'leader')
+  const logPosition = { lastIndex: logIndex(2), commit: logIndex(2), commitTerm: term(2) }
+  subject.receive({ ...voteRequest, term: term(3), ...logPosition })
+  t.match(subject.last('voteResponse', 2), { granted: false }, 'its own log is longer')
+  subject.campaign({ votesFrom: [2] })
+  t.equal(subject.status.role, 'leader')
 })
 
 t.test('a joint change replaces a voter and completes by itself', async (t) => {
@@ -207,12 +211,12 @@ t.test('a joint change replaces a voter and completes by itself', async (t) => {
 })
 
 t.test('an invalid membership change is refused before it enters the log', async (t) => {
-  const isolated = new IsolatedMember(restoredWithVoters(1))
-  isolated.campaign()
-  isolated.member.syncAll()
+  const subject = new MemberWithScriptedPeers(restoredWithVoters(1))
+  subject.campaign()
+  subject.member.syncAll()
   for (const memberChange of [change('remove', 1), { kind: 'leaveJoint' } as const]) {
-    isolated.member.step(propose(memberChange))
-    t.match(isolated.effects.at(-1), { kind: 'proposalDropped', reason: 'memberChangeInvalid' })
+    subject.member.step(propose(memberChange))
+    t.match(subject.effects.at(-1), { kind: 'proposalDropped', reason: 'memberChangeInvalid' })
   }
-  t.equal(isolated.status.lastIndex, 2, "the last entry is the leader's first one")
+  t.equal(subject.status.lastIndex, 2, "nothing was appended after the leader's empty entry")
 })

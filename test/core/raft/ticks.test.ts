@@ -2,7 +2,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { Cluster } from './cluster.ts'
-import { id } from './isolated-member.ts'
+import { id } from './scripted-peers.ts'
 
 t.test('a follower that gets heartbeats needs no ticks until its election timeout', async (t) => {
   const cluster = new Cluster(new SeededRandom(1), 3)

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
 import { eventKey } from '../../../src/core/records/keyspace.ts'
-import { latestPages, oldestRanges } from '../../../src/core/records/latest.ts'
+import { latestPages, rangesToDelete } from '../../../src/core/records/latest.ts'
 
 /**
  * The items are in key order; real keys begin with a date. `c` was written first, but with a date in the future.
@@ -13,8 +13,11 @@ const items = [
   { key: 'd', createRevision: revision(4) },
 ]
 
+/** The maximum number of deletions, where it does not matter. */
+const noLimit = Infinity
+
 const latestRanges = (all: typeof items, count: number) =>
-  [...latestPages(all, count, count)].flat()
+  [...latestPages(all, { count, pageSize: count })].flat()
 
 t.test('the latest items are those written last, whatever their dates', async (t) => {
   t.same(latestRanges(items, 3), [
@@ -22,15 +25,14 @@ t.test('the latest items are those written last, whatever their dates', async (t
     { key: 'd', rangeEnd: 'd\0' },
   ])
   t.same(latestRanges(items, 9), [{ key: 'a', rangeEnd: 'd\0' }])
-  // The quota keeps three items. The others are deleted, at most nine at a time.
-  t.same(oldestRanges(items, { refusals: 0, others: 3, routine: 9 }, 9), [
+  t.same(rangesToDelete(items, { refusals: 0, nonRefusals: 3, routine: 9 }, noLimit), [
     { key: 'c', rangeEnd: 'c\0' },
   ])
-  t.same(oldestRanges(items, { refusals: 0, others: 0, routine: 9 }, 2), [
+  t.same(rangesToDelete(items, { refusals: 0, nonRefusals: 0, routine: 9 }, 2), [
     { key: 'a', rangeEnd: 'a\0' },
     { key: 'c', rangeEnd: 'c\0' },
   ])
-  t.same(oldestRanges(items, { refusals: 0, others: 4, routine: 9 }, 9), [])
+  t.same(rangesToDelete(items, { refusals: 0, nonRefusals: 4, routine: 9 }, noLimit), [])
   t.same(latestRanges([], 3), [])
 })
 
@@ -43,28 +45,31 @@ t.test('events about refused requests do not displace other events', async (t) =
     { key: refusalKey(3), createRevision: revision(3) },
     { key: refusalKey(4), createRevision: revision(4) },
   ]
-  t.same(oldestRanges(mixed, { refusals: 1, others: 1, routine: 9 }, 9), [
+  t.same(rangesToDelete(mixed, { refusals: 1, nonRefusals: 1, routine: 9 }, noLimit), [
     { key: refusalKey(2), rangeEnd: `${refusalKey(3)}\0` },
   ])
 })
 
-t.test('routine events displace other events only up to their own quota', async (t) => {
-  const kinds = [
-    'machine.lost',
-    'machine.lost',
-    'machine.lost',
-    ...Array.from({ length: 7 }, () => 'unit.launched'),
-  ]
-  const all = kinds.map((kind, at) => ({
-    key: eventKey(at, 'a', { kind, severity: 'info' }),
-    createRevision: revision(at + 1),
-  }))
-  const keptOf = (others: number): number[] => {
-    const ranges = oldestRanges(all, { refusals: 0, others, routine: 2 }, 99)
-    return all.flatMap(({ key }, at) =>
-      ranges.some((each) => key >= each.key && key < each.rangeEnd) ? [] : [at],
-    )
-  }
-  t.same(keptOf(4), [1, 2, 8, 9])
-  t.same(keptOf(7), [0, 1, 2, 6, 7, 8, 9], 'routine events may use the space that is free')
-})
+t.test(
+  'when space is short, routine events such as unit.launched keep only their own quota',
+  async (t) => {
+    const kinds = [
+      'machine.lost',
+      'machine.lost',
+      'machine.lost',
+      ...Array.from({ length: 7 }, () => 'unit.launched'),
+    ]
+    const all = kinds.map((kind, at) => ({
+      key: eventKey(at, 'a', { kind, severity: 'info' }),
+      createRevision: revision(at + 1),
+    }))
+    const keptOf = (nonRefusals: number): number[] => {
+      const ranges = rangesToDelete(all, { refusals: 0, nonRefusals, routine: 2 }, noLimit)
+      return all.flatMap(({ key }, at) =>
+        ranges.some((each) => key >= each.key && key < each.rangeEnd) ? [] : [at],
+      )
+    }
+    t.same(keptOf(4), [1, 2, 8, 9])
+    t.same(keptOf(7), [0, 1, 2, 6, 7, 8, 9], 'routine events may use the space that is free')
+  },
+)

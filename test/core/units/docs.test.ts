@@ -60,7 +60,7 @@ t.test('the lists of flags and their reasons agree with the parser', async (t) =
   const flagRows = rows.filter(([cell]) => cell?.startsWith('`--'))
   t.same(
     flagRows.map(([cell]) => withoutBackquotes(cell).slice(2)).toSorted(),
-    [...flagsHandledAs('understood'), ...flagsHandledAs('refused')].toSorted(),
+    [...flagsHandledAs('emulated'), ...flagsHandledAs('refused')].toSorted(),
   )
   for (const flag of dockerFlags) {
     if (flag.handling.kind !== 'refused') continue

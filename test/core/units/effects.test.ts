@@ -93,7 +93,7 @@ t.test('every accepted key has an effect, or a warning', async (t) => {
 t.test('every accepted flag has an effect, or a warning', async (t) => {
   for (const { name, takes, handling } of dockerFlags) {
     // All other flags are refused or passed on to the engine: docker/flags.test.ts tests them.
-    if (handling.kind !== 'understood' || needsNoEffect[`--${name}`] !== undefined) continue
+    if (handling.kind !== 'emulated' || needsNoEffect[`--${name}`] !== undefined) continue
     // Only `--pull` is left.
     t.equal(takes, 'value')
     const unit = (flags: string): string => `[Service]\nExecStart=docker run ${flags} busybox`

@@ -89,7 +89,7 @@ t.test('lines that need a shell are refused with a suggested alternative', async
   t.match(refusalOfScript('docker run b > /tmp/log'), /to or from a file/)
   t.match(refusalOfScript('docker run b | logger'), /one "docker run" command/)
   t.match(refusalOfScript('docker run b &'), /background/)
-  t.match(refusalOfScript('docker run b *.txt'), /by file names/)
+  t.match(refusalOfScript('docker run b *.txt'), /only a shell can expand \*/)
   t.match(refusalOfScript('docker run a; docker run b'), /one "docker run" command/)
   t.match(
     refusalOfScript('while true; do sleep 1; done'),

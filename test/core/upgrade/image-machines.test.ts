@@ -61,7 +61,11 @@ t.test('a reboot waits while a fault blocks a move, unless the unit has a volume
     return mustMoveBeforeReboot(reasons.filter((each) => each.machine !== id(1)))
   }
   const [web, data] = [unit('web.service'), unit('data.service', {}, true, { volumes: ['data'] })]
-  for (const fault of [{ engineDown: true }, { diskReadOnly: true }, { drain: 'now' }] as const) {
+  for (const fault of [
+    { engineDown: true },
+    { readonlyFilesystem: true },
+    { drain: 'now' },
+  ] as const) {
     t.ok(mustMove(web, fault))
     t.notOk(mustMove(data, fault))
   }

@@ -33,8 +33,7 @@ interface Builder {
   readonly directory: string
   readonly timeZone: string
   readonly locale: string
-  /** How far the clock is ahead. */
-  readonly days: number
+  readonly clockAheadDays: number
   /** A command that wraps the build, for example to pin it to one processor. */
   readonly prefix: readonly string[]
 }
@@ -46,7 +45,7 @@ const builders: readonly [Builder, Builder] = [
     directory: '/home/somebody/work/jangada',
     timeZone: 'Asia/Tokyo',
     locale: 'tr_TR.UTF-8',
-    days: 400,
+    clockAheadDays: 400,
     prefix: [],
   },
   {
@@ -56,7 +55,7 @@ const builders: readonly [Builder, Builder] = [
     directory: '/srv/build',
     timeZone: 'UTC',
     locale: 'C',
-    days: 0,
+    clockAheadDays: 0,
     prefix: ['taskset', '--cpu-list', '0'],
   },
 ]
@@ -83,7 +82,7 @@ const copiedEntries = [
 ]
 
 /** Runs in new namespaces: all mounts disappear with them. The output goes to standard error. */
-const buildInside = `set -e
+const chrootBuildScript = `set -e
 exec >&2
 root=$1 hostname=$2 umask=$3 directory=$4
 shift 4
@@ -98,7 +97,7 @@ exec chroot "$root" env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "$@
 `
 
 /** libfaketime changes the date for all programs that load it. */
-const fakeTime = '/usr/lib/x86_64-linux-gnu/faketime'
+const faketimeDirectory = '/usr/lib/x86_64-linux-gnu/faketime'
 
 /**
  * Replaces mmdebstrap in the fresh Debian, so that the installation scripts of the image's packages also see
@@ -106,9 +105,9 @@ const fakeTime = '/usr/lib/x86_64-linux-gnu/faketime'
  */
 const mmdebstrapWithFakeTime = `#!/bin/sh
 exec /usr/bin/mmdebstrap --aptopt='Acquire::Check-Date "false"' \\
-  --setup-hook='mkdir -p "$1${fakeTime}" && cp ${fakeTime}/libfaketime.so.1 "$1${fakeTime}"' \\
+  --setup-hook='mkdir -p "$1${faketimeDirectory}" && cp ${faketimeDirectory}/libfaketime.so.1 "$1${faketimeDirectory}"' \\
   --customize-hook='echo "I: the date in the image is $(chroot "$1" date +%F)..." >&2' \\
-  --customize-hook='rm -r "$1${fakeTime}"' "$@"
+  --customize-hook='rm -r "$1${faketimeDirectory}"' "$@"
 `
 
 const clock = systemClock()
@@ -154,7 +153,7 @@ const workDirectory = mkdtempSync('/var/tmp/jangada-reproducible-')
  * Builds a release of Jangada in a fresh Debian, and removes that Debian. Returns the directory with the release.
  */
 async function buildRelease(builder: Builder): Promise<string> {
-  const { hostname, user, umask, directory, days } = builder
+  const { hostname, user, umask, directory, clockAheadDays } = builder
   const root = path.join(workDirectory, `${hostname}-root`)
   const archives = path.join(workDirectory, 'sources.list')
   writeFileSync(archives, await sourcesList())
@@ -183,18 +182,21 @@ async function buildRelease(builder: Builder): Promise<string> {
     ...[`HOME=/home/${user}`, `USER=${user}`, `LOGNAME=${user}`],
     ...[`TZ=${builder.timeZone}`, `LC_ALL=${builder.locale}`],
   ]
-  if (days > 0) {
+  if (clockAheadDays > 0) {
     writeFileSync(path.join(root, 'usr/local/bin/mmdebstrap'), mmdebstrapWithFakeTime, {
       mode: 0o755,
     })
-    // The set-up downloads the boot loaders with apt.
+    // The build downloads the boot loaders with apt, so apt must accept package lists that look expired.
     writeFileSync(path.join(root, 'etc/apt/apt.conf.d/fake-date'), 'Acquire::Check-Date "false";\n')
-    environment.push(`LD_PRELOAD=${fakeTime}/libfaketime.so.1`, `FAKETIME=+${days}d`)
+    environment.push(
+      `LD_PRELOAD=${faketimeDirectory}/libfaketime.so.1`,
+      `FAKETIME=+${clockAheadDays}d`,
+    )
     // Fake only the date. Timeouts and file timestamps are not affected.
     environment.push('DONT_FAKE_MONOTONIC=1', 'NO_FAKE_STAT=1')
   }
   const namespaces = ['--mount', '--uts', '--pid', '--fork', '--kill-child']
-  const build = ['sh', '-c', buildInside, 'build', root, hostname, umask, directory]
+  const build = ['sh', '-c', chrootBuildScript, 'build', root, hostname, umask, directory]
   const [program = '', ...args] = [...builder.prefix, 'unshare', ...namespaces, ...build]
   await runCommand(program, [...args, ...environment], {
     timeoutMs: buildMsMax,

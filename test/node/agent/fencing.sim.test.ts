@@ -163,7 +163,7 @@ t.test(
     t.ok(await cluster.runUntil(() => !isOverdue(), 1000), 'a heartbeat is acknowledged')
     // The exit of another container wakes the agent, which then stops the unit before its fencer answers. The agent
     // does so because of the gap between acknowledged heartbeats, although that gap is over by now. The invariant
-    // `healthy containers` must remember the gap, or it would report a stop without a reason.
+    // `no unjustified stops` must remember the gap, or it would report a stop without a reason.
     const other = original.engine.running.find(({ id }) => id !== originalContainer?.id)
     original.engine.killContainer(other!.id)
     await cluster.runFor(longMs)

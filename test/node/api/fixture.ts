@@ -77,6 +77,9 @@ export interface TestResponse {
   readonly headers: Readonly<Record<string, unknown>>
 }
 
+/** The machine that answers when the API connects to any address. */
+const connectedMachineId = 'b'.repeat(32)
+
 const fixedMetrics: Pick<ApiContext, 'metricsText' | 'machineMetrics' | 'metricsHistory'> = {
   metricsText: async () => 'jangada_up 1\n',
   machineMetrics: async ({ name }) => `# The metrics of ${name}\n`,
@@ -117,7 +120,7 @@ export async function makeNode(
   const clockWithoutTimers = { ...clock, after: () => ({ cancel: () => undefined }) }
   const audit = new AuditLog({ disk, clock: clockWithoutTimers, log: silentLog })
   const context: ApiContext = {
-    connect: async () => 'b'.repeat(32),
+    connect: async () => connectedMachineId,
     clusterId: init.clusterId,
     machineId: ids.n1,
     machineName: 'n1',
@@ -129,7 +132,7 @@ export async function makeNode(
     log: silentLog,
     audit,
     readAudit: async (machine, query) => (machine === ids.n1 ? audit.read(query) : []),
-    readLastUses: async (machine) => (machine === ids.n1 ? audit.lastUses() : {}),
+    readLastCredentialUses: async (machine) => (machine === ids.n1 ? audit.lastUses() : {}),
     rotateCa: async () => {
       throw new Error('this test rotates no CA')
     },
@@ -139,7 +142,7 @@ export async function makeNode(
     },
     renew: async (peer) => ({ certificatePem: `for ${peer.machineId}` }),
     issueUserCertificate: (request) => issueForUser(store, init, request),
-    secretMatches: (request) => compareAsVoter(store, init, request),
+    secretMatches: (request) => compareSecretAsVoter(store, init, request),
     transferLeader: async () => undefined,
     quorum: async () => {
       throw new JangadaError('JGD_NO_QUORUM', 'there is no leader')
@@ -156,14 +159,15 @@ export async function makeNode(
       readUrl: async () => ({ kind: 'number', value: 0 }),
     },
     preparePowerOff: async () => ({ subnets: [], problem: '' }),
-    testReceiver: async () => ({ kind: 'accepted' }),
+    sendTestAlert: async () => ({ kind: 'accepted' }),
     ...changes,
   }
   const api = createApi(context)
   return { store, init, context, api, ask: requestFunction(api) }
 }
 
-async function compareAsVoter(
+/** Compares a value with a stored secret as a voter does, with the cluster's keys. */
+async function compareSecretAsVoter(
   store: LocalStore,
   init: Node['init'],
   request: Parameters<typeof compareSecret>[1],
@@ -202,6 +206,7 @@ function requestFunction(api: Api): Node['ask'] {
   }
 }
 
+/** Returns the operation that writes a machine record. */
 export const machine = (
   id: MachineId,
   name: string,
@@ -229,6 +234,7 @@ export const machine = (
     id,
   )
 
+/** Returns the operation that writes a placement. */
 export const placement = (
   unit: string,
   on: MachineId,
@@ -240,7 +246,7 @@ export const placement = (
     unit,
   )
 
-/** The operation that writes a unit state for the current placement. */
+/** Returns the operation that writes a unit state for the current placement. */
 export function putUnitState(
   node: Pick<Node, 'store'>,
   unit: string,

@@ -114,7 +114,7 @@ t.test('a binding has two keys in the store, and every node reads it', async (t)
   const cluster = localStore()
   const [first, second] = [makeBootNode(t, cluster.access), makeBootNode(t, cluster.access)]
   await runLoopTurns()
-  const binding = await first.bindings.bind({ mac, boots: false, subnet })
+  const binding = await first.bindings.bind({ mac, isNetbootClient: false, subnet })
   t.same(
     first.bindings.lookup(mac, subnet),
     binding,
@@ -125,7 +125,7 @@ t.test('a binding has two keys in the store, and every node reads it', async (t)
   t.same(second.bindings.lookup(mac, subnet), binding)
   t.equal(second.bindings.lookupAddress(binding.address), mac)
   t.same(
-    await second.bindings.bind({ mac, boots: false, subnet }),
+    await second.bindings.bind({ mac, isNetbootClient: false, subnet }),
     binding,
     'and creates no new binding',
   )
@@ -142,7 +142,7 @@ t.test(
     const macs = Array.from({ length: 40 }, (_, i) => macOf(i))
     const all = await Promise.all(
       macs.flatMap((each) =>
-        nodes.map(({ bindings }) => bindings.bind({ mac: each, boots: false, subnet })),
+        nodes.map(({ bindings }) => bindings.bind({ mac: each, isNetbootClient: false, subnet })),
       ),
     )
     for (const [at, each] of macs.entries()) {
@@ -160,7 +160,7 @@ t.test('reserved addresses are never given out', async (t) => {
   })
   await runLoopTurns()
   t.equal(
-    formatIpv4((await bindings.bind({ mac, boots: false, subnet: smallLink })).address),
+    formatIpv4((await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })).address),
     '10.78.0.5',
   )
 })
@@ -169,16 +169,16 @@ t.test('unknown machines cannot fill the pool; an admitted one gets an address',
   const cluster = localStore()
   const { bindings, alarms } = makeBootNode(t, cluster.access)
   await runLoopTurns()
-  await bindings.bind({ mac: macOf(1), boots: false, subnet: smallLink })
-  await t.rejects(bindings.bind({ mac: macOf(2), boots: false, subnet: smallLink }), {
+  await bindings.bind({ mac: macOf(1), isNetbootClient: false, subnet: smallLink })
+  await t.rejects(bindings.bind({ mac: macOf(2), isNetbootClient: false, subnet: smallLink }), {
     code: 'JGD_POOL_FULL',
     message: /are not admitted/,
   })
   await admit(cluster.access, [macOf(3), macOf(4), macOf(5)])
   await runLoopTurns()
-  await bindings.bind({ mac: macOf(3), boots: false, subnet: smallLink })
-  await bindings.bind({ mac: macOf(4), boots: false, subnet: smallLink })
-  await t.rejects(bindings.bind({ mac: macOf(5), boots: false, subnet: smallLink }), {
+  await bindings.bind({ mac: macOf(3), isNetbootClient: false, subnet: smallLink })
+  await bindings.bind({ mac: macOf(4), isNetbootClient: false, subnet: smallLink })
+  await t.rejects(bindings.bind({ mac: macOf(5), isNetbootClient: false, subnet: smallLink }), {
     code: 'JGD_POOL_FULL',
     message: /has no free address/,
   })
@@ -190,18 +190,18 @@ t.test('declined addresses count towards the limit for unknown machines', async 
   const cluster = localStore()
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await runLoopTurns()
-  const first = await bindings.bind({ mac, boots: false, subnet: smallLink })
+  const first = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
   await bindings.quarantine(mac, first.address)
-  await t.rejects(bindings.bind({ mac, boots: false, subnet: smallLink }), {
+  await t.rejects(bindings.bind({ mac, isNetbootClient: false, subnet: smallLink }), {
     code: 'JGD_POOL_FULL',
     message: /are not admitted/,
   })
   await admit(cluster.access, [macOf(3), macOf(4)])
   await runLoopTurns()
-  await bindings.bind({ mac: macOf(3), boots: false, subnet: smallLink })
-  await bindings.bind({ mac: macOf(4), boots: false, subnet: smallLink })
+  await bindings.bind({ mac: macOf(3), isNetbootClient: false, subnet: smallLink })
+  await bindings.bind({ mac: macOf(4), isNetbootClient: false, subnet: smallLink })
   advanceClock(quarantineMs)
-  const again = await bindings.bind({ mac, boots: false, subnet: smallLink })
+  const again = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
   t.equal(again.address, first.address, 'after a while the address is available again')
   readBindings(t, cluster)
 })
@@ -211,13 +211,13 @@ t.test('a machine that declines its addresses tries the next one each time', asy
   const { bindings } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [mac, macOf(1), macOf(2)])
   await runLoopTurns()
-  const first = await bindings.bind({ mac, boots: false, subnet: smallLink })
+  const first = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
   await bindings.quarantine(mac, ip('10.78.0.99'))
   t.same(bindings.lookup(mac, smallLink), first, 'a machine can decline only its own address')
 
   const tried = new Set<Ipv4>()
   for (let round = 0; round < 20; round += 1) {
-    const { address } = await bindings.bind({ mac, boots: false, subnet: smallLink })
+    const { address } = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
     if (round < 3) tried.add(address)
     await bindings.quarantine(mac, address)
     t.equal(bindings.lookup(mac, smallLink), undefined)
@@ -225,7 +225,7 @@ t.test('a machine that declines its addresses tries the next one each time', asy
   }
   t.equal(tried.size, 3, 'it has tried every address of the pool')
   const others = [macOf(1), macOf(2)].map((each) =>
-    bindings.bind({ mac: each, boots: false, subnet: smallLink }),
+    bindings.bind({ mac: each, isNetbootClient: false, subnet: smallLink }),
   )
   t.equal((await Promise.all(others)).length, 2, 'only its last address is in quarantine')
 })
@@ -235,12 +235,15 @@ t.test('a declined address is in quarantine for as long as a lease', async (t) =
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [mac, macOf(1), macOf(2), macOf(3)])
   await runLoopTurns()
-  const { address } = await bindings.bind({ mac, boots: false, subnet: smallLink })
+  const { address } = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
   await bindings.quarantine(mac, address)
   for (const each of [macOf(1), macOf(2)]) {
-    t.not((await bindings.bind({ mac: each, boots: false, subnet: smallLink })).address, address)
+    t.not(
+      (await bindings.bind({ mac: each, isNetbootClient: false, subnet: smallLink })).address,
+      address,
+    )
   }
-  const third = { mac: macOf(3), boots: false, subnet: smallLink }
+  const third = { mac: macOf(3), isNetbootClient: false, subnet: smallLink }
   await t.rejects(bindings.bind(third), { code: 'JGD_POOL_FULL' })
   advanceClock(quarantineMs)
   t.equal((await bindings.bind(third)).address, address)
@@ -252,14 +255,17 @@ t.test('a machine that still uses its declined address gets it back', async (t) 
   const cluster = localStore()
   const [first, second] = [makeBootNode(t, cluster.access), makeBootNode(t, cluster.access)]
   await runLoopTurns()
-  const { address } = await first.bindings.bind({ mac, boots: false, subnet })
+  const { address } = await first.bindings.bind({ mac, isNetbootClient: false, subnet })
   await first.bindings.quarantine(mac, address)
   t.ok(first.bindings.hasDeclined(mac, address))
   t.notOk(first.bindings.hasDeclined(macOf(1), address))
-  const other = await first.bindings.bind({ mac, boots: false, subnet })
+  const other = await first.bindings.bind({ mac, isNetbootClient: false, subnet })
   t.not(other.address, address)
   await runLoopTurns()
-  t.equal((await second.bindings.bind({ mac, boots: false, subnet, address })).address, address)
+  t.equal(
+    (await second.bindings.bind({ mac, isNetbootClient: false, subnet, address })).address,
+    address,
+  )
   t.notOk(second.bindings.hasDeclined(mac, address))
   t.same(readBindings(t, cluster), [`${mac} ${formatIpv4(address)}`], 'the other address is free')
 })
@@ -272,12 +278,12 @@ t.test(
     const others = [macOf(1), macOf(2), macOf(3)]
     await admit(cluster.access, [mac, ...others])
     await runLoopTurns()
-    const { address } = await bindings.bind({ mac, boots: false, subnet: smallLink })
+    const { address } = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
     advanceClock(365 * 86_400_000)
     await bindings.quarantine(mac, address)
     advanceClock(-365 * 86_400_000)
     const given = await Promise.all(
-      others.map((each) => bindings.bind({ mac: each, boots: false, subnet: smallLink })),
+      others.map((each) => bindings.bind({ mac: each, isNetbootClient: false, subnet: smallLink })),
     )
     t.ok(given.some((binding) => binding.address === address))
   },
@@ -288,8 +294,8 @@ t.test('a network card has one address on each subnet', async (t) => {
   const { bindings } = makeBootNode(t, cluster.access)
   await runLoopTurns()
   // A trunk port and its VLAN interfaces have the same MAC address.
-  const first = await bindings.bind({ mac, boots: false, subnet })
-  const second = await bindings.bind({ mac, boots: false, subnet: smallLink })
+  const first = await bindings.bind({ mac, isNetbootClient: false, subnet })
+  const second = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
   t.match(formatIpv4(second.address), /^10\.78\.0\./)
   t.same(bindings.lookup(mac, subnet), first)
   t.same(bindings.lookup(mac, smallLink), second)
@@ -302,7 +308,7 @@ t.test('an address is not given out unless the store has committed it', async (t
     throw new Error('no quorum')
   }
   const { bindings } = makeBootNode(t, { ...cluster.access, transact: refused })
-  await t.rejects(bindings.bind({ mac, boots: false, subnet }), /no quorum/)
+  await t.rejects(bindings.bind({ mac, isNetbootClient: false, subnet }), /no quorum/)
   t.equal(bindings.lookup(mac, subnet), undefined)
 })
 
@@ -313,7 +319,7 @@ t.test('the expired address of a visitor is reused', async (t) => {
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await runLoopTurns()
   for (let day = 0; day < 300; day += 1) {
-    await bindings.bind({ mac: macNumber(day), boots: false, subnet: smallLink })
+    await bindings.bind({ mac: macNumber(day), isNetbootClient: false, subnet: smallLink })
     advanceClock(24 * hourMs)
   }
   t.equal(readBindings(t, cluster).length, 3, 'only the pool limits the number of records')
@@ -324,7 +330,7 @@ t.test('a client that renews keeps its address, and most renewals write nothing'
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [macOf(2), macOf(3)])
   await runLoopTurns()
-  const first = await bindings.bind({ mac, boots: false, subnet: smallLink })
+  const first = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
   const revisionBefore = cluster.store.revision
   const renewals = 48 * 7
   for (let renewal = 0; renewal < renewals; renewal += 1) {
@@ -338,7 +344,7 @@ t.test('a client that renews keeps its address, and most renewals write nothing'
   t.ok(writes <= renewals / 8, `${renewals} renewals caused ${writes} writes`)
   for (const each of [macOf(2), macOf(3)]) {
     t.not(
-      (await bindings.bind({ mac: each, boots: false, subnet: smallLink })).address,
+      (await bindings.bind({ mac: each, isNetbootClient: false, subnet: smallLink })).address,
       first.address,
     )
   }
@@ -349,11 +355,11 @@ t.test('an address is not reassigned until its last possible lease has ended', a
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [macOf(1), macOf(2), macOf(3)])
   await runLoopTurns()
-  const { address } = await bindings.bind({ mac, boots: false, subnet: smallLink })
+  const { address } = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
   for (const each of [macOf(1), macOf(2)]) {
-    await bindings.bind({ mac: each, boots: false, subnet: smallLink })
+    await bindings.bind({ mac: each, isNetbootClient: false, subnet: smallLink })
   }
-  const third = { mac: macOf(3), boots: false, subnet: smallLink }
+  const third = { mac: macOf(3), isNetbootClient: false, subnet: smallLink }
   // A renewal after almost five hours is answered without a write, and its lease ends after almost six.
   advanceClock(5 * hourMs - 1)
   t.match(bindings.lookup(mac, smallLink), { address, isExpired: false })
@@ -371,11 +377,11 @@ t.test('an admitted machine keeps its address forever', async (t) => {
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [mac])
   await runLoopTurns()
-  const binding = await bindings.bind({ mac, boots: true, subnet: smallLink })
+  const binding = await bindings.bind({ mac, isNetbootClient: true, subnet: smallLink })
   advanceClock(1000 * 24 * hourMs)
   t.same(bindings.lookup(mac, smallLink), binding)
   for (let day = 0; day < 10; day += 1) {
-    const visitor = { mac: macNumber(day), boots: false, subnet: smallLink }
+    const visitor = { mac: macNumber(day), isNetbootClient: false, subnet: smallLink }
     t.not((await bindings.bind(visitor)).address, binding.address)
     advanceClock(24 * hourMs)
   }
@@ -399,8 +405,8 @@ t.test('a known client gets its address again even without a quorum', async (t) 
   const { bindings, advanceClock } = makeBootNode(t, store)
   await admit(store, [macOf(1)])
   await runLoopTurns()
-  const visitor = { mac, boots: false, subnet }
-  const admitted = { mac: macOf(1), boots: true, subnet }
+  const visitor = { mac, isNetbootClient: false, subnet }
+  const admitted = { mac: macOf(1), isNetbootClient: true, subnet }
   const before = [await bindings.bind(visitor), await bindings.bind(admitted)]
   store.hasQuorum = false
   advanceClock(5.5 * hourMs)
@@ -414,12 +420,12 @@ t.test('a node without a quorum does not confirm a possibly reassigned address',
   const store = storeWithQuorum(cluster)
   const { bindings, advanceClock } = makeBootNode(t, store)
   await runLoopTurns()
-  const binding = await bindings.bind({ mac, boots: false, subnet })
+  const binding = await bindings.bind({ mac, isNetbootClient: false, subnet })
   advanceClock(6.5 * hourMs)
   store.hasQuorum = false
-  await t.rejects(bindings.bind({ mac, boots: false, subnet }), /no quorum/)
+  await t.rejects(bindings.bind({ mac, isNetbootClient: false, subnet }), /no quorum/)
   store.hasQuorum = true
-  t.same(await bindings.bind({ mac, boots: false, subnet }), binding)
+  t.same(await bindings.bind({ mac, isNetbootClient: false, subnet }), binding)
 })
 
 t.test('repeated requests without a quorum do not pile up writes', async (t) => {
@@ -434,13 +440,15 @@ t.test('repeated requests without a quorum do not pile up writes', async (t) => 
   }
   const { bindings, advanceClock } = makeBootNode(t, { ...cluster.access, transact })
   await runLoopTurns()
-  const { address } = await bindings.bind({ mac, boots: false, subnet })
+  const { address } = await bindings.bind({ mac, isNetbootClient: false, subnet })
   advanceClock(5.5 * hourMs)
   hasQuorum = new Promise((resolve) => {
     commit = resolve
   })
   transactions = 0
-  const requests = Array.from({ length: 50 }, () => bindings.bind({ mac, boots: false, subnet }))
+  const requests = Array.from({ length: 50 }, () =>
+    bindings.bind({ mac, isNetbootClient: false, subnet }),
+  )
   for (const binding of await Promise.all(requests)) t.equal(binding.address, address)
   commit()
   await runLoopTurns()
@@ -454,11 +462,11 @@ t.test('a shorter lease time does not free addresses that are still leased', asy
   await admit(cluster.access, others)
   await runLoopTurns()
   const longLink = makeBootLink('10.78.0.1', 29, { leaseSeconds: 86_400 })
-  const { address } = await bindings.bind({ mac, boots: false, subnet: longLink })
+  const { address } = await bindings.bind({ mac, isNetbootClient: false, subnet: longLink })
   advanceClock(12 * hourMs)
   const [first, second, third] = others.map((each) => ({
     mac: each,
-    boots: false,
+    isNetbootClient: false,
     subnet: smallLink,
   }))
   for (const client of [first, second]) {
@@ -485,13 +493,20 @@ t.test('addresses in records that only a newer build can read are not given out'
   const [first, second] = [makeBootNode(t, cluster.access), makeBootNode(t, cluster.access)]
   await admit(cluster.access, [macOf(1), macOf(2), macOf(3)])
   await runLoopTurns()
-  const binding = await first.bindings.bind({ mac: macOf(1), boots: true, subnet: smallLink })
+  const binding = await first.bindings.bind({
+    mac: macOf(1),
+    isNetbootClient: true,
+    subnet: smallLink,
+  })
   t.equal(binding.address, ip('10.78.0.6'))
   await runLoopTurns()
   for (const other of [macOf(2), macOf(3)]) {
-    await t.rejects(second.bindings.bind({ mac: other, boots: true, subnet: smallLink }), {
-      code: 'JGD_POOL_FULL',
-    })
+    await t.rejects(
+      second.bindings.bind({ mac: other, isNetbootClient: true, subnet: smallLink }),
+      {
+        code: 'JGD_POOL_FULL',
+      },
+    )
   }
 })
 
@@ -500,14 +515,16 @@ t.test('50 management controllers leave addresses for 50 blank machines', async 
   const { bindings } = makeBootNode(t, cluster.access)
   await runLoopTurns()
   for (let number = 0; number < 50; number += 1) {
-    await bindings.bind({ mac: macNumber(number), boots: false, subnet })
+    await bindings.bind({ mac: macNumber(number), isNetbootClient: false, subnet })
   }
   for (let number = 50; number < 100; number += 1) {
-    await bindings.bind({ mac: macNumber(number), boots: true, subnet })
+    await bindings.bind({ mac: macNumber(number), isNetbootClient: true, subnet })
   }
   t.equal(readBindings(t, cluster).length, 100)
   const flood = Array.from({ length: 100 }, (_, at) =>
-    bindings.bind({ mac: macNumber(100 + at), boots: true, subnet }).catch(() => undefined),
+    bindings
+      .bind({ mac: macNumber(100 + at), isNetbootClient: true, subnet })
+      .catch(() => undefined),
   )
   const added = (await Promise.all(flood)).filter((binding) => binding !== undefined)
   t.ok(added.length < 20, 'a flood of fake MAC addresses leaves room for admitted machines')
@@ -532,7 +549,9 @@ t.test('a thousand new machines are bound in a few transactions', async (t) => {
   const bound = await Promise.all(
     macs.map(async (each) => {
       const responses = await Promise.all(
-        nodes.map(({ bindings }) => bindings.bind({ mac: each, boots: true, subnet: wideLink })),
+        nodes.map(({ bindings }) =>
+          bindings.bind({ mac: each, isNetbootClient: true, subnet: wideLink }),
+        ),
       )
       return new Set(responses.map(({ address }) => address)).size
     }),
@@ -551,7 +570,7 @@ t.test('an address that another host uses is not given out', async (t) => {
   ])
   const { bindings } = makeBootNode(t, cluster.access, { hosts })
   await runLoopTurns()
-  const binding = await bindings.bind({ mac, boots: false, subnet: smallLink })
+  const binding = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
   t.equal(formatIpv4(binding.address), '10.78.0.5')
 })
 
@@ -561,9 +580,9 @@ t.test('a machine behind a relay does not wait for an ARP probe', async (t) => {
   const { bindings } = makeBootNode(t, localStore().access, { duringProbe })
   await runLoopTurns()
   const relayed = makeRelayedSubnet({ subnet: '10.88.0.0/24', relays: ['10.88.0.1'] })
-  await bindings.bind({ mac, boots: true, subnet: relayed })
+  await bindings.bind({ mac, isNetbootClient: true, subnet: relayed })
   t.equal(probes, 0)
-  await bindings.bind({ mac, boots: true, subnet })
+  await bindings.bind({ mac, isNetbootClient: true, subnet })
   t.equal(probes, 1)
 })
 
@@ -574,7 +593,8 @@ t.test('two machines that ask two nodes at the same time get two addresses', asy
   const [firstMac = mac, ...others] = Array.from({ length: 10 }, (_, at) => macOf(at))
   const secondMac = others.find((other) => addressOf(other) === addressOf(firstMac)) ?? mac
   const quickNode = makeBootNode(t, cluster.access)
-  const bindFirst = () => quickNode.bindings.bind({ mac: firstMac, boots: true, subnet: smallLink })
+  const bindFirst = () =>
+    quickNode.bindings.bind({ mac: firstMac, isNetbootClient: true, subnet: smallLink })
   const slowNode = makeBootNode(t, cluster.access, {
     duringProbe: async () => {
       await bindFirst()
@@ -582,7 +602,7 @@ t.test('two machines that ask two nodes at the same time get two addresses', asy
     },
   })
   await runLoopTurns()
-  await slowNode.bindings.bind({ mac: secondMac, boots: true, subnet: smallLink })
+  await slowNode.bindings.bind({ mac: secondMac, isNetbootClient: true, subnet: smallLink })
   t.equal(readBindings(t, cluster).length, 2)
 })
 
@@ -591,7 +611,7 @@ t.test('a router with proxy ARP does not keep machines from booting', async (t) 
   const proxyArp = { get: () => '52:54:00:00:00:99' } as unknown as ReadonlyMap<string, string>
   const { bindings } = makeBootNode(t, cluster.access, { hosts: proxyArp })
   await runLoopTurns()
-  t.ok(await bindings.bind({ mac, boots: true, subnet }))
+  t.ok(await bindings.bind({ mac, isNetbootClient: true, subnet }))
 })
 
 t.test(
@@ -600,11 +620,11 @@ t.test(
     const cluster = localStore()
     const { bindings, advanceClock } = makeBootNode(t, cluster.access)
     await runLoopTurns()
-    await bindings.bind({ mac, boots: false, subnet })
+    await bindings.bind({ mac, isNetbootClient: false, subnet })
     const pool = { first: ip('10.77.0.20'), last: ip('10.77.0.29') }
     const narrowLink = makeBootLink('10.77.0.10', 24, { pool })
     advanceClock(24 * hourMs)
-    const { address } = await bindings.bind({ mac, boots: false, subnet: narrowLink })
+    const { address } = await bindings.bind({ mac, isNetbootClient: false, subnet: narrowLink })
     t.ok(address >= pool.first && address <= pool.last)
     t.equal(readBindings(t, cluster).length, 1)
   },

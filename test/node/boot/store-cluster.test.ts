@@ -76,7 +76,7 @@ t.test(
     t.same(otherBootNodes('10.99.0.2'), ['10.99.0.1'], 'only nodes on the same link')
     t.same(otherBootNodes('10.99.0.1'), [], 'not this node itself')
     t.same(cluster.joinAddresses(), ['10.77.0.2:7381', '10.77.0.4:7381', '10.77.0.1:7381'])
-    const servers = cluster.bootServers().map(formatIpv4)
+    const servers = cluster.bootNodeAddresses().map(formatIpv4)
     t.ok(
       servers.includes('10.77.0.3'),
       'a lost machine may still answer DHCP, and is not a foreign DHCP server',

@@ -1,7 +1,7 @@
 /** Views of many records: they are read in parts, and they can be paused. */
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
-import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { crashes } from '../../../src/core/records/keyspace.ts'
 import type { KeyValue, StoreEvent } from '../../../src/core/store/types.ts'
 import { follow } from '../../../src/node/cluster-state/follow.ts'
@@ -57,7 +57,7 @@ t.test('changes to a paused view are applied afterwards, in order', (t) => {
   t.equal(view.items.size, 3)
   view.change([put(5, 4)], revision(4))
   t.equal(view.items.size, 3, 'the view stays paused until all earlier changes are applied')
-  runWithoutPause(resuming)
+  runWithoutYielding(resuming)
   t.same([...view.items.keys()], [crashItem(0, 1).key, crashItem(5, 1).key])
   t.equal(view.revision, 4)
   view.change([put(6, 5)], revision(5))

@@ -5,7 +5,7 @@ import { violationsOf } from '../../../src/core/placement/verify.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { PlacementRecord, UnitRecord } from '../../../src/core/records/schemas/unit.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
-import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import {
   SchedulerInput,
   snapshotYielding,
@@ -49,7 +49,7 @@ const placed = (name: string): PlacementRecord => ({
 t.test('a unit that only a newer release can read stays where it is', async (t) => {
   const plain = '[Service]\nExecStart=/usr/bin/docker run busybox\n'
   const newerFile = '[Pod]\nImage=busybox\n'
-  const snapshot = runWithoutPause(
+  const snapshot = runWithoutYielding(
     snapshotYielding(
       {
         machines: [machine],
@@ -105,7 +105,7 @@ function findings(
   const decisions: Decision[] = [
     { kind: 'place', unit: unitName('web.service'), machine: machineId(target) },
   ]
-  const snapshot = runWithoutPause(input.snapshotAround(decisions, 0))
+  const snapshot = runWithoutYielding(input.snapshotAround(decisions, 0))
   return violationsOf(snapshot, decisions).map(({ detail }) => detail)
 }
 

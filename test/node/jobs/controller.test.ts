@@ -74,7 +74,7 @@ t.test('a worker whose release has no jobs blocks a job until it has left', asyn
   t.has(await farm.finish(60_000), { state: 'succeeded' })
 })
 
-const endedOn = ({ store }: Farm, unit: string): string | undefined =>
+const endedOnMachine = ({ store }: Farm, unit: string): string | undefined =>
   units.read(store.store.get(units.key(unit))!)?.value.ended?.machine
 
 t.test('a row that has a second placement is recorded as ended with its report', async (t) => {
@@ -89,7 +89,7 @@ t.test('a row that has a second placement is recorded as ended with its report',
   await farm.time.runFor(100)
   farm.controller.receive(machine, farm.reportOf(unit))
   await farm.time.runFor(100)
-  t.equal(endedOn(farm, unit.name), machine)
+  t.equal(endedOnMachine(farm, unit.name), machine)
 })
 
 t.test('a row whose report the leader has no room for is recorded as ended', async (t) => {
@@ -102,7 +102,7 @@ t.test('a row whose report the leader has no room for is recorded as ended', asy
   await farm.start(5)
   await farm.time.runFor(1500)
   t.same(
-    farm.runs.map(({ unit }) => endedOn(farm, unit.name)),
+    farm.runs.map(({ unit }) => endedOnMachine(farm, unit.name)),
     farm.runs.map(({ machine }) => machine),
   )
 })

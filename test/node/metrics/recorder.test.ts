@@ -1,6 +1,6 @@
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
-import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { clusterKey, findRow } from '../../../src/core/metrics/frame.ts'
 import { Recorder } from '../../../src/node/metrics/recorder.ts'
 import { countUnits } from '../../../src/node/metrics/reports.ts'
@@ -25,7 +25,7 @@ function newLeader() {
     coresAt(atMs: number): number | null | undefined {
       nowMs = atMs
       const facts = { machines, unplacedUnitCount: 0, storeUsedBytes: 0 }
-      const [frame] = runWithoutPause(recorder.record(atMs, facts))
+      const [frame] = runWithoutYielding(recorder.record(atMs, facts))
       return frame && findRow('cluster', frame.rows, clusterKey)?.[0]
     },
   }

@@ -30,7 +30,7 @@ t.test('a machine gets a new member id each time that it loses its disk', async 
       await cluster.runUntil(() => id() !== 0, limitMs),
       `after the ${time} loss the machine runs a member again`,
     )
-    if (!t.notOk(usedIds.has(id()), `after the ${time} loss its member id was never used before`))
+    if (!t.notOk(usedIds.has(id()), `after the ${time} loss the machine has a new member id`))
       return
     const votesAgain = (): boolean => voters().includes(id()) && !voters().includes(lostId)
     t.ok(await cluster.runUntil(votesAgain, limitMs), 'it replaces the lost voter')

@@ -40,7 +40,7 @@ t.test('the reads per new machine do not grow with the number of bindings', asyn
   const bindMany = async (from: number, to: number): Promise<number> => {
     const before = reads
     for (let number = from; number < to; number += 1) {
-      await bindings.bind({ mac: macNumber(number), boots: true, subnet: link })
+      await bindings.bind({ mac: macNumber(number), isNetbootClient: true, subnet: link })
     }
     return reads - before
   }

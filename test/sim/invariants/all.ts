@@ -6,7 +6,6 @@ import { committedEntries } from './committed-entries.ts'
 import { convergence } from './convergence.ts'
 import { electionSafety } from './election-safety.ts'
 import { eventsKept } from './events-kept.ts'
-import { healthyContainers } from './healthy-containers.ts'
 import { incrementalPlans } from './incremental-plans.ts'
 import type { MakeInvariant } from './invariant.ts'
 import { leaderCompleteness } from './leader-completeness.ts'
@@ -14,6 +13,7 @@ import { logMatching } from './log-matching.ts'
 import { memberIds } from './member-ids.ts'
 import { monotonic } from './monotonic.ts'
 import { neverTwice } from './never-twice.ts'
+import { noUnjustifiedStops } from './no-unjustified-stops.ts'
 import { oneCopy } from './one-copy.ts'
 import { onePlacement } from './one-placement.ts'
 import { placementRules } from './placement-rules.ts'
@@ -35,7 +35,7 @@ export const clusterInvariants: readonly MakeInvariant[] = [
   placementRules,
   incrementalPlans,
   onePlacement,
-  healthyContainers,
+  noUnjustifiedStops,
   oneCopy,
   neverTwice,
   eventsKept,

@@ -27,7 +27,7 @@ export function onePlacement({ records }: SimulatedCluster): Invariant {
         // A job instance may end while it moves. The snapshot then clears `isMoving`, before the next plan removes a placement.
         const wasMoving = (machine: string): boolean =>
           unit.isJobInstance === true &&
-          unit.endedOn !== undefined &&
+          unit.endedOnMachine !== undefined &&
           records.placements.items.get(placements.key(machine, unit.name))?.value.moving !==
             undefined
         const places = all.filter(

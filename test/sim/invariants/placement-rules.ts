@@ -3,7 +3,7 @@ import { events, machines, placements, units } from '../../../src/core/records/k
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import { checkPlacements } from '../../../src/core/placement/verify.ts'
 import type { Snapshot } from '../../../src/core/placement/types.ts'
-import { runWithoutPause } from '../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { placementKeyOf } from '../../../src/node/cluster-state/placement-keys.ts'
 import { snapshotYielding } from '../../../src/node/cluster-state/scheduler-input.ts'
 import type { EventBatch } from '../../../src/core/store/types.ts'
@@ -43,7 +43,7 @@ const createSnapshot = ({
   placements: placementRecords,
   crashes,
 }: CommittedRecords): Snapshot =>
-  runWithoutPause(
+  runWithoutYielding(
     snapshotYielding(
       {
         machines: machineRecords.values.map(withJobsDeadlinePassed),

@@ -18,7 +18,7 @@ export function stateMachineSafety({ records }: SimulatedCluster): Invariant {
       assertHolds(
         false,
         name,
-        `revision ${revision} is [${keys(expected.events)}] and, on ${machine.name}, [${keys(found.events)}]`,
+        `revision ${revision} differs: expected changes to [${keys(expected.events)}], but ${machine.name} applied changes to [${keys(found.events)}]`,
       )
     },
   }

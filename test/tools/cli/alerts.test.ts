@@ -37,7 +37,9 @@ const failing = (unit: string): AlertRecord =>
 
 /** A node that leads. Its pauses between attempts are a hundred times shorter. */
 async function startLeader(t: Test) {
-  const cluster = await makeTestCluster(t, { testReceiver: (name) => alerting.testReceiver(name) })
+  const cluster = await makeTestCluster(t, {
+    sendTestAlert: (name) => alerting.sendTestAlert(name),
+  })
   const { context, store, init } = cluster.node
   const key = await crypto.importKey(init.files.privateKeyPem)
   const stop = new AbortController()

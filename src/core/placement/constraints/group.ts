@@ -51,7 +51,7 @@ export function groupConstraint(
       if (group === undefined) return undefined
       const homes = cluster.groups.homesOf(group)
       if (homes.includes(state.machine.id)) return undefined
-      if (homes.length > 0 || unit.endedOn !== undefined) {
+      if (homes.length > 0 || unit.endedOnMachine !== undefined) {
         return { kind: 'groupElsewhere', group, home: homes[0] }
       }
       return wholeGroupObstacle(memberRules, unit, state, cluster)
@@ -166,7 +166,7 @@ export class Groups {
       ...new Set(
         group.members
           .values()
-          .flatMap(({ unit, staysOn }) => (unit.endedOn === undefined ? staysOn : [])),
+          .flatMap(({ unit, staysOn }) => (unit.endedOnMachine === undefined ? staysOn : [])),
       ),
     ].toSorted()
     return group.homes
@@ -175,12 +175,12 @@ export class Groups {
   /** Whether at least one unit of the group has not ended. */
   isActive(name: string): boolean {
     const members = this.#groups.get(name)?.members
-    return members?.values().some(({ unit }) => unit.endedOn === undefined) === true
+    return members?.values().some(({ unit }) => unit.endedOnMachine === undefined) === true
   }
 
   endedMembersOf(name: string): readonly UnitName[] {
     const members = this.#groups.get(name)?.members.values() ?? []
-    return [...members].flatMap(({ unit }) => (unit.endedOn === undefined ? [] : unit.name))
+    return [...members].flatMap(({ unit }) => (unit.endedOnMachine === undefined ? [] : unit.name))
   }
 
   staysOn({ name, rules }: SchedulerUnit): readonly MachineId[] {

@@ -29,7 +29,7 @@ export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
     const mayBeLimited =
       ownLimit !== undefined ||
       (cluster.patterns.matchAny(unit.name) && state.unitsWithConflicts.size > 0)
-    if (!mayBeLimited || unit.endedOn !== undefined) return undefined
+    if (!mayBeLimited || unit.endedOnMachine !== undefined) return undefined
     const template = templateOf(unit.name)
     if (template === undefined) return undefined
     const others = otherInstances(unit, state, cluster)
@@ -49,11 +49,12 @@ export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
     return `MaxPerMachine=${max}${whose}: the machine has ${instances} of ${template.replace(/@$/, '@.service')}`
   },
   remedy: () => 'add a machine, or increase MaxPerMachine= in the unit file',
-  findViolation({ name, rules, endedOn }, { units }) {
+  findViolation({ name, rules, endedOnMachine }, { units }) {
     const max = rules.maxPerMachine
     const template = /^[^@]*@/.exec(name)?.[0]
-    if (max === undefined || template === undefined || endedOn !== undefined) return undefined
-    const running = units.filter((each) => each.endedOn === undefined)
+    if (max === undefined || template === undefined || endedOnMachine !== undefined)
+      return undefined
+    const running = units.filter((each) => each.endedOnMachine === undefined)
     const count = running.filter((each) => each.name.startsWith(template)).length
     return count > max ? `${count} instances are there, and at most ${max} may be` : undefined
   },
@@ -69,7 +70,7 @@ function otherInstances(
   return [...state.units.values()].filter(
     (other) =>
       other.name !== unit.name &&
-      other.endedOn === undefined &&
+      other.endedOnMachine === undefined &&
       isSameTemplate(other.name, unit.name) &&
       !victims.has(other),
   )

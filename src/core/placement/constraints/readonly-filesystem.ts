@@ -4,13 +4,15 @@
  */
 import type { Constraint } from './constraint.ts'
 
-export const readonlyFilesystem: Constraint<{ readonly kind: 'diskReadOnly' }> = {
+export const readonlyFilesystem: Constraint<{ readonly kind: 'readonlyFilesystem' }> = {
   enforced: 'atPlacement',
-  titles: { diskReadOnly: 'read-only disk' },
+  titles: { readonlyFilesystem: 'read-only disk' },
   findObstacle: (_, { machine }) =>
-    machine.diskReadOnly === true ? { kind: 'diskReadOnly' } : undefined,
+    machine.readonlyFilesystem === true ? { kind: 'readonlyFilesystem' } : undefined,
   describe: () => 'the disk of the container engine is read-only',
   remedy: (_, { machine }) => `repair or replace the disk of ${machine}`,
   findViolation: (_, { machine }) =>
-    machine.diskReadOnly === true ? 'the disk of the container engine is read-only' : undefined,
+    machine.readonlyFilesystem === true
+      ? 'the disk of the container engine is read-only'
+      : undefined,
 }

@@ -5,7 +5,7 @@
  * would replace the unit that it follows (`MachineOf=`).
  */
 import type { UnitName } from '../../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import { firstMatch, PatternIndex } from '../index/patterns.ts'
 import type { SchedulerUnit } from '../types.ts'
@@ -77,7 +77,7 @@ export class ReplacesRelation {
     const dependents = new ColocatedDependents()
     for (const unit of units) dependents.update(undefined, unit)
     const names = units.map(({ name }) => name)
-    return runWithoutPause(ReplacesRelation.fromYielding({ names, replacingUnits, dependents }))
+    return runWithoutYielding(ReplacesRelation.fromYielding({ names, replacingUnits, dependents }))
   }
 
   /** Yields often, so that the caller can do other work. The input must not change meanwhile. */

@@ -301,11 +301,11 @@ export class ObstacleCache {
       .join(';')
   }
 
-  #makeKey({ name, rules, needs, crashes, endedOn }: SchedulerUnit): string {
+  #makeKey({ name, rules, needs, crashes, endedOnMachine }: SchedulerUnit): string {
     const { patterns, replacesRelation } = this.#cluster
     return JSON.stringify([
       { ...rules, ...ignoredRules },
-      [needs, crashes?.hold, endedOn !== undefined],
+      [needs, crashes?.hold, endedOnMachine !== undefined],
       // The name decides which units this one replaces, and which units would replace it.
       rules.replaces.length > 0 || replacesRelation.cycles.has(name) ? name : '',
       patterns.matching(name).toSorted(),

@@ -24,7 +24,7 @@ export interface Network {
 
 export interface Draft {
   readonly config: Mutable<Omit<ContainerSpec, 'Image' | 'HostConfig' | 'NetworkingConfig'>>
-  readonly host: Mutable<HostConfig>
+  readonly hostConfig: Mutable<HostConfig>
   readonly health: Mutable<HealthConfig>
   readonly address: Mutable<NonNullable<EndpointSettings['IPAMConfig']>>
   readonly aliases: string[]
@@ -56,7 +56,7 @@ export interface Draft {
 
 export const newDraft = (): Draft => ({
   config: {},
-  host: {},
+  hostConfig: {},
   health: {},
   address: {},
   aliases: [],
@@ -97,5 +97,5 @@ export interface RunContext {
   read(path: string): FileRead
 }
 
-/** The reason why the value is refused, or undefined if it was applied. */
-export type Refusal = string | undefined
+/** Says why the value of a flag is invalid. A function that applies a value returns undefined on success. */
+export type FlagError = string

@@ -3,7 +3,7 @@
  * takes and what it sets.
  */
 import type { HostConfig } from '../../../base/units/container-spec.ts'
-import type { Draft, Refusal, RunContext } from './draft.ts'
+import type { Draft, FlagError, RunContext } from './draft.ts'
 import * as set from './setters.ts'
 import {
   splitOnce,
@@ -21,18 +21,18 @@ export interface DockerFlag {
   readonly aliases?: readonly string[]
   readonly takes: 'value' | 'boolean'
   /**
-   * `passedToEngine`: the flag goes into the container's configuration. `understood`: Jangada does the same by other
-   * means.
+   * `passedToEngine`: the flag goes into the container's configuration. `emulated`: Jangada implements the flag
+   * itself.
    */
   readonly handling:
     | {
-        readonly kind: 'passedToEngine' | 'understood'
-        readonly apply: (draft: Draft, value: string, context: RunContext) => Refusal
+        readonly kind: 'passedToEngine' | 'emulated'
+        readonly apply: (draft: Draft, value: string, context: RunContext) => FlagError | undefined
       }
     | { readonly kind: 'refused'; readonly reason: string }
 }
 
-export type Apply = (draft: Draft, value: string, context: RunContext) => Refusal
+export type Apply = (draft: Draft, value: string, context: RunContext) => FlagError | undefined
 export type Extra = Pick<DockerFlag, 'short' | 'aliases'>
 
 export const valueFlag = (name: string, apply: Apply, extra: Extra = {}): DockerFlag => ({
@@ -46,7 +46,7 @@ export const booleanFlag = (
   name: string,
   put: (draft: Draft, isOn: boolean) => void,
   extra: Extra = {},
-  kind: 'passedToEngine' | 'understood' = 'passedToEngine',
+  kind: 'passedToEngine' | 'emulated' = 'passedToEngine',
 ): DockerFlag => ({
   name,
   ...extra,
@@ -69,7 +69,7 @@ export const unsupportedFlag = (
   extra: Extra = {},
 ): DockerFlag => ({ name, ...extra, takes, handling: { kind: 'refused', reason } })
 
-/** Applies a value that `parse` accepts. Otherwise the refusal names the `expected` form. */
+/** Applies a value that `parse` accepts. Otherwise the error names the `expected` form. */
 export const parseThen =
   <T>(
     parse: (text: string) => T | undefined,
@@ -103,7 +103,7 @@ export const integer = (
 export const duration = (put: (draft: Draft, value: number) => void): Apply =>
   parseThen(parseDuration, 'a duration, such as 30s', put)
 
-export const anyInteger = Number.MAX_SAFE_INTEGER
+export const noMaximum = Number.MAX_SAFE_INTEGER
 
 /** The keys of `HostConfig` whose value is a list of strings. */
 export type ListKey = {
@@ -114,7 +114,7 @@ export const list =
   (key: ListKey, isValid: (value: string) => boolean = () => true, expected = ''): Apply =>
   (draft, value) => {
     if (!isValid(value)) return `${value} is not ${expected}`
-    draft.host[key] = [...(draft.host[key] ?? []), value]
+    draft.hostConfig[key] = [...(draft.hostConfig[key] ?? []), value]
     return undefined
   }
 
@@ -145,12 +145,12 @@ export const addDeviceRate =
     const [path, rateText] = splitOnce(value, ':')
     const rate = parseRate(rateText ?? '')
     if (!path.startsWith('/dev/') || rate === undefined) return `${value} is not /dev/…:rate`
-    draft.host[key] = [...(draft.host[key] ?? []), { Path: path, Rate: rate }]
+    draft.hostConfig[key] = [...(draft.hostConfig[key] ?? []), { Path: path, Rate: rate }]
     return undefined
   }
 
 /** Parses the rate of `--device-read-iops` and `--device-write-iops`: operations per second. */
-export const operations = (rate: string): number | undefined => parseInteger(rate, 0, anyInteger)
+export const parseIops = (rate: string): number | undefined => parseInteger(rate, 0, noMaximum)
 
 export const weightDevice: Apply = (draft, value) => {
   const [path, weightText] = splitOnce(value, ':')
@@ -158,8 +158,8 @@ export const weightDevice: Apply = (draft, value) => {
   if (!path.startsWith('/dev/') || weight === undefined || (weight > 0 && weight < 10)) {
     return `${value} is not /dev/…:weight with a weight of 10 to 1000, or 0`
   }
-  draft.host.BlkioWeightDevice = [
-    ...(draft.host.BlkioWeightDevice ?? []),
+  draft.hostConfig.BlkioWeightDevice = [
+    ...(draft.hostConfig.BlkioWeightDevice ?? []),
     { Path: path, Weight: weight },
   ]
   return undefined
@@ -170,7 +170,7 @@ export const addHost: Apply = (draft, value) => {
   if (host === '' || address === undefined || !(isIp(address) || address === 'host-gateway')) {
     return `${value} is not host:address`
   }
-  draft.host.ExtraHosts = [...(draft.host.ExtraHosts ?? []), value]
+  draft.hostConfig.ExtraHosts = [...(draft.hostConfig.ExtraHosts ?? []), value]
   return undefined
 }
 
@@ -185,7 +185,7 @@ export const sysctl: Apply = (draft, value) => {
   return undefined
 }
 
-export const storage: Apply = (draft, value) => {
+export const addStorageOption: Apply = (draft, value) => {
   const [key, setting] = splitOnce(value, '=')
   if (setting === undefined) return `${value} is not key=value`
   draft.storageOptions.push([key, setting])

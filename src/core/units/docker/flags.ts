@@ -1,6 +1,6 @@
 /**
  * All flags that `docker run --help` of Docker 20.10 lists. Each flag is passed to the engine (in the container's
- * configuration), understood (Jangada does the same by other means), or refused with a reason.
+ * configuration), emulated (Jangada implements the flag itself), or refused with a reason.
  * `test/core/units/docker/flags.test.ts` compares this table with Docker's list.
  */
 import * as set from './setters.ts'
@@ -14,15 +14,15 @@ import {
   bytes,
   integer,
   duration,
-  anyInteger,
+  noMaximum,
   list,
   mode,
   addDeviceRate,
-  operations,
+  parseIops,
   weightDevice,
   addHost,
   sysctl,
-  storage,
+  addStorageOption,
   tmpfs,
   linkLocal,
   isMac,
@@ -77,7 +77,7 @@ const processFlags: readonly DockerFlag[] = [
   ),
   booleanFlag('tty', (draft, on) => (draft.config.Tty = on), { short: 't' }),
   booleanFlag('interactive', (draft, on) => (draft.config.OpenStdin = on), { short: 'i' }),
-  booleanFlag('init', (draft, on) => (draft.host.Init = on)),
+  booleanFlag('init', (draft, on) => (draft.hostConfig.Init = on)),
   valueFlag('health-cmd', text(set.setHealthCommand)),
   valueFlag(
     'health-interval',
@@ -109,40 +109,40 @@ const processFlags: readonly DockerFlag[] = [
 const securityFlags: readonly DockerFlag[] = [
   valueFlag('cap-add', list('CapAdd')),
   valueFlag('cap-drop', list('CapDrop')),
-  booleanFlag('privileged', (draft, on) => (draft.host.Privileged = on)),
-  booleanFlag('read-only', (draft, on) => (draft.host.ReadonlyRootfs = on)),
+  booleanFlag('privileged', (draft, on) => (draft.hostConfig.Privileged = on)),
+  booleanFlag('read-only', (draft, on) => (draft.hostConfig.ReadonlyRootfs = on)),
   valueFlag('security-opt', set.setSecurityOption),
   valueFlag(
     'userns',
-    mode(['host'], (draft, value) => (draft.host.UsernsMode = value)),
+    mode(['host'], (draft, value) => (draft.hostConfig.UsernsMode = value)),
   ),
   valueFlag(
     'cgroupns',
-    mode(['host', 'private'], (draft, value) => (draft.host.CgroupnsMode = value)),
+    mode(['host', 'private'], (draft, value) => (draft.hostConfig.CgroupnsMode = value)),
   ),
   valueFlag(
     'ipc',
     mode(
       ['none', 'private', 'shareable', 'host'],
-      (draft, value) => (draft.host.IpcMode = value),
+      (draft, value) => (draft.hostConfig.IpcMode = value),
       acceptsContainerMode,
     ),
   ),
   valueFlag(
     'pid',
-    mode(['host'], (draft, value) => (draft.host.PidMode = value), acceptsContainerMode),
+    mode(['host'], (draft, value) => (draft.hostConfig.PidMode = value), acceptsContainerMode),
   ),
   valueFlag(
     'uts',
-    mode(['host'], (draft, value) => (draft.host.UTSMode = value)),
+    mode(['host'], (draft, value) => (draft.hostConfig.UTSMode = value)),
   ),
   valueFlag(
     'runtime',
-    text((draft, value) => (draft.host.Runtime = value)),
+    text((draft, value) => (draft.hostConfig.Runtime = value)),
   ),
   valueFlag(
     'cgroup-parent',
-    text((draft, value) => (draft.host.CgroupParent = value)),
+    text((draft, value) => (draft.hostConfig.CgroupParent = value)),
   ),
   valueFlag('sysctl', sysctl),
   valueFlag('ulimit', set.setUlimit),
@@ -172,7 +172,9 @@ const networkFlags: readonly DockerFlag[] = [
     list('Links', (value) => /^[a-zA-Z0-9][\w.-]*(?::[\w.-]+)?$/.test(value), 'name:alias'),
   ),
   valueFlag('publish', set.setPublish, { short: 'p' }),
-  booleanFlag('publish-all', (draft, on) => (draft.host.PublishAllPorts = on), { short: 'P' }),
+  booleanFlag('publish-all', (draft, on) => (draft.hostConfig.PublishAllPorts = on), {
+    short: 'P',
+  }),
   valueFlag('expose', set.setExpose),
   valueFlag('add-host', addHost),
   valueFlag('dns', list('Dns', isIp, 'an address')),
@@ -197,7 +199,7 @@ const storageFlags: readonly DockerFlag[] = [
   valueFlag('volume', set.setVolume, { short: 'v' }),
   valueFlag(
     'volume-driver',
-    text((draft, value) => (draft.host.VolumeDriver = value)),
+    text((draft, value) => (draft.hostConfig.VolumeDriver = value)),
   ),
   valueFlag(
     'volumes-from',
@@ -211,102 +213,102 @@ const storageFlags: readonly DockerFlag[] = [
   valueFlag('tmpfs', tmpfs),
   valueFlag(
     'shm-size',
-    bytes((draft, n) => (draft.host.ShmSize = n)),
+    bytes((draft, n) => (draft.hostConfig.ShmSize = n)),
   ),
-  valueFlag('storage-opt', storage),
+  valueFlag('storage-opt', addStorageOption),
 ]
 
 const resourceFlags: readonly DockerFlag[] = [
   valueFlag(
     'memory',
-    bytes((draft, n) => (draft.host.Memory = n)),
+    bytes((draft, n) => (draft.hostConfig.Memory = n)),
     { short: 'm' },
   ),
   valueFlag(
     'memory-reservation',
-    bytes((draft, n) => (draft.host.MemoryReservation = n)),
+    bytes((draft, n) => (draft.hostConfig.MemoryReservation = n)),
   ),
   valueFlag(
     'memory-swap',
     parseThen(
       (value) => (value === '-1' ? -1 : parseBytes(value)),
       'a size, or -1 for no limit',
-      (draft, n) => (draft.host.MemorySwap = n),
+      (draft, n) => (draft.hostConfig.MemorySwap = n),
     ),
   ),
   valueFlag(
     'memory-swappiness',
-    integer((draft, n) => (draft.host.MemorySwappiness = n), -1, 100),
+    integer((draft, n) => (draft.hostConfig.MemorySwappiness = n), -1, 100),
   ),
   valueFlag(
     'kernel-memory',
-    bytes((draft, n) => (draft.host.KernelMemory = n)),
+    bytes((draft, n) => (draft.hostConfig.KernelMemory = n)),
   ),
-  booleanFlag('oom-kill-disable', (draft, on) => (draft.host.OomKillDisable = on)),
+  booleanFlag('oom-kill-disable', (draft, on) => (draft.hostConfig.OomKillDisable = on)),
   valueFlag(
     'oom-score-adj',
-    integer((draft, n) => (draft.host.OomScoreAdj = n), -1000, 1000),
+    integer((draft, n) => (draft.hostConfig.OomScoreAdj = n), -1000, 1000),
   ),
   valueFlag(
     'pids-limit',
-    integer((draft, n) => (draft.host.PidsLimit = n), -1, anyInteger),
+    integer((draft, n) => (draft.hostConfig.PidsLimit = n), -1, noMaximum),
   ),
   valueFlag(
     'cpus',
     parseThen(parseNanoCpus, 'a number of processors, such as 1.5', (draft, n) => {
-      draft.host.NanoCpus = n
+      draft.hostConfig.NanoCpus = n
     }),
   ),
   valueFlag(
     'cpu-shares',
-    integer((draft, n) => (draft.host.CpuShares = n), 0, anyInteger),
+    integer((draft, n) => (draft.hostConfig.CpuShares = n), 0, noMaximum),
     {
       short: 'c',
     },
   ),
   valueFlag(
     'cpu-period',
-    integer((draft, n) => (draft.host.CpuPeriod = n), 0, anyInteger),
+    integer((draft, n) => (draft.hostConfig.CpuPeriod = n), 0, noMaximum),
   ),
   valueFlag(
     'cpu-quota',
-    integer((draft, n) => (draft.host.CpuQuota = n), -1, anyInteger),
+    integer((draft, n) => (draft.hostConfig.CpuQuota = n), -1, noMaximum),
   ),
   valueFlag(
     'cpu-rt-period',
-    integer((draft, n) => (draft.host.CpuRealtimePeriod = n), 0, anyInteger),
+    integer((draft, n) => (draft.hostConfig.CpuRealtimePeriod = n), 0, noMaximum),
   ),
   valueFlag(
     'cpu-rt-runtime',
-    integer((draft, n) => (draft.host.CpuRealtimeRuntime = n), 0, anyInteger),
+    integer((draft, n) => (draft.hostConfig.CpuRealtimeRuntime = n), 0, noMaximum),
   ),
   valueFlag(
     'cpuset-cpus',
-    text((draft, value) => (draft.host.CpusetCpus = value)),
+    text((draft, value) => (draft.hostConfig.CpusetCpus = value)),
   ),
   valueFlag(
     'cpuset-mems',
-    text((draft, value) => (draft.host.CpusetMems = value)),
+    text((draft, value) => (draft.hostConfig.CpusetMems = value)),
   ),
   valueFlag(
     'blkio-weight',
-    integer((draft, n) => (draft.host.BlkioWeight = n), 0, 1000),
+    integer((draft, n) => (draft.hostConfig.BlkioWeight = n), 0, 1000),
   ),
   valueFlag('blkio-weight-device', weightDevice),
   valueFlag('device-read-bps', addDeviceRate('BlkioDeviceReadBps', parseBytes)),
   valueFlag('device-write-bps', addDeviceRate('BlkioDeviceWriteBps', parseBytes)),
-  valueFlag('device-read-iops', addDeviceRate('BlkioDeviceReadIOps', operations)),
-  valueFlag('device-write-iops', addDeviceRate('BlkioDeviceWriteIOps', operations)),
+  valueFlag('device-read-iops', addDeviceRate('BlkioDeviceReadIOps', parseIops)),
+  valueFlag('device-write-iops', addDeviceRate('BlkioDeviceWriteIOps', parseIops)),
 ]
 
-const understoodFlags: readonly DockerFlag[] = [
-  booleanFlag('detach', () => {}, { short: 'd' }, 'understood'),
-  booleanFlag('rm', () => {}, {}, 'understood'),
+const emulatedFlags: readonly DockerFlag[] = [
+  booleanFlag('detach', () => {}, { short: 'd' }, 'emulated'),
+  booleanFlag('rm', () => {}, {}, 'emulated'),
   {
     name: 'name',
     takes: 'value',
     handling: {
-      kind: 'understood',
+      kind: 'emulated',
       apply: (draft, value) => {
         if (!/^[a-zA-Z0-9]/.test(value)) return `${value} is not a valid container name`
         draft.name = value
@@ -318,7 +320,7 @@ const understoodFlags: readonly DockerFlag[] = [
     name: 'pull',
     takes: 'value',
     handling: {
-      kind: 'understood',
+      kind: 'emulated',
       apply: (draft, value) => {
         if (value !== 'always' && value !== 'missing' && value !== 'never') {
           return `${value} is not one of always, missing, never`
@@ -365,18 +367,18 @@ const refusedFlags: readonly DockerFlag[] = [
   unsupportedFlag(
     'disable-content-trust',
     'boolean',
-    'signatures of Docker Content Trust are not checked: write the image with its digest',
+    'signatures of Docker Content Trust are not checked: specify the image by its digest',
   ),
 ]
 
-/** In the order of Docker's list. */
+/** Sorted by name, as in `docker run --help`. */
 export const dockerFlags: readonly DockerFlag[] = [
   ...processFlags,
   ...securityFlags,
   ...networkFlags,
   ...storageFlags,
   ...resourceFlags,
-  ...understoodFlags,
+  ...emulatedFlags,
   ...refusedFlags,
 ].toSorted((a, b) => (a.name < b.name ? -1 : 1))
 

@@ -77,7 +77,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     needs: needsOf(draft),
     errorsIfNew: [...reader.errorsIfNew, ...shellInFlags(reader.values, rest?.[0])],
     unsafeEmptyVariables: reader.unsafeEmptyVariables,
-    links: linkedContainers(draft.host),
+    links: linkedContainers(draft.hostConfig),
     secrets: draft.secrets,
     blobMounts: draft.blobMounts,
     hasUnknownSecret: reader.hasUnknownSecret,
@@ -103,7 +103,7 @@ const linkedContainers = ({
   NetworkMode,
   PidMode,
   IpcMode,
-}: Draft['host']): string[] => [
+}: Draft['hostConfig']): string[] => [
   ...[...Links, ...VolumesFrom].map((link) => link.replace(/:.*$/s, '')),
   ...[NetworkMode, PidMode, IpcMode].flatMap((mode) => containerInMode(mode) ?? []),
 ]
@@ -352,33 +352,36 @@ function conflicts(draft: Draft): string[] {
   if (draft.aliases.length > 0 && (network?.aliases.length ?? 0) > 0) {
     reasons.push('--network-alias contradicts the alias in --network')
   }
-  if (draft.host.Links !== undefined && network !== undefined && network.name !== 'bridge') {
+  if (draft.hostConfig.Links !== undefined && network !== undefined && network.name !== 'bridge') {
     reasons.push('--link works only on the default network; on other networks, use container names')
   }
   if (containerInMode(network?.name) !== undefined && Object.keys(draft.portBindings).length > 0) {
     reasons.push('--publish: publish the port in the unit whose network this container uses')
   }
   reasons.push(...secretConflicts(draft.secrets))
-  const volumes = localVolumesOf(draft.host)
+  const volumes = localVolumesOf(draft.hostConfig)
   if (volumes.length > volumesMax)
     reasons.push(`a unit can have at most ${volumesMax} named volumes`)
   const bad = volumes.find((name) => !/^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/.test(name))
   if (bad !== undefined) reasons.push(`${bad} is not a valid volume name`)
-  if (draft.host.NanoCpus !== undefined && (draft.host.CpuPeriod ?? draft.host.CpuQuota ?? 0)) {
+  if (
+    draft.hostConfig.NanoCpus !== undefined &&
+    (draft.hostConfig.CpuPeriod ?? draft.hostConfig.CpuQuota ?? 0)
+  ) {
     reasons.push('--cpus contradicts --cpu-period and --cpu-quota')
   }
   return reasons
 }
 
 function toContainerSpec(draft: Draft, image: string, command: readonly string[]): ContainerSpec {
-  const { config, host, health, logDriver, logOptions } = draft
+  const { config, health, logDriver, logOptions } = draft
   const environment = lastOfEachName([...draft.environmentFromFiles, ...draft.environment])
   const labels = [...draft.labelsFromFiles, ...draft.labels]
   const hasHealth = Object.values(health).some((value) => value !== 0)
   const endpoints = endpointsOf(draft)
   const { exposedPorts, portBindings, anonymousVolumes } = draft
   const hostConfig = {
-    ...host,
+    ...draft.hostConfig,
     ...recordOf('Sysctls', draft.sysctls),
     ...recordOf('StorageOpt', draft.storageOptions),
     ...recordOf('Tmpfs', draft.tmpfs),
@@ -415,15 +418,15 @@ const recordOf = <K extends string, V>(
     : ({ [field]: Object.fromEntries(entries) } as Record<K, Readonly<Record<string, V>>>)
 
 /** The engine publishes no ports of a container that has no network of its own. */
-const canPublishPorts = ({ NetworkMode }: Draft['host']): boolean =>
+const canPublishPorts = ({ NetworkMode }: Draft['hostConfig']): boolean =>
   NetworkMode !== 'host' && NetworkMode !== 'none'
 
-function warningsOf({ host, portBindings }: Draft): readonly string[] {
+function warningsOf({ hostConfig, portBindings }: Draft): readonly string[] {
   const [port] = Object.keys(portBindings)
   const warnings: string[] = []
-  if (port !== undefined && !canPublishPorts(host))
-    warnings.push(`--publish: no port is published with --network ${host.NetworkMode}`)
-  if (host.VolumesFrom !== undefined) {
+  if (port !== undefined && !canPublishPorts(hostConfig))
+    warnings.push(`--publish: no port is published with --network ${hostConfig.NetworkMode}`)
+  if (hostConfig.VolumesFrom !== undefined) {
     warnings.push(
       '--volumes-from: the other container must keep running, and its volumes without a name start empty when it restarts. To keep data, name the volume there: --volume NAME:/path',
     )
@@ -438,11 +441,13 @@ const defaultCpuPeriod = 100_000
  * The memory need is the soft limit (`--memory-reservation`) if there is one, because it states what the
  * container must be able to get.
  */
-function needsOf({ host, portBindings }: Draft): Needs {
-  const quota = Math.max(0, host.CpuQuota ?? 0)
+function needsOf({ hostConfig, portBindings }: Draft): Needs {
+  const quota = Math.max(0, hostConfig.CpuQuota ?? 0)
   const period =
-    host.CpuPeriod === undefined || host.CpuPeriod === 0 ? defaultCpuPeriod : host.CpuPeriod
-  const ports = Object.entries(canPublishPorts(host) ? portBindings : {}).flatMap(
+    hostConfig.CpuPeriod === undefined || hostConfig.CpuPeriod === 0
+      ? defaultCpuPeriod
+      : hostConfig.CpuPeriod
+  const ports = Object.entries(canPublishPorts(hostConfig) ? portBindings : {}).flatMap(
     ([containerPort, bindings]) =>
       bindings.flatMap(({ HostIp: ip, HostPort: port }) =>
         // For a range of ports, the engine takes any free port, so none is reserved.
@@ -451,10 +456,10 @@ function needsOf({ host, portBindings }: Draft): Needs {
           : [],
       ),
   )
-  const volumes = localVolumesOf(host)
+  const volumes = localVolumesOf(hostConfig)
   return {
-    memoryBytes: host.MemoryReservation || host.Memory || 0,
-    nanoCpus: host.NanoCpus ?? Math.round((quota / period) * 1e9),
+    memoryBytes: hostConfig.MemoryReservation || hostConfig.Memory || 0,
+    nanoCpus: hostConfig.NanoCpus ?? Math.round((quota / period) * 1e9),
     ports,
     ...(volumes.length === 0 ? {} : { volumes }),
   }

@@ -1,6 +1,6 @@
 /** Functions for the `docker run` flags whose values have their own syntax, one for each flag. */
 import type { DeviceRequest, Mount } from '../../../base/units/container-spec.ts'
-import type { Draft, Mutable, Network, Refusal, RunContext } from './draft.ts'
+import type { Draft, Mutable, Network, FlagError, RunContext } from './draft.ts'
 import {
   type ContainerPorts,
   splitOnce,
@@ -25,7 +25,11 @@ export const portsMax = 10_240
 
 const isAbsolute = (path: string): boolean => path.startsWith('/')
 
-export function setEnvironment(draft: Draft, value: string, context: RunContext): Refusal {
+export function setEnvironment(
+  draft: Draft,
+  value: string,
+  context: RunContext,
+): FlagError | undefined {
   const [name, given] = splitOnce(value, '=')
   if (name === '') return 'a variable needs a name'
   const inherited = given === undefined ? context.variable(name) : undefined
@@ -39,7 +43,7 @@ export function addFile(
   path: string,
   context: RunContext,
   lookup: (name: string) => string | undefined,
-): Refusal {
+): FlagError | undefined {
   if (!isAbsolute(path)) return `${path}: expected the absolute path of the file`
   const file = context.read(path)
   // The container's machine reads the file later, and then parses all flags again.
@@ -54,7 +58,7 @@ export function addFile(
 /** Labels with this prefix identify the owner of a container. Only the agent writes them. */
 export const reservedLabelPrefix = 'jangada.'
 
-export function setLabel(draft: Draft, value: string): Refusal {
+export function setLabel(draft: Draft, value: string): FlagError | undefined {
   const [key] = splitOnce(value, '=')
   if (key.trim() === '' || /[ \t]/.test(key))
     return `${value}: the key of a label cannot contain spaces`
@@ -67,7 +71,7 @@ export function setLabel(draft: Draft, value: string): Refusal {
 
 const volumeOption = /^(ro|rw|z|Z|nocopy|r?shared|r?slave|r?private|consistent|cached|delegated)$/
 
-export function setVolume(draft: Draft, value: string): Refusal {
+export function setVolume(draft: Draft, value: string): FlagError | undefined {
   const [source, target, options, ...more] = value.split(':')
   if (source === undefined || source === '' || target === '' || options === '') {
     return `${value}: a part between the colons is empty`
@@ -84,12 +88,12 @@ export function setVolume(draft: Draft, value: string): Refusal {
   if (!isAbsolute(target)) return `${value}: the path in the container must be absolute`
   const unknown = options?.split(',').find((option) => !volumeOption.test(option))
   if (unknown !== undefined) return `${value}: ${unknown} is not an option of a volume`
-  const binds = draft.host.Binds ?? []
-  if (!binds.includes(value)) draft.host.Binds = [...binds, value]
+  const binds = draft.hostConfig.Binds ?? []
+  if (!binds.includes(value)) draft.hostConfig.Binds = [...binds, value]
   return undefined
 }
 
-export function setPublish(draft: Draft, value: string): Refusal {
+export function setPublish(draft: Draft, value: string): FlagError | undefined {
   const ports = parsePublish(toShortPublish(value))
   if (ports === undefined) {
     return `${value}: expected [[ip:]host-port:]container-port[/protocol] with addresses and numbers`
@@ -109,7 +113,7 @@ export function setPublish(draft: Draft, value: string): Refusal {
 }
 
 /** Checks the number of ports before a range is expanded: a few characters can mean thousands of ports. */
-function countPorts(draft: Draft, { range: [from, to] }: ContainerPorts): Refusal {
+function countPorts(draft: Draft, { range: [from, to] }: ContainerPorts): FlagError | undefined {
   draft.portsNamed += to - from + 1
   if (draft.portsNamed <= portsMax) return undefined
   return `a unit can have at most ${portsMax} ports; for more, use --network=host`
@@ -126,7 +130,7 @@ function toShortPublish(value: string): string {
   return `${fields['published'] ?? ''}:${fields['target'] ?? ''}/${fields['protocol'] ?? 'tcp'}`
 }
 
-export function setExpose(draft: Draft, value: string): Refusal {
+export function setExpose(draft: Draft, value: string): FlagError | undefined {
   const ports = parseContainerPorts(value)
   if (ports === undefined) return `${value}: expected port[-port][/protocol]`
   const tooMany = countPorts(draft, ports)
@@ -137,7 +141,7 @@ export function setExpose(draft: Draft, value: string): Refusal {
   return undefined
 }
 
-export function setSecret(draft: Draft, value: string): Refusal {
+export function setSecret(draft: Draft, value: string): FlagError | undefined {
   const use = parseSecretUse(value)
   if (typeof use === 'string') return use
   draft.secrets.push(use)
@@ -147,7 +151,7 @@ export function setSecret(draft: Draft, value: string): Refusal {
 const ulimitNames =
   /^(core|cpu|data|fsize|locks|memlock|msgqueue|nice|nofile|nproc|rss|rtprio|rttime|sigpending|stack)$/
 
-export function setUlimit(draft: Draft, value: string): Refusal {
+export function setUlimit(draft: Draft, value: string): FlagError | undefined {
   const [name, limits] = splitOnce(value, '=')
   const [softText, hardText] = splitOnce(limits ?? '', ':')
   const soft = parseInteger(softText, -1, Number.MAX_SAFE_INTEGER)
@@ -157,15 +161,15 @@ export function setUlimit(draft: Draft, value: string): Refusal {
   if (hard !== -1 && (soft === -1 || soft > hard)) {
     return `${value}: the soft limit is above the hard limit`
   }
-  const others = (draft.host.Ulimits ?? []).filter((limit) => limit.Name !== name)
-  draft.host.Ulimits = [...others, { Name: name, Soft: soft, Hard: hard }]
+  const others = (draft.hostConfig.Ulimits ?? []).filter((limit) => limit.Name !== name)
+  draft.hostConfig.Ulimits = [...others, { Name: name, Soft: soft, Hard: hard }]
   return undefined
 }
 
 const isDeviceMode = (text: string): boolean =>
   /^[rwm]{1,3}$/.test(text) && new Set(text).size === text.length
 
-export function setDevice(draft: Draft, value: string): Refusal {
+export function setDevice(draft: Draft, value: string): FlagError | undefined {
   const parts = value.split(':')
   const [source, second, third] = parts
   if (source === undefined || source === '' || parts.length > 3) {
@@ -179,8 +183,8 @@ export function setDevice(draft: Draft, value: string): Refusal {
   const containerPath =
     second === undefined || (third === undefined && isDeviceMode(second)) ? source : second
   if (!isAbsolute(containerPath)) return `${value}: ${containerPath} is not an absolute path`
-  draft.host.Devices = [
-    ...(draft.host.Devices ?? []),
+  draft.hostConfig.Devices = [
+    ...(draft.hostConfig.Devices ?? []),
     { PathOnHost: source, PathInContainer: containerPath, CgroupPermissions: mode },
   ]
   return undefined
@@ -188,7 +192,7 @@ export function setDevice(draft: Draft, value: string): Refusal {
 
 const gpuKeys = new Set(['driver', 'count', 'device', 'capabilities', 'options'])
 
-export function setGpus(draft: Draft, value: string): Refusal {
+export function setGpus(draft: Draft, value: string): FlagError | undefined {
   const fields = new Map<string, string>()
   for (const field of parseCsv(value) ?? ['']) {
     const [key, given] = splitOnce(field, '=')
@@ -209,7 +213,7 @@ export function setGpus(draft: Draft, value: string): Refusal {
     Capabilities: [capabilities === undefined ? ['gpu'] : [...capabilities.split(','), 'gpu']],
     Options: toRecord(options),
   }
-  draft.host.DeviceRequests = [...(draft.host.DeviceRequests ?? []), request]
+  draft.hostConfig.DeviceRequests = [...(draft.hostConfig.DeviceRequests ?? []), request]
   return undefined
 }
 
@@ -222,12 +226,16 @@ export const toRecord = (words: readonly string[]): Record<string, string> =>
     }),
   )
 
-export function setSecurityOption(draft: Draft, value: string, context: RunContext): Refusal {
+export function setSecurityOption(
+  draft: Draft,
+  value: string,
+  context: RunContext,
+): FlagError | undefined {
   const separator = value.includes('=') ? '=' : ':'
   const [key, setting] = splitOnce(value, separator)
   if (value === 'systempaths=unconfined') {
-    draft.host.MaskedPaths = []
-    draft.host.ReadonlyPaths = []
+    draft.hostConfig.MaskedPaths = []
+    draft.hostConfig.ReadonlyPaths = []
     return undefined
   }
   if (setting === undefined && key !== 'no-new-privileges') return `${value}: expected key=value`
@@ -243,7 +251,7 @@ export function setSecurityOption(draft: Draft, value: string, context: RunConte
       return `${setting}: the seccomp profile is not JSON`
     }
   }
-  draft.host.SecurityOpt = [...(draft.host.SecurityOpt ?? []), option]
+  draft.hostConfig.SecurityOpt = [...(draft.hostConfig.SecurityOpt ?? []), option]
   return undefined
 }
 
@@ -251,7 +259,7 @@ export function setSecurityOption(draft: Draft, value: string, context: RunConte
 const networksMax = 32
 
 /** The flag may be repeated, and has the fields `ip` and `ip6`, as in Docker 25 and later. */
-export function setNetwork(draft: Draft, value: string): Refusal {
+export function setNetwork(draft: Draft, value: string): FlagError | undefined {
   const network = /\w+=\w+/.test(value)
     ? parseNetwork(value)
     : { name: value, aliases: [], driverOptions: {}, address: {} }
@@ -268,7 +276,7 @@ export function setNetwork(draft: Draft, value: string): Refusal {
   if (new Set(names).size < names.length) return `the network ${name} is named twice`
   if (names.length > networksMax) return `a container can have at most ${networksMax} networks`
   draft.networks.push(network)
-  draft.host.NetworkMode ??= name
+  draft.hostConfig.NetworkMode ??= name
   return undefined
 }
 
@@ -319,7 +327,7 @@ interface MountDraft extends Omit<Mutable<Mount>, 'Type' | 'Target'> {
   tmpfs: Mutable<NonNullable<Mount['TmpfsOptions']>>
 }
 
-export function setMount(draft: Draft, value: string): Refusal {
+export function setMount(draft: Draft, value: string): FlagError | undefined {
   const fields = parseCsv(value)
   if (fields === undefined) return `${value}: expected comma-separated key=value fields`
   const mount: MountDraft = {
@@ -336,12 +344,16 @@ export function setMount(draft: Draft, value: string): Refusal {
   if (mount.type === 'blob') return addBlobMount(draft, mount, fields)
   const finished = finishMount(mount)
   if (typeof finished === 'string') return `${value}: ${finished}`
-  draft.host.Mounts = [...(draft.host.Mounts ?? []), finished]
+  draft.hostConfig.Mounts = [...(draft.hostConfig.Mounts ?? []), finished]
   return undefined
 }
 
 /** Docker does not have this type of mount; see `base/units/blobs.ts`. */
-function addBlobMount(draft: Draft, mount: MountDraft, fields: readonly string[]): Refusal {
+function addBlobMount(
+  draft: Draft,
+  mount: MountDraft,
+  fields: readonly string[],
+): FlagError | undefined {
   const { Source: digest = '', target, ReadOnly: isReadOnly = false } = mount
   const other = fields.find((field) => /^(?:volume|bind|tmpfs)-/.test(field))
   if (other !== undefined) return `${other} cannot be used in a mount of type blob`
@@ -354,7 +366,7 @@ function addBlobMount(draft: Draft, mount: MountDraft, fields: readonly string[]
 /** The fields of a mount that need no value. */
 const mountFlags = /^(readonly|ro|volume-nocopy|bind-nonrecursive)$/
 
-function setMountField(mount: MountDraft, field: string): Refusal {
+function setMountField(mount: MountDraft, field: string): FlagError | undefined {
   const [key, given] = splitOnce(field, '=')
   const value = given ?? ''
   const isOn = given === undefined ? true : parseBoolean(value)

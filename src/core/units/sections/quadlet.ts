@@ -102,7 +102,7 @@ export const containerKeys: readonly string[] = Object.keys(rules)
 export const containerKeyAdvice: Readonly<Record<string, string>> = {
   'Container.Annotation': 'the container engine has no annotations; use Label=',
   'Container.AutoUpdate':
-    'write the image with a tag or digest, and submit a new version with --replace',
+    'specify the image with a tag or digest, and submit a new version with --replace',
   'Container.EnvironmentHost': 'write each variable: Environment=NAME=value',
   'Container.Notify': 'a unit is started as soon as its container runs',
   'Container.Pod': 'use MachineOf= in [X-Fleet] to share a machine',

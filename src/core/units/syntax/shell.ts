@@ -1,8 +1,7 @@
 /**
- * Reads the text after `sh -c` if it is a list of plain commands, so that a unit that wraps its `docker`
- * command in a shell needs no shell here. The result is the same as with systemd and a shell: systemd expands
- * `%` specifiers and `${NAME}` in the text, and the shell then reads it. Source: POSIX.1-2017, Shell Command
- * Language, 2.2 to 2.9.
+ * Parses `sh -c` scripts that are lists of plain commands. Jangada can then run a unit that wraps `docker` in `sh -c`
+ * without starting a shell. The result is the same as with systemd and a shell: systemd expands `%` specifiers and
+ * `${NAME}` in the text, and the shell then parses it. Source: POSIX.1-2017, Shell Command Language, 2.2 to 2.9.
  */
 import type { ParsedUnitName, ValuePart, UnexpandedText } from '../types.ts'
 import { formatUnexpanded, parseUnexpanded } from './words.ts'
@@ -18,7 +17,7 @@ export type ScriptResult =
   /** Why the script needs a shell. */
   | { readonly ok: false; readonly reason: string }
 
-/** Exceeds the number of commands in any real wrapper script. */
+/** The maximum number of commands in a script. Real wrapper scripts have far fewer. */
 const commandsMax = 64
 
 class NeedsShell extends Error {}
@@ -36,6 +35,13 @@ export function readScript(script: string, name: ParsedUnitName): ScriptResult {
 /** Redirections that do not change the effect of a command. */
 const harmlessRedirection =
   /^(?:[012]?>&[012]|&>>? *\/dev\/null|[12]?>>? *\/dev\/null|<[ \t]*\/dev\/null)(?=$|[\s;|&)])/
+
+const hostnameInBackticks = '`hostname`'
+const keywords =
+  /^(?:if|while|until|for|case|select|function|test|\[\[?|then|do|else|elif|fi|done)$/
+const notSimpleCommandsReason = 'it is more than a list of simple commands'
+const systemdVariable = /^\$\{([A-Za-z_]\w*)\}/
+const commandSubstitutionReason = 'the script uses the output of another command, $(…) or `…`'
 
 class ScriptReader {
   readonly #script: string
@@ -70,9 +76,9 @@ class ScriptReader {
     const redirection = mayRedirect ? harmlessRedirection.exec(this.#rest) : null
     if (redirection !== null) this.#skip(redirection[0].length)
     else if (/[ \t\n;&|]/.test(character)) this.#readSeparator(character)
-    else if (character === '`' && this.#rest.startsWith(hostnameQuoted)) {
+    else if (character === '`' && this.#rest.startsWith(hostnameInBackticks)) {
       this.#addPart({ kind: 'specifier', letter: 'H' })
-      this.#at += hostnameQuoted.length
+      this.#at += hostnameInBackticks.length
     } else if (character === "'") this.#readSingleQuoted()
     else if (character === '"') this.#readDoubleQuoted()
     else if (character === '$') this.#readDollar(false)
@@ -80,28 +86,29 @@ class ScriptReader {
       this.#add(this.#script[this.#at + 1] ?? '')
       this.#at += 2
     } else {
-      this.#refuse(character, isBetweenWords)
+      this.#throwIfSpecial(character, isBetweenWords)
       this.#add(character)
       this.#at += 1
     }
   }
 
   /** Throws when an unquoted character has a special meaning for a shell. */
-  #refuse(character: string, isFirst: boolean): void {
-    if (character === '`') throw new NeedsShell(substitution)
+  #throwIfSpecial(character: string, startsWord: boolean): void {
+    if (character === '`') throw new NeedsShell(commandSubstitutionReason)
     if (character === '>' || character === '<') {
       throw new NeedsShell('only a shell can redirect to or from a file')
     }
-    if (/[()]/.test(character) || (isFirst && /^[{!][ \t]/.test(this.#rest))) {
-      throw new NeedsShell(notSimpleCommands)
+    if (/[()]/.test(character) || (startsWord && /^[{!][ \t]/.test(this.#rest))) {
+      throw new NeedsShell(notSimpleCommandsReason)
     }
-    if (isFirst && character === '#') throw new NeedsShell('a comment hides the rest of the line')
-    const isTest = isFirst && /^\[\[?\s/.test(this.#rest)
+    if (startsWord && character === '#')
+      throw new NeedsShell('a comment hides the rest of the line')
+    const isTest = startsWord && /^\[\[?\s/.test(this.#rest)
     const isPattern =
       (/[*?[]/.test(character) && !isTest) ||
       (character === '{' && /^\{[^{}\s]*,[^{}\s]*\}/.test(this.#rest))
-    if (isPattern || (isFirst && character === '~')) {
-      throw new NeedsShell(`${character} may be replaced by file names`)
+    if (isPattern || (startsWord && character === '~')) {
+      throw new NeedsShell(`only a shell can expand ${character}`)
     }
   }
 
@@ -139,7 +146,7 @@ class ScriptReader {
       const character = this.#script[this.#at]
       if (character === undefined) throw new NeedsShell('a quote (") is not closed')
       if (character === '"') break
-      if (character === '`') throw new NeedsShell(substitution)
+      if (character === '`') throw new NeedsShell(commandSubstitutionReason)
       if (character === '$') this.#readDollar(true)
       else {
         const next = this.#script[this.#at + 1] ?? ''
@@ -151,7 +158,7 @@ class ScriptReader {
     this.#at += 1
   }
 
-  /** systemd expands `${NAME}`. The shell expands `$NAME` and `$$NAME`, which systemd changes to `$NAME`. */
+  /** systemd expands `${NAME}`, and turns `$$NAME` into `$NAME`. The shell then expands `$NAME`. */
   #readDollar(isQuoted: boolean): void {
     const systemdMatch = systemdVariable.exec(this.#rest)
     if (systemdMatch !== null) {
@@ -170,7 +177,7 @@ class ScriptReader {
     } else if (/^\((?:\/bin\/|\/usr\/bin\/)?hostname\)/.test(afterDollars)) {
       this.#addPart({ kind: 'specifier', letter: 'H' })
       this.#at += dollars + afterDollars.indexOf(')') + 1
-    } else if (afterDollars.startsWith('(')) throw new NeedsShell(substitution)
+    } else if (afterDollars.startsWith('(')) throw new NeedsShell(commandSubstitutionReason)
     else if (/^[\w@*#?$!{-]/.test(afterDollars)) {
       throw new NeedsShell(`only a shell supports $${afterDollars.slice(0, 1)}`)
     } else {
@@ -184,7 +191,7 @@ class ScriptReader {
     this.#text += text
   }
 
-  /** A quoted variable stays one word, as `${NAME}` does in systemd. So it counts as braced. */
+  /** `braced` means that the value stays one word, like `${NAME}` in systemd. In a shell, quotes have that effect. */
   #addVariable(name: string, isQuoted: boolean, written: string): void {
     this.#addPart({ kind: 'variable', name, braced: isQuoted })
     this.#at += written.length
@@ -215,12 +222,12 @@ class ScriptReader {
     this.#endWord()
     const [first] = this.#words
     if (first !== undefined && keywords.test(formatUnexpanded(first)))
-      throw new NeedsShell(notSimpleCommands)
+      throw new NeedsShell(notSimpleCommandsReason)
     if (this.#words.length > 0) {
       this.#commands.push({ words: this.#words, joinedBy: this.#joinedBy })
       this.#joinedBy = next
     }
-    if (this.#commands.length > commandsMax) throw new NeedsShell(notSimpleCommands)
+    if (this.#commands.length > commandsMax) throw new NeedsShell(notSimpleCommandsReason)
     this.#words = []
   }
 
@@ -229,12 +236,3 @@ class ScriptReader {
     this.#at += length
   }
 }
-
-const hostnameQuoted = '`hostname`'
-const keywords =
-  /^(?:if|while|until|for|case|select|function|test|\[\[?|then|do|else|elif|fi|done)$/
-const notSimpleCommands = 'it is more than a list of simple commands'
-
-const systemdVariable = /^\$\{([A-Za-z_]\w*)\}/
-
-const substitution = 'the script uses the output of another command, $(…) or `…`'

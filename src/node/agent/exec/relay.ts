@@ -43,9 +43,10 @@ export async function* relayExec(
   try {
     for await (const item of peer.streamingCall('agent.exec', request, signal)) {
       const output = item as ExecItem
-      // The first `input-read`, with the count 0, says that the command runs and can take input.
+      // `input-read` acknowledges input. The first one, with the count 0, says that the command runs and takes input.
       if (output.kind !== 'input-read') yield output
-      else if (inputSender.begin(input)) yield { kind: 'stdout', bytes: new Uint8Array(0) }
+      else if (inputSender.startIfNotStarted(input))
+        yield { kind: 'stdout', bytes: new Uint8Array(0) }
       else inputSender.extendWindow(output.count)
     }
   } finally {
@@ -58,7 +59,7 @@ class ExecInputSender {
   readonly #peer: ExecPeer
   readonly #session: string
   #window = execInputWindow
-  #hasBegun = false
+  #hasStarted = false
   #hasEnded = false
   #wake = (): void => undefined
 
@@ -67,10 +68,10 @@ class ExecInputSender {
     this.#session = session
   }
 
-  /** Starts to send `input`. Returns false if sending has already begun. */
-  begin(input: AsyncIterable<ExecInput>): boolean {
-    if (this.#hasBegun) return false
-    this.#hasBegun = true
+  /** Starts to send `input`. Returns false if sending has already started. */
+  startIfNotStarted(input: AsyncIterable<ExecInput>): boolean {
+    if (this.#hasStarted) return false
+    this.#hasStarted = true
     // Ignore the error: if the connection breaks, the streaming call fails too and reports it.
     this.#send(input).catch(() => undefined)
     return true

@@ -65,8 +65,8 @@ export class MachineOverlay {
   #names: NameTable | undefined
   #addresses: ReadonlySet<string> | undefined
   /** The machines whose subnets overlap another network. Packets to their containers would go to that network. */
-  #hiddenMachines: ReadonlySet<string> = new Set()
-  #isFollowing = false
+  #unreachableMachines: ReadonlySet<string> = new Set()
+  #isWatchingRecords = false
   #nameServer: { readonly address: string; readonly stop: AbortController } | undefined
   /** The last check for local listeners: the service ports that it checked, and those that were in use. */
   #ports: { readonly wanted: ReadonlySet<string>; readonly taken: ReadonlySet<string> } | undefined
@@ -98,8 +98,8 @@ export class MachineOverlay {
     return this.#encryption
   }
 
-  /** Whether the cluster lists a container at this address. */
-  isListed(address: string): boolean {
+  /** Whether the cluster has an endpoint record with this address. */
+  hasEndpointAt(address: string): boolean {
     this.#addresses ??= new Set(this.#endpoints.values.map((each) => each.address))
     return this.#addresses.has(address)
   }
@@ -107,7 +107,7 @@ export class MachineOverlay {
   async #update(): Promise<void> {
     const { machineId, facts, clock, log, signal, onEvent } = this.#options
     if (signal.aborted || this.#subnets.get(machineId) === undefined) return
-    if (!this.#isFollowing) void this.#followAndCheck()
+    if (!this.#isWatchingRecords) void this.#watchRecordsAndCheck()
     if (this.#machines.revision === undefined || this.#endpoints.revision === undefined) return
     try {
       await this.#apply()
@@ -127,9 +127,9 @@ export class MachineOverlay {
     await sleep(clock, applyEveryMs, signal)
   }
 
-  async #followAndCheck(): Promise<void> {
+  async #watchRecordsAndCheck(): Promise<void> {
     const { clock, signal } = this.#options
-    this.#isFollowing = true
+    this.#isWatchingRecords = true
     void follow({ ...this.#options, range: machines.range, copy: this.#machines })
     void follow({ ...this.#options, range: endpoints.range, copy: this.#endpoints })
     while (!signal.aborted) {
@@ -141,9 +141,9 @@ export class MachineOverlay {
 
   async #apply(): Promise<void> {
     const { machineId, overlay, address, log, prepareBridges } = this.#options
-    const isCheck = this.#isCheckDue
+    const isPeriodicCheck = this.#isCheckDue
     this.#isCheckDue = false
-    if (isCheck && !(await overlay.isIntact())) {
+    if (isPeriodicCheck && !(await overlay.isIntact())) {
       log.warn('another program has changed the routes or rules of the overlay; restoring them')
       this.#encryptionDueMs = -Infinity
     }
@@ -154,15 +154,17 @@ export class MachineOverlay {
       setupError = error
     })
     const overlaps = findOverlaps(this.#subnets.values, await overlay.otherRoutes(), address())
-    this.#hide(new Set(overlaps.map(({ machine }) => machine)))
+    this.#setUnreachableMachines(new Set(overlaps.map(({ machine }) => machine)))
     const all = this.#reachableEndpoints()
     const listeningPorts = await this.#takenPorts(
       new Set(all.flatMap(({ ports }) => ports.map(portKey))),
-      isCheck,
+      isPeriodicCheck,
     )
     const addressOf = (id: string): string | undefined =>
       id === machineId ? address() : this.#machines.get(id)?.value.address
-    const subnets = this.#subnets.values.filter(({ machine }) => !this.#hiddenMachines.has(machine))
+    const subnets = this.#subnets.values.filter(
+      ({ machine }) => !this.#unreachableMachines.has(machine),
+    )
     const own = subnets.find(({ machine }) => machine === machineId)
     const publicKey = this.#encryption?.publicKey
     const tables =
@@ -172,7 +174,7 @@ export class MachineOverlay {
       await overlay.apply(tables)
       await this.#serveNames(tables.own.overlayAddress)
       this.#status = { kind: 'ready', subnet: tables.own.subnet }
-      if (isCheck) prepareBridges()
+      if (isPeriodicCheck) prepareBridges()
     }
     if (setupError !== undefined) throw setupError
     if (overlaps[0] === undefined) return
@@ -180,18 +182,19 @@ export class MachineOverlay {
     throw new JangadaError('JGD_CONFLICT', message)
   }
 
-  #hide(hidden: ReadonlySet<string>): void {
-    if (hidden.symmetricDifference(this.#hiddenMachines).size > 0) this.#names = undefined
-    this.#hiddenMachines = hidden
+  #setUnreachableMachines(unreachable: ReadonlySet<string>): void {
+    if (unreachable.symmetricDifference(this.#unreachableMachines).size > 0) this.#names = undefined
+    this.#unreachableMachines = unreachable
   }
 
   #reachableEndpoints(): readonly EndpointRecord[] {
-    return this.#endpoints.values.filter(({ machine }) => !this.#hiddenMachines.has(machine))
+    return this.#endpoints.values.filter(({ machine }) => !this.#unreachableMachines.has(machine))
   }
 
   async #setUpEncryption(): Promise<void> {
     const { machineId, overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
-    // If another machine has reported this machine's public key first, the leader refuses that key forever.
+    // A stolen worker could report this machine's public key as its own. If it does so first, the leader never accepts
+    // the key from this machine, which then needs a new one.
     const takenKeys = new Set(
       this.#subnets.values.flatMap(({ machine, encryption }) =>
         machine === machineId ? [] : (encryption?.publicKey ?? []),
@@ -216,14 +219,19 @@ export class MachineOverlay {
   }
 
   /** The service ports that local programs already listen on. */
-  async #takenPorts(wanted: ReadonlySet<string>, isCheck: boolean): Promise<ReadonlySet<string>> {
+  async #takenPorts(
+    wanted: ReadonlySet<string>,
+    isPeriodicCheck: boolean,
+  ): Promise<ReadonlySet<string>> {
     const { overlay, facts, onEvent } = this.#options
     const known = this.#ports
     if (wanted.size === 0) return wanted
-    if (known !== undefined && !isCheck && wanted.isSubsetOf(known.wanted)) return known.taken
+    if (known !== undefined && !isPeriodicCheck && wanted.isSubsetOf(known.wanted))
+      return known.taken
     const taken = wanted.intersection(await overlay.listeningPorts())
     this.#ports = { wanted, taken }
-    // A forwarded port is expected to be in use on some machines.
+    // Warn only about service ports. A unit with `ForwardPorts=true`, whose endpoint has no networks, is expected to
+    // listen on its ports on its own machine.
     const servicePorts = this.#endpoints.values.flatMap(({ networks, ports }) =>
       networks.length > 0 ? ports.map(portKey) : [],
     )

@@ -139,7 +139,11 @@ export class UnitAddresses {
   async waitUntilWithdrawn(address: string, signal: AbortSignal): Promise<void> {
     const { clock } = this.#options
     const deadlineMs = clock.monotonicMs() + withdrawalMsMax
-    while (this.#machine.isListed(address) && clock.monotonicMs() < deadlineMs && !signal.aborted)
+    while (
+      this.#machine.hasEndpointAt(address) &&
+      clock.monotonicMs() < deadlineMs &&
+      !signal.aborted
+    )
       await sleep(clock, pollMs, signal)
     await sleep(clock, propagationMs, signal)
   }
@@ -155,7 +159,7 @@ export class UnitAddresses {
   ): NonNullable<ReturnType<typeof chooseAddress>> {
     this.#sequence = (this.#sequence ?? this.#options.entropy.integer(0, 1000)) + 1
     const isUsed = (address: string): boolean =>
-      this.#attachmentAt(address) !== undefined || this.#machine.isListed(address)
+      this.#attachmentAt(address) !== undefined || this.#machine.hasEndpointAt(address)
     const chosen = chooseAddress({ ...request, isUsed, sequence: this.#sequence })
     if (chosen !== undefined) return chosen
     throw new StartNotAllowed(

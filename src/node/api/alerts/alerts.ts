@@ -99,7 +99,7 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ params: { name } }) => {
       await requireReceiver(context.store, name)
-      const result = await context.testReceiver(name)
+      const result = await context.sendTestAlert(name)
       return { name, failure: result.kind === 'accepted' ? null : result.reason }
     },
   }),

@@ -13,11 +13,11 @@ export interface LastUses {
   readonly silentMachines: readonly string[]
 }
 
-export async function readLastUses(context: ApiContext): Promise<LastUses> {
+export async function readLastCredentialUses(context: ApiContext): Promise<LastUses> {
   const { machines } = await readCluster(context.store)
   const currentMachines = [...machines.values()].filter(({ status }) => status !== 'left')
   const readyMachines = currentMachines.filter(({ status }) => status === 'ready')
-  const responses = await askMachines(context, readyMachines, context.readLastUses)
+  const responses = await askMachines(context, readyMachines, context.readLastCredentialUses)
   const answeredIds = new Set(
     responses.filter(({ response }) => response).map(({ machine }) => machine.id),
   )

@@ -14,7 +14,7 @@ import {
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
-import { readLastUses } from './last-uses.ts'
+import { readLastCredentialUses } from './last-uses.ts'
 import { tokenRevokedSchema } from '../operation-response-schemas.ts'
 
 const defaultLifetimeMs = 24 * 3_600_000
@@ -103,7 +103,7 @@ export const tokenRoutes = (context: ApiContext): Route[] => [
 ]
 
 async function listTokensWithLastUse(context: ApiContext): Promise<TokensResponse> {
-  const { lastUsedMs, silentMachines } = await readLastUses(context)
+  const { lastUsedMs, silentMachines } = await readLastCredentialUses(context)
   const ca = await readCa(context.store)
   const caKeyHash = context.crypto.keyHashOf(ca.value.certificatePem)
   const tokens = (await listTokens(context.store)).map((record) => ({

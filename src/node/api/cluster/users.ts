@@ -16,7 +16,7 @@ import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import { readAndRequireFeature } from './feature-level.ts'
 import { readCa } from '../../enrol/ca.ts'
-import { readLastUses } from './last-uses.ts'
+import { readLastCredentialUses } from './last-uses.ts'
 import { removedSchema } from '../operation-response-schemas.ts'
 
 const userLifetimeMs = 90 * 24 * 3_600_000
@@ -89,7 +89,7 @@ export const userRoutes = (context: ApiContext): Route[] => [
       responses: { 200: usersResponseSchema },
     },
     handler: async (): Promise<UsersResponse> => {
-      const { lastUsedMs, silentMachines } = await readLastUses(context)
+      const { lastUsedMs, silentMachines } = await readLastCredentialUses(context)
       const records = await listRecords(context.store, users, 'linearizable')
       const rows = records.map(({ value }) => rowOf(value, lastUsedMs(value.name)))
       return { users: rows, silentMachines }

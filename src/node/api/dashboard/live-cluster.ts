@@ -4,7 +4,7 @@
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { revision } from '../../../base/ids.ts'
-import { forEachYielding, runWithoutPause } from '../../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
 import type { KeyValue } from '../../../core/store/types.ts'
@@ -134,7 +134,7 @@ export class LiveCluster {
     }
     return {
       resetYielding,
-      reset: (items) => runWithoutPause(resetYielding(items)),
+      reset: (items) => runWithoutYielding(resetYielding(items)),
       change: (events) => {
         for (const event of events) {
           if (event.kind === 'put') put(event.item)

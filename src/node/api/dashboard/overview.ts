@@ -1,5 +1,5 @@
 /** The cluster as one audience may see it. */
-import { runWithoutPause } from '../../../base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import type { JobRecord } from '../../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
@@ -50,6 +50,6 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
 function groupsOf(units: readonly ListedUnit[]): UnitGroups {
   const groups = new UnitGroups()
   for (const unit of units) groups.count(unit, 1)
-  runWithoutPause(groups.regroup(units))
+  runWithoutYielding(groups.regroup(units))
   return groups
 }

@@ -1,4 +1,4 @@
-/** The last lines of a unit as plain text, for a browser without JavaScript. */
+/** The last log lines of a unit as plain text, for a browser without JavaScript. */
 import * as Type from 'typebox'
 import { openLogs } from '../../logs/log-reader.ts'
 import type { LogRecord } from '../../logs/log-records.ts'
@@ -15,7 +15,7 @@ export const plainLogsRoute = (context: ApiContext): Route =>
     limitedTokens: 'filtered',
     listeners: ['tls'],
     schema: {
-      summary: 'The last lines of a unit, or of the units that match a pattern',
+      summary: 'The last log lines of a unit, or of the units that match a pattern',
       hide: true,
       querystring: Type.Object({ unit: Type.String({ minLength: 1, maxLength: 256 }) }),
     },

@@ -1,7 +1,7 @@
 /** Lists units that would be placed better elsewhere, and moves them: see `core/placement/rebalance.ts`. */
 import { JangadaError } from '../../../base/errors.ts'
 import { placements } from '../../../core/records/keyspace.ts'
-import { rebalanceYielding } from '../../../core/placement/rebalance.ts'
+import { planRebalanceYielding } from '../../../core/placement/rebalance.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import {
   readCluster,
@@ -81,7 +81,7 @@ async function listMoves(
   const view = await readMemberView(context)
   const records = await readClusterWithFiles(context)
   const nameOf = (id: string): string => records.machines.get(id)?.name ?? id.slice(0, 8)
-  const search = rebalanceYielding(await snapshotOf(records, context.clock), max)
+  const search = planRebalanceYielding(await snapshotOf(records, context.clock), max)
   const moves = await new TimeSlices(context.clock).runToEnd(search)
   const { isVisible, redactOthers } = visibleTo(permissions, records)
   return {

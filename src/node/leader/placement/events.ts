@@ -34,7 +34,7 @@ export class PlacementEvents {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #records: SchedulerRecords
-  readonly #updater: () => Pick<SchedulerUpdater, 'placementsElsewhere'>
+  readonly #updater: () => Pick<SchedulerUpdater, 'placementsOnOtherMachines'>
   readonly #placementBudget: TokenBucket
   readonly #moveBudget: TokenBucket
   /** The committed decisions without an event since the last summary. A summary is scheduled while it is not empty. */
@@ -44,7 +44,7 @@ export class PlacementEvents {
     context: ControllerContext,
     leaderTerm: LeaderTerm,
     records: SchedulerRecords,
-    updater: () => Pick<SchedulerUpdater, 'placementsElsewhere'>,
+    updater: () => Pick<SchedulerUpdater, 'placementsOnOtherMachines'>,
   ) {
     this.#context = context
     this.#leaderTerm = leaderTerm
@@ -85,7 +85,7 @@ export class PlacementEvents {
   #oldPlacement({ unit, machine }: Decision): PlacementRecord | undefined {
     const record = this.#records.units.get(unit)?.value
     if (record === undefined || unitFileOf(record).isGlobal) return undefined
-    return this.#updater().placementsElsewhere(unit, machine)[0]?.value
+    return this.#updater().placementsOnOtherMachines(unit, machine)[0]?.value
   }
 
   #describe(decision: Decision): NewEvent {

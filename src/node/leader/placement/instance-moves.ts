@@ -20,7 +20,7 @@ export type MayMoveInstance = (unit: string, options: { readonly awaitsReport: b
 interface InstanceMovesOptions {
   readonly clock: Clock
   readonly records: SchedulerRecords
-  readonly updater: () => Pick<SchedulerUpdater, 'placementsElsewhere'>
+  readonly updater: () => Pick<SchedulerUpdater, 'placementsOnOtherMachines'>
   readonly mayMove: MayMoveInstance
 }
 
@@ -91,7 +91,7 @@ export class InstanceMoves {
     const isReady = (id: string): boolean => records.machines.get(id)?.value.status === 'ready'
     if (isRemoval(decision) && this.#failoverTargets.has(machine)) return false
     if (isRemoval(decision) && isReady(machine)) return true
-    const others = updater().placementsElsewhere(unit, machine)
+    const others = updater().placementsOnOtherMachines(unit, machine)
     return others.some(({ value }) => isReady(value.machine))
   }
 

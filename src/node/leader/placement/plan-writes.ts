@@ -26,13 +26,19 @@ export class PlanWrites {
   readonly #context: ControllerContext
   readonly #records: SchedulerRecords
   readonly #fences: Fences
-  readonly #updater: () => Pick<SchedulerUpdater, 'placementsElsewhere' | 'stuckElsewhere'>
+  readonly #updater: () => Pick<
+    SchedulerUpdater,
+    'placementsOnOtherMachines' | 'stuckPlacementsOnOtherMachines'
+  >
 
   constructor(
     context: ControllerContext,
     records: SchedulerRecords,
     fences: Fences,
-    updater: () => Pick<SchedulerUpdater, 'placementsElsewhere' | 'stuckElsewhere'>,
+    updater: () => Pick<
+      SchedulerUpdater,
+      'placementsOnOtherMachines' | 'stuckPlacementsOnOtherMachines'
+    >,
   ) {
     this.#updater = updater
     this.#context = context
@@ -78,7 +84,7 @@ export class PlanWrites {
   }: Extract<Decision, { kind: 'unplace' }>): readonly Compare[] {
     if (!['drained', 'moved', 'duplicate'].includes(reason.kind)) return []
     const others = this.#updater()
-      .placementsElsewhere(unit, machine)
+      .placementsOnOtherMachines(unit, machine)
       .filter(({ value }) => {
         return this.#records.machines.get(value.machine)?.value.status === 'ready'
       })
@@ -155,7 +161,7 @@ export class PlanWrites {
     yield* forEachYielding(decisions, ({ kind, unit, machine: to }) => {
       // A waiting unit may also have a placement on a lost machine. The decision is then a move from there.
       if (kind !== 'place' && kind !== 'move') return
-      for (const placement of updater.stuckElsewhere(unit, to))
+      for (const placement of updater.stuckPlacementsOnOtherMachines(unit, to))
         waitingUnits.push({ placement, unit, to })
     })
     if (waitingUnits.length === 0) return []

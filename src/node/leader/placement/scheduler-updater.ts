@@ -149,21 +149,24 @@ export class SchedulerUpdater {
   }
 
   /** The placements of a unit on machines other than `machine`. */
-  placementsElsewhere(unit: string, machine: string): readonly Stored<PlacementRecord>[] {
+  placementsOnOtherMachines(unit: string, machine: string): readonly Stored<PlacementRecord>[] {
     return [...this.#input.machinesOf(unit)].flatMap((id) =>
       id === machine ? [] : (this.#records.placements.get(id, unit) ?? []),
     )
   }
 
   /** The placements on machines other than `machine` where the unit waits to start: see `#isStuck`. */
-  stuckElsewhere(unit: string, machine: string): readonly Stored<PlacementRecord>[] {
+  stuckPlacementsOnOtherMachines(
+    unit: string,
+    machine: string,
+  ): readonly Stored<PlacementRecord>[] {
     // A global unit has a placement for each machine.
     if (
       this.#machinesUnableToStartUnits.size === 0 ||
       this.#input.unit(unit)?.rules.global === true
     )
       return []
-    return this.placementsElsewhere(unit, machine).filter(({ value }) => this.#isStuck(value))
+    return this.placementsOnOtherMachines(unit, machine).filter(({ value }) => this.#isStuck(value))
   }
 
   /**
@@ -315,7 +318,7 @@ const lookupIn = ({
 
 /** True if the machine's engine does not answer, or cannot write to its disk. */
 const cannotStartContainers = (machine: SchedulerMachine | undefined): boolean =>
-  machine?.status === 'ready' && (machine.engineDown ?? machine.diskReadOnly ?? false)
+  machine?.status === 'ready' && (machine.engineDown ?? machine.readonlyFilesystem ?? false)
 
 function addOrDelete(set: Set<string>, key: string, shouldContain: boolean): void {
   if (shouldContain) set.add(key)

@@ -1,7 +1,7 @@
 /**
- * Records that a unit has ended permanently. Its container shows that too, but anybody can remove the container,
- * and the machine may be lost. Without the record, the unit would run a second time, on the same machine or
- * elsewhere.
+ * Writes to the store that a unit has ended permanently: it has exited, and `Restart=` does not start it again. The
+ * exited container is not enough evidence, because anybody can remove it, and its machine may be lost. The unit would
+ * then run a second time, on the same machine or elsewhere.
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
@@ -49,9 +49,9 @@ export class EndedUnits {
   }
 
   /**
-   * Whether every ready machine that can write unit records runs a release that knows the `ended` field. The
-   * cluster's feature level covers only its members, but any machine with the role ceiling `voter` can execute `jangada
-   * start`. An older machine would leave the field in place, and the unit would not start.
+   * Whether every ready machine that can write unit records runs a release that knows the `ended` field.
+   * `jangada start` must clear that field. An older release would leave it in place, and the unit would not start.
+   * The cluster's feature level is not enough: it covers only members, but unrestricted workers write unit records too.
    */
   get #isSupportedEverywhere(): boolean {
     return this.#machines.values.every(
@@ -61,7 +61,7 @@ export class EndedUnits {
   }
 
   /**
-   * Records that the unit has ended, but only for the placement that the agent has reported, and only if the
+   * Marks the unit as ended, but only for the placement that the agent has reported, and only if the
    * unit should still run with the same content.
    */
   async #write({
@@ -81,15 +81,16 @@ export class EndedUnits {
     const { value: placement } = storedPlacement
     const isCurrent = generationOf(storedPlacement) === generation && placement.hash === hash
     const isWanted = storedUnit.value.desired === 'launched' && storedUnit.value.hash === hash
-    if (!isCurrent || !isWanted || placement.ended !== undefined || placement.fence?.leaving) return
+    const isLeavingMachine = placement.fence?.leaving === true
+    if (!isCurrent || !isWanted || placement.ended !== undefined || isLeavingMachine) return
     const finalState = {
       active: active === 'failed' ? ('failed' as const) : ('inactive' as const),
       message,
       atMs: clock.wallMs(),
     }
-    // A unit that has ended does not move, and reserves no memory, processors or ports. A global unit keeps
-    // its reservation on each machine: its own record does not say that it has ended, because it may still
-    // run on other machines.
+    // A unit that has ended does not move, and reserves no memory, processors or ports. A global unit may still run
+    // on other machines, so only its placement is marked as ended. That placement keeps its `needs`, because the
+    // scheduler frees them only when the unit record is marked.
     const { moving: _moving, needs, ...rest } = placement
     const then: Operation[] = unitFileOf(storedUnit.value).isGlobal
       ? [placements.put({ ...rest, ...(needs && { needs }), ended: finalState }, machine, unit)]

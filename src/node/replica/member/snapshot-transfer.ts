@@ -45,7 +45,10 @@ const messageFields = {
     }),
   }),
 }
-/** Older releases, which cannot resume a transfer, omit the fields `resume`, `at` (a piece's offset) and `whole`. */
+/**
+ * Older releases, which cannot resume a transfer, omit the fields `resume`, `at` (a piece's offset) and `whole` (the
+ * size and checksum of the snapshot).
+ */
 const checkBegin = checker(Type.Object({ ...messageFields, resume: Type.Optional(Type.Boolean()) }))
 const checkPiece = checker(
   Type.Object({
@@ -55,7 +58,7 @@ const checkPiece = checker(
   }),
 )
 const checkEnd = checker(Type.Object({ ...messageFields, whole: Type.Optional(receivedPart) }))
-/** The response to `snapshot.begin`. Releases that cannot resume leave out `taken`. */
+/** The response to `snapshot.begin`. `taken` is the part that the receiver already has. Older releases omit it. */
 const checkBeginResponse = checker(Type.Object({ taken: Type.Optional(receivedPart) }))
 
 export interface SnapshotSending {

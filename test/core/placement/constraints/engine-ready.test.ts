@@ -22,7 +22,7 @@ t.test('no unit is preempted on a machine that cannot start containers', async (
     { unit: low.name, machine: id(1) },
     { unit: full!.name, machine: id(2) },
   ]
-  for (const condition of [{ engineDown: true as const }, { diskReadOnly: true as const }]) {
+  for (const condition of [{ engineDown: true as const }, { readonlyFilesystem: true as const }]) {
     const machines = [{ ...machine(1), ...condition }, machine(2)]
     const { where } = applyPlan({ machines, units: [low, full!, high!], placements })
     t.same(where, { 'low.service': [1], 'full.service': [2] })

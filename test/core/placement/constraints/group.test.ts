@@ -117,7 +117,7 @@ for (const [fate, first] of Object.entries({ lost: [lost], drained: [draining], 
   })
   const owners = {
     runs: dbWithData,
-    'has ended': { ...dbWithData, endedOn: id(1) },
+    'has ended': { ...dbWithData, endedOnMachine: id(1) },
     'is unloaded': { ...dbWithData, wanted: false },
   }
   for (const [state, owner] of Object.entries(owners)) {
@@ -196,10 +196,10 @@ t.test('a group that has begun to leave a lost machine does not move back', asyn
 })
 
 t.test('a unit that has ended follows its group, unless all units have ended', async (t) => {
-  const job = { ...db, endedOn: id(1) }
+  const job = { ...db, endedOnMachine: id(1) }
   const snapshot = { machines: [lost, machine(2)], placements: [on(1, app), on(1, job)] }
   t.same(decisionsOf({ ...snapshot, units: [app, job] }), ['move app 2', 'move db 2'])
-  t.same(decisionsOf({ ...snapshot, units: [{ ...app, endedOn: id(1) }, job] }), [])
+  t.same(decisionsOf({ ...snapshot, units: [{ ...app, endedOnMachine: id(1) }, job] }), [])
 })
 
 t.test('a group on a lost machine waits until its fenced unit has stopped', async (t) => {
@@ -312,7 +312,9 @@ t.test('after any change planning converges, with each group on at most one mach
       for (const group of ['shop', 'blog']) {
         const isActive = ({ unit: name, isMoving }: SchedulerPlacement): boolean =>
           isMoving !== true &&
-          units.some((u) => u.name === name && u.rules.group === group && u.endedOn === undefined)
+          units.some(
+            (u) => u.name === name && u.rules.group === group && u.endedOnMachine === undefined,
+          )
         const homes = machines.filter(
           (m) =>
             m.status === 'ready' &&

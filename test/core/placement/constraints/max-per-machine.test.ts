@@ -102,7 +102,7 @@ t.test('if a new file lowers the limit, the surplus instances leave, the last on
 })
 
 t.test('an instance that has ended does not count until it is started again', (t) => {
-  const ended = { ...web(1, 1), endedOn: id(1) }
+  const ended = { ...web(1, 1), endedOnMachine: id(1) }
   const units = [ended, web(2, 1), web(3, 1)]
   const first = applyPlan({ machines: [machine(1)], units, placements: placementsOn(1, [ended]) })
   t.same(first.where, { 'web@1.service': [1], 'web@2.service': [1] })
@@ -116,7 +116,7 @@ t.test('an instance that has ended does not count until it is started again', (t
 })
 
 t.test('the limit refuses a waiting instance, but not one that has ended', (t) => {
-  const ended = { ...web(2, 1), endedOn: id(2) }
+  const ended = { ...web(2, 1), endedOnMachine: id(2) }
   const dependent = unit('dependent.service', { machineOf: [ended.name] })
   const units = [web(1, 1), ended, web(3, 1), dependent]
   const machines = [{ ...machine(1), engineDown: true as const }, machine(2, {}, 'lost')]

@@ -2,7 +2,7 @@ import t from 'tap'
 import { id, machine, applyPlan, unit, placementReasons } from '../fixture.ts'
 
 t.test('no unit is placed where the engine’s disk rejects writes', async (t) => {
-  const readOnly = { ...machine(1), diskReadOnly: true as const }
+  const readOnly = { ...machine(1), readonlyFilesystem: true as const }
   const units = [unit('a.service'), unit('b.service')]
   const placements = [{ unit: units[0]!.name, machine: id(1) }]
   const snapshot = { machines: [readOnly, machine(2)], units, placements }

@@ -129,7 +129,7 @@ for (const flag of dockerFlags) {
   }
 }
 
-t.test('understood flags are accepted and do not change the container', async (t) => {
+t.test('emulated flags are accepted and do not change the container', async (t) => {
   t.same(
     dockerRun(['-d', '--rm', '--name', 'web', '--pull', 'never', 'busybox']),
     dockerRun(['busybox']),

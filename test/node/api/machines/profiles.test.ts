@@ -31,7 +31,8 @@ t.test('an operator sees which profile applies to a machine, and why', async (t)
   const admitted = admission && keyspace.admissions.read(admission)?.value
   const macs = ['52:54:00:00:00:02']
   const [id] = machineIdCandidates({ smbiosUuid: '', macs })
-  if (admitted === undefined || id === undefined) throw new Error('the first machine is admitted')
+  if (admitted === undefined || id === undefined)
+    throw new Error('expected an admission record for the first machine')
   const admittedHardware = { macs, uuid: '' }
   const n2 = { ...admitted, name: 'n2', machineId: id, macs, admittedHardware }
   node.store.put(keyspace.admissions.put(n2, id))
@@ -54,6 +55,7 @@ t.test('an operator sees which profile applies to a machine, and why', async (t)
   const metadata = { gpu: 'yes' }
   node.store.put(keyspace.machines.put({ ...machine, metadata }, id))
   t.match(await show('n2'), { profile: 'vendor' }, 'self-reported labels do not count')
+  // `overrides` holds the labels that an operator has set.
   node.store.put(keyspace.machines.put({ ...machine, metadata, overrides: metadata }, id))
   t.match(await show('n2'), { machine: 'n2', profile: 'gpu', others: ['vendor'] })
   t.match(await show('52:54:00:00:00:02'), { machine: 'n2', profile: 'gpu' })
@@ -72,12 +74,12 @@ t.test('a cloud-config is checked, stored encrypted, and never shown', async (t)
   const { text, value } = await node.ask('GET', '/v1/profiles')
   t.match(value.profiles[0].settings, [{ name: 'console' }, { name: 'cloud-config' }])
   t.notMatch(text, 'secret')
-  const countSecrets = async (): Promise<number> =>
+  const countCloudConfigs = async (): Promise<number> =>
     (await node.store.range(keyspace.cloudConfigs.range, 'local')).items.length
-  t.equal(await countSecrets(), 1)
+  t.equal(await countCloudConfigs(), 1)
   const removal = { name: 'default', settings: { 'cloud-config': '' } }
   t.equal((await node.ask('PATCH', '/v1/profiles', removal)).status, 200)
-  t.equal(await countSecrets(), 0)
+  t.equal(await countCloudConfigs(), 0)
 })
 
 t.test('invalid profiles are refused with the reason, and change nothing', async (t) => {

@@ -3,7 +3,7 @@
  */
 import t from 'tap'
 import { revision, unitName } from '../../../../src/base/ids.ts'
-import { runWithoutPause } from '../../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../../src/base/concurrency/parts.ts'
 import { placements } from '../../../../src/core/records/keyspace.ts'
 import type { PlacementRecord } from '../../../../src/core/records/schemas/unit.ts'
 import type { Decision } from '../../../../src/core/placement/decisions.ts'
@@ -18,11 +18,22 @@ t.test(
   async (t) => {
     const unit = unitName('slow.service')
     const [from, to] = [ids.n1, ids.n2]
-    const at = { createRevision: revision(1), modRevision: revision(1) }
-    const known = { unit, machine: from, desired: 'launched', hash: '', placedMs: 1 } as const
-    const value: PlacementRecord = { v: 1, ...known }
-    const placementsElsewhere = () => [{ key: placements.key(from, unit), value, ...at }]
-    const updater = { placementsElsewhere, stuckElsewhere: placementsElsewhere }
+    const revisions = { createRevision: revision(1), modRevision: revision(1) }
+    const placementFields = {
+      unit,
+      machine: from,
+      desired: 'launched',
+      hash: '',
+      placedMs: 1,
+    } as const
+    const value: PlacementRecord = { v: 1, ...placementFields }
+    const placementsOnOtherMachines = () => [
+      { key: placements.key(from, unit), value, ...revisions },
+    ]
+    const updater = {
+      placementsOnOtherMachines,
+      stuckPlacementsOnOtherMachines: placementsOnOtherMachines,
+    }
     const planWrites = new PlanWrites(
       { clock, entropy } as unknown as ControllerContext,
       { machines: { get: () => undefined } } as unknown as SchedulerRecords,
@@ -30,13 +41,14 @@ t.test(
       () => updater,
     )
     const place: Decision = { kind: 'place', unit, machine: to }
-    const marks = (...decisions: Decision[]) =>
-      runWithoutPause(planWrites.writesToMoveStuckUnits(decisions))
-    const [marked] = marks(place)
+    const transactionsFor = (...decisions: Decision[]) =>
+      runWithoutYielding(planWrites.writesToMoveStuckUnits(decisions))
+    const [transaction] = transactionsFor(place)
     t.same(
-      marked?.then[0],
+      transaction?.then[0],
       placements.put({ ...value, moving: { untilMs: Number.MAX_SAFE_INTEGER } }, from, unit),
     )
+    // A `move` is the decision for a unit on a lost machine.
     const move: Decision = {
       kind: 'move',
       unit,
@@ -44,13 +56,17 @@ t.test(
       machine: to,
       keepsOldPlacement: true,
     }
-    t.equal(marks(move).length, 1, 'even if the unit moves from a third machine, which is lost')
+    t.equal(
+      transactionsFor(move).length,
+      1,
+      'the stuck placement is also marked if the unit moves from a third machine',
+    )
     const unplace: Decision = {
       kind: 'unplace',
       unit,
       machine: from,
       reason: { kind: 'notWanted' },
     }
-    t.same(marks(unplace, place), [])
+    t.same(transactionsFor(unplace, place), [])
   },
 )

@@ -5,7 +5,7 @@
 import { deepStrictEqual } from 'node:assert/strict'
 import t from 'tap'
 import { index, type MachineId, term } from '../../../../src/base/ids.ts'
-import { runWithoutPause } from '../../../../src/base/concurrency/parts.ts'
+import { runWithoutYielding } from '../../../../src/base/concurrency/parts.ts'
 import { SeededRandom } from '../../../../src/base/random.ts'
 import type { Plan } from '../../../../src/core/placement/decisions.ts'
 import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
@@ -312,7 +312,7 @@ class TestCluster {
       unitStates.flatMap((each) => (each.isDown ? [placementKeyOf(each.placement.value)] : [])),
     )
     const [plan, other] = [leader, newLeader].map(({ updater }) => {
-      runWithoutPause(updater.updateAll(this.#nowMs, unitStates))
+      runWithoutYielding(updater.updateAll(this.#nowMs, unitStates))
       return partsToCompare(
         updater.scheduler.plan({ runStates, downPlacements, movesMax, decisionsMax }),
       )
@@ -321,7 +321,7 @@ class TestCluster {
     if (plan === undefined) return
     this.plans += 1
     this.decisions += plan.decisions.length
-    runWithoutPause(leader.updater.recordDecisions(plan.decisions))
+    runWithoutYielding(leader.updater.recordDecisions(plan.decisions))
     this.#carryOut(plan)
   }
 
@@ -329,7 +329,7 @@ class TestCluster {
   #carryOut({ decisions }: Pick<Plan, 'decisions'>): void {
     const { planWrites, records, updater } = this.#leader
     records.resources.startPlan()
-    const marks = runWithoutPause(planWrites.writesToMoveStuckUnits(decisions))
+    const marks = runWithoutYielding(planWrites.writesToMoveStuckUnits(decisions))
     for (const { then } of marks) this.#write(...then)
     const count = this.#random.chance(0.7) ? Infinity : this.#random.integer(0, decisions.length)
     for (const decision of decisions.slice(0, count)) {
@@ -340,7 +340,7 @@ class TestCluster {
     const outdated = updater.placementUpdates((placement) =>
       planWrites.computeUpdate(placement, changedKeys),
     )
-    for (const { then } of runWithoutPause(outdated)) this.#write(...then)
+    for (const { then } of runWithoutYielding(outdated)) this.#write(...then)
   }
 }
 

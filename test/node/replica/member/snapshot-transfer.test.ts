@@ -56,6 +56,25 @@ interface Break {
 const storeAt = (applied: number): Store =>
   Object.defineProperty(new Store(), 'appliedIndex', { value: index(applied) })
 
+/** Each new connection fails as the next entry of `breaks` specifies. Further connections do not fail. */
+function dialWithBreaks(
+  breaks: readonly Break[],
+  respond: (method: string, body: unknown) => Promise<unknown>,
+): () => Promise<CallStream> {
+  const remainingBreaks = [...breaks]
+  return async () => {
+    const nextBreak = remainingBreaks.shift()
+    let count = 0
+    const call = async (method: string, body: unknown): Promise<unknown> => {
+      count += 1
+      if (nextBreak === undefined || count < nextBreak.call) return respond(method, body)
+      if (count === nextBreak.call && nextBreak.arrives) await respond(method, body)
+      throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'the connection broke')
+    }
+    return { call } as unknown as CallStream
+  }
+}
+
 /** A member that receives snapshots, and connections to it. */
 async function createReceiver(applied = () => 0) {
   const disk = newDisk().mount()
@@ -79,34 +98,20 @@ async function createReceiver(applied = () => 0) {
     status: () => status,
     receive: (all: unknown[]) => inbox.push(...all),
   }
-  /** The machine of member 1 and of member 2. */
+  /** Machine ids, indexed by member id. Index 0 is unused. */
   const machinesByMember = ['', 'leader', 'another']
   const { calls } = snapshotMethods(
     () => member as unknown as Member,
     (id) => machinesByMember[id],
   )
   const received: { method: string; body: Record<string, unknown> }[] = []
-  const arrive = async (method: string, body: unknown, from = 'leader'): Promise<unknown> => {
+  const handleCall = async (method: string, body: unknown, from = 'leader'): Promise<unknown> => {
     received.push({ method, body: body as Record<string, unknown> })
     const context = { peer: { ...peer, machineId: from }, callsToPeer: {} as never }
     return calls.get(method)!(structuredClone(body), context)
   }
   const files = () => disk.list('wal/snapshots')
-  /** Each new connection fails as the next entry of `breaks` specifies. Further connections do not fail. */
-  const dial = (breaks: readonly Break[], respond = arrive) => {
-    const remainingBreaks = [...breaks]
-    return async (): Promise<CallStream> => {
-      const nextBreak = remainingBreaks.shift()
-      let count = 0
-      const call = async (method: string, body: unknown): Promise<unknown> => {
-        count += 1
-        if (nextBreak === undefined || count < nextBreak.call) return respond(method, body)
-        if (count === nextBreak.call && nextBreak.arrives) await respond(method, body)
-        throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'the connection broke')
-      }
-      return { call } as unknown as CallStream
-    }
-  }
+  const dial = (breaks: readonly Break[], respond = handleCall) => dialWithBreaks(breaks, respond)
   /** The received pieces, as the member would install them. */
   const readAll = async (): Promise<Uint8Array> => {
     await log.append({ entries: [], snapshot: message.snapshot, mustSync: true })
@@ -115,7 +120,18 @@ async function createReceiver(applied = () => 0) {
     return concat(read)
   }
   const arrivedPieces = () => received.filter(({ method }) => method === 'snapshot.piece').length
-  return { wal, status, snapshots, arrive, dial, received, arrivedPieces, inbox, readAll, files }
+  return {
+    wal,
+    status,
+    snapshots,
+    handleCall,
+    dial,
+    received,
+    arrivedPieces,
+    inbox,
+    readAll,
+    files,
+  }
 }
 
 async function* piecesOf(list: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
@@ -123,19 +139,19 @@ async function* piecesOf(list: readonly Uint8Array[]): AsyncGenerator<Uint8Array
 }
 
 /**
- * Sends in simulated time. Resolves to the error code, or to undefined on success. With `isWanted: false`, the
+ * Sends in simulated time. Resolves to the error code, or to `ok`. With `isWanted: false`, the
  * sender does not continue after a break, like a member that no longer leads.
  */
 async function send(
   dial: () => Promise<CallStream>,
   { list = pieces, isWanted = true } = {},
-): Promise<string | undefined> {
+): Promise<string> {
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random.fork())
   const clock = new SimulatedClock(time, random.fork())
   const sending = { message, dial, read: () => piecesOf(list), isWanted: () => isWanted, clock }
   const outcome = sendSnapshot(sending).then(
-    () => undefined,
+    () => 'ok',
     (error: unknown) => (error as JangadaError).code,
   )
   return time.runUntilSettled(outcome, 60_000)
@@ -144,7 +160,7 @@ async function send(
 t.test('after a broken connection, only the missing pieces are sent', async (t) => {
   for (const arrives of [true, false]) {
     const receiver = await createReceiver()
-    t.equal(await send(receiver.dial([{ call: 4, arrives }])), undefined)
+    t.equal(await send(receiver.dial([{ call: 4, arrives }])), 'ok')
     t.equal(
       receiver.arrivedPieces(),
       pieces.length,
@@ -159,27 +175,27 @@ t.test('another leader may continue a transfer with pieces of another size', asy
   const receiver = await createReceiver()
   const cut = { call: 4, arrives: false }
   t.equal(await send(receiver.dial([cut]), { isWanted: false }), 'JGD_OUTCOME_UNKNOWN')
-  const whole = concat(pieces)
-  const list = [0, 1, 2, 3].map((at) => whole.subarray(at * 1700, (at + 1) * 1700))
-  t.equal(await send(receiver.dial([]), { list }), undefined)
+  const content = concat(pieces)
+  const list = [0, 1, 2, 3].map((at) => content.subarray(at * 1700, (at + 1) * 1700))
+  t.equal(await send(receiver.dial([]), { list }), 'ok')
   const last = receiver.received.filter(({ method }) => method === 'snapshot.piece').slice(2)
   t.same(
     last.map(({ body }) => body['at']),
     [2000, 3400, 5100],
     'from the byte at which the transfer broke off',
   )
-  t.same(await receiver.readAll(), whole)
+  t.same(await receiver.readAll(), content)
 })
 
-t.test('pieces of a different snapshot with the same name are discarded', async (t) => {
+t.test('pieces of a different snapshot with the same index and term are discarded', async (t) => {
   const receiver = await createReceiver()
   const cut = { call: 4, arrives: false }
   await send(receiver.dial([cut]), { list: otherPieces, isWanted: false })
-  t.equal(await send(receiver.dial([])), undefined)
+  t.equal(await send(receiver.dial([])), 'ok')
   t.same(await receiver.readAll(), concat(pieces))
   const shorter = await createReceiver()
   await send(shorter.dial([{ call: 6, arrives: true }]), { isWanted: false })
-  t.equal(await send(shorter.dial([]), { list: pieces.slice(0, 2) }), undefined)
+  t.equal(await send(shorter.dial([]), { list: pieces.slice(0, 2) }), 'ok')
   t.same(
     await shorter.readAll(),
     concat(pieces.slice(0, 2)),
@@ -191,16 +207,17 @@ t.test('a late piece from an abandoned connection is refused', async (t) => {
   const receiver = await createReceiver()
   await send(receiver.dial([{ call: 3, arrives: true }]), { isWanted: false })
   const latePiece = { index: 40, at: 1000, piece: pieces[1] }
-  await t.rejects(receiver.arrive('snapshot.piece', latePiece), { code: 'JGD_CONFLICT' })
-  t.equal(await send(receiver.dial([])), undefined)
+  await t.rejects(receiver.handleCall('snapshot.piece', latePiece), { code: 'JGD_CONFLICT' })
+  t.equal(await send(receiver.dial([])), 'ok')
   t.same(await receiver.readAll(), concat(pieces))
 })
 
 t.test('a snapshot with a wrong checksum is refused', async (t) => {
   const receiver = await createReceiver()
   await send(receiver.dial([{ call: 8, arrives: false }]), { isWanted: false })
+  // `whole` is the size and checksum of everything that was sent.
   const end = { ...messageFields, whole: { bytes: 6000, crc: 1 } }
-  await t.rejects(receiver.arrive('snapshot.end', end), { code: 'JGD_CONFLICT' })
+  await t.rejects(receiver.handleCall('snapshot.end', end), { code: 'JGD_CONFLICT' })
   t.same(receiver.inbox, [])
 })
 
@@ -208,23 +225,23 @@ t.test('between different releases a snapshot is sent whole, from the start', as
   const receiver = await createReceiver()
   /** An older member does not know `resume`, and does not report the part that it has. */
   const answerAsOlder = async (method: string, body: unknown): Promise<unknown> => {
-    await receiver.arrive(method, { ...(body as object), resume: false })
+    await receiver.handleCall(method, { ...(body as object), resume: false })
     return {}
   }
   t.equal(
     await send(receiver.dial([{ call: 4, arrives: true }], answerAsOlder)),
-    undefined,
+    'ok',
     'to an older member',
   )
   t.equal(receiver.arrivedPieces(), 3 + pieces.length)
   t.same(await receiver.readAll(), concat(pieces))
 
   const otherReceiver = await createReceiver()
-  await otherReceiver.arrive('snapshot.begin', messageFields)
-  await otherReceiver.arrive('snapshot.piece', { index: 40, piece: pieces[0] })
-  await otherReceiver.arrive('snapshot.begin', messageFields)
-  for (const piece of pieces) await otherReceiver.arrive('snapshot.piece', { index: 40, piece })
-  await otherReceiver.arrive('snapshot.end', messageFields)
+  await otherReceiver.handleCall('snapshot.begin', messageFields)
+  await otherReceiver.handleCall('snapshot.piece', { index: 40, piece: pieces[0] })
+  await otherReceiver.handleCall('snapshot.begin', messageFields)
+  for (const piece of pieces) await otherReceiver.handleCall('snapshot.piece', { index: 40, piece })
+  await otherReceiver.handleCall('snapshot.end', messageFields)
   t.same(await otherReceiver.readAll(), concat(pieces), 'from an older leader')
 })
 
@@ -233,12 +250,12 @@ t.test('a transfer fails after repeated breaks without progress', async (t) => {
   const repeatedLosses = Array.from({ length: 20 }, () => ({ call: 1, arrives: false }))
   t.equal(await send(receiver.dial(repeatedLosses)), 'JGD_OUTCOME_UNKNOWN')
   const slowProgress = Array.from({ length: 6 }, () => ({ call: 3, arrives: false }))
-  t.equal(await send(receiver.dial(slowProgress)), undefined, 'one piece each time is progress')
+  t.equal(await send(receiver.dial(slowProgress)), 'ok', 'one piece each time is progress')
   t.same(await receiver.readAll(), concat(pieces))
 
   const older = await createReceiver()
   const answerAsOlder = async (method: string, body: unknown): Promise<unknown> => {
-    await older.arrive(method, { ...(body as object), resume: false })
+    await older.handleCall(method, { ...(body as object), resume: false })
     return {}
   }
   const repeatedBreaks = Array.from({ length: 20 }, () => ({ call: 4, arrives: true }))
@@ -279,43 +296,45 @@ t.test('an invalid snapshot is refused, and the log stays usable', async (t) => 
     messageWith({ config: { ...config, autoLeave: true } }),
   ]) {
     for (const method of ['snapshot.begin', 'snapshot.end']) {
-      const response = receiver.arrive(method, { ...invalid, resume: false })
+      const response = receiver.handleCall(method, { ...invalid, resume: false })
       await t.rejects(response, { code: 'JGD_BAD_REQUEST' }, JSON.stringify(invalid))
     }
   }
-  await receiver.arrive('snapshot.begin', messageFields)
+  await receiver.handleCall('snapshot.begin', messageFields)
   for (const piece of ['text', { length: 5 }, [1, 2]]) {
-    const response = receiver.arrive('snapshot.piece', { index: 40, at: 0, piece })
+    const response = receiver.handleCall('snapshot.piece', { index: 40, at: 0, piece })
     await t.rejects(response, { code: 'JGD_BAD_REQUEST' })
   }
   t.equal(receiver.wal.failure, undefined)
   t.same(receiver.inbox, [])
-  t.equal(await send(receiver.dial([])), undefined)
+  t.equal(await send(receiver.dial([])), 'ok')
   t.same(await receiver.readAll(), concat(pieces))
 })
 
 t.test(
-  'a machine may send snapshots only as its own member, and only in a transfer that it began',
+  'a machine may send snapshots only under its own member id, and only in a transfer that it began',
   async (t) => {
     const receiver = await createReceiver()
     const piece = { index: 40, at: 0, piece: pieces[0] }
-    await t.rejects(receiver.arrive('snapshot.begin', messageFields, 'another'), {
+    await t.rejects(receiver.handleCall('snapshot.begin', messageFields, 'another'), {
       code: 'JGD_FORBIDDEN',
     })
     t.same(await receiver.files(), [], 'no transfer has begun')
-    await receiver.arrive('snapshot.begin', messageFields)
-    await t.rejects(receiver.arrive('snapshot.begin', messageFields, 'another'), {
+    await receiver.handleCall('snapshot.begin', messageFields)
+    await t.rejects(receiver.handleCall('snapshot.begin', messageFields, 'another'), {
       code: 'JGD_FORBIDDEN',
     })
-    await t.rejects(receiver.arrive('snapshot.piece', piece, 'another'), { code: 'JGD_CONFLICT' })
-    await receiver.arrive('snapshot.piece', piece)
+    await t.rejects(receiver.handleCall('snapshot.piece', piece, 'another'), {
+      code: 'JGD_CONFLICT',
+    })
+    await receiver.handleCall('snapshot.piece', piece)
     const whole = { bytes: pieceBytes, crc: crc32(pieces[0]!) }
     const end = { ...messageFields, whole }
-    await t.rejects(receiver.arrive('snapshot.end', end, 'another'), { code: 'JGD_FORBIDDEN' })
+    await t.rejects(receiver.handleCall('snapshot.end', end, 'another'), { code: 'JGD_FORBIDDEN' })
     const own = { ...end, from: 2 }
-    await t.rejects(receiver.arrive('snapshot.end', own, 'another'), { code: 'JGD_CONFLICT' })
+    await t.rejects(receiver.handleCall('snapshot.end', own, 'another'), { code: 'JGD_CONFLICT' })
     t.same(receiver.inbox, [])
-    await receiver.arrive('snapshot.end', end)
+    await receiver.handleCall('snapshot.end', end)
     t.match(
       receiver.inbox,
       [{ kind: 'snapshot', from: 1, term: 3 }],
@@ -324,13 +343,13 @@ t.test(
 
     const otherReceiver = await createReceiver()
     const fromUnknown = { ...messageFields, from: 9 }
-    await otherReceiver.arrive('snapshot.begin', fromUnknown, 'new')
-    await otherReceiver.arrive('snapshot.piece', piece, 'new')
-    await otherReceiver.arrive('snapshot.end', { ...fromUnknown, whole }, 'new')
+    await otherReceiver.handleCall('snapshot.begin', fromUnknown, 'new')
+    await otherReceiver.handleCall('snapshot.piece', piece, 'new')
+    await otherReceiver.handleCall('snapshot.end', { ...fromUnknown, whole }, 'new')
     t.match(
       otherReceiver.inbox,
       [{ from: 9 }],
-      'the receiver may not know the leader yet: the snapshot may be the first to name it',
+      'a snapshot from an unknown member is accepted, because the receiver might learn of it only from the snapshot',
     )
   },
 )
@@ -339,8 +358,8 @@ t.test(
   'a transfer must end with the same term and snapshot metadata as it began with',
   async (t) => {
     const receiver = await createReceiver()
-    await receiver.arrive('snapshot.begin', messageFields)
-    await receiver.arrive('snapshot.piece', { index: 40, at: 0, piece: pieces[0] })
+    await receiver.handleCall('snapshot.begin', messageFields)
+    await receiver.handleCall('snapshot.piece', { index: 40, at: 0, piece: pieces[0] })
     const { snapshot } = message
     const config = { ...snapshot.config, voters: [memberId(6), memberId(7)] }
     for (const other of [
@@ -350,18 +369,19 @@ t.test(
       { ...messageFields, snapshot: { ...snapshot, term: 1 } },
       { ...messageFields, snapshot: { ...snapshot, config } },
     ]) {
-      await t.rejects(receiver.arrive('snapshot.end', other), { code: 'JGD_CONFLICT' })
+      await t.rejects(receiver.handleCall('snapshot.end', other), { code: 'JGD_CONFLICT' })
     }
     t.same(receiver.inbox, [])
     t.equal(receiver.wal.failure, undefined)
 
+    // In the response, `taken` is the part that the receiver already has.
     const changed = { ...messageFields, snapshot: { ...snapshot, config }, resume: true }
     t.match(
-      await receiver.arrive('snapshot.begin', changed),
+      await receiver.handleCall('snapshot.begin', changed),
       { taken: { bytes: 0 } },
       'a transfer is not resumed with a different membership',
     )
-    t.equal(await send(receiver.dial([])), undefined)
+    t.equal(await send(receiver.dial([])), 'ok')
     t.match(receiver.inbox, [{ term: 3, snapshot }])
   },
 )
@@ -369,7 +389,7 @@ t.test(
 t.test('a snapshot that Raft does not accept is not kept', async (t) => {
   const receiver = await createReceiver()
   receiver.status.isRestoring = false
-  t.equal(await send(receiver.dial([])), undefined)
+  t.equal(await send(receiver.dial([])), 'ok')
   t.equal(receiver.inbox.length, 1)
   t.same(await receiver.files(), [], 'the member had caught up from its log meanwhile')
 })
@@ -379,17 +399,17 @@ t.test('in one term, snapshots of a second leader are refused', async (t) => {
   receiver.status.term = message.term
   for (const leader of [identity.memberId, memberId(2)]) {
     receiver.status.leader = leader
-    await t.rejects(receiver.arrive('snapshot.begin', messageFields), { code: 'JGD_CONFLICT' })
-    await t.rejects(receiver.arrive('snapshot.end', messageFields), { code: 'JGD_CONFLICT' })
+    await t.rejects(receiver.handleCall('snapshot.begin', messageFields), { code: 'JGD_CONFLICT' })
+    await t.rejects(receiver.handleCall('snapshot.end', messageFields), { code: 'JGD_CONFLICT' })
   }
   receiver.status.leader = message.from
-  t.equal(await send(receiver.dial([])), undefined)
+  t.equal(await send(receiver.dial([])), 'ok')
   receiver.status.term = term(2)
   receiver.status.leader = memberId(2)
   t.equal(
     await send(receiver.dial([])),
-    undefined,
-    'the receiver knows only the leader of an earlier term',
+    'ok',
+    'a snapshot from the leader of a later term is accepted',
   )
 })
 
@@ -410,7 +430,7 @@ t.test('a partial snapshot is dropped once the log has caught up with it', async
   receiver.snapshots.writeIfDue(0)
   await waitBriefly()
   t.equal(await countPartFiles(), 0)
-  t.equal(await send(receiver.dial([])), undefined, 'a later snapshot is accepted')
+  t.equal(await send(receiver.dial([])), 'ok', 'a later snapshot is accepted')
 })
 
 t.test('a member that stops leaves no partial snapshot behind', async (t) => {

@@ -1,8 +1,11 @@
 /**
- * An agent stops a running container only for a good reason: at some revision since the unit was placed, the
- * placement was removed, was not `launched`, or had different content, or a user has stopped a unit in its `Requires=`.
- * Units with `Fencing=stop` are also stopped
- * when their machine is partitioned, but only after the fencing deadline.
+ * An agent stops a running container only for one of these reasons:
+ * - Since the unit was placed, its placement was removed, was not `launched`, or had different content.
+ * - A user has stopped a unit in its `Requires=`.
+ * - The unit has `Fencing=stop`, and the fencing deadline of its machine has passed.
+ * - The unit is an instance of a job and has timed out.
+ * - Another container on the machine runs the same unit.
+ * - The machine is about to reboot for an upgrade, or to be switched off.
  */
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { deadlines } from '../../../src/core/liveness/deadlines.ts'
@@ -13,10 +16,11 @@ import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 
 /** The deadline is the same for all clusters of up to 1000 machines. */
-const { fenceMs } = deadlines(1)
+const machineCount = 1
+const { fenceMs } = deadlines(machineCount)
 
-export function healthyContainers({ records, machines }: SimulatedCluster): Invariant {
-  const name = 'healthy containers'
+export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Invariant {
+  const name = 'no unjustified stops'
   const gaps = new AcknowledgementGaps(machines)
   return {
     name,
@@ -25,10 +29,11 @@ export function healthyContainers({ records, machines }: SimulatedCluster): Inva
       gaps.update()
       const owner = readLabels(container.labels)
       if (owner === undefined) return
-      // The machine is about to reboot for an upgrade, or to be switched off.
+      // The machine is about to reboot or to be switched off.
       if (machine.process?.agent?.isKeepingUnitsStopped === true) return
       const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container.id)
-      if (owner.fenceGraceMs !== undefined && isFenced) return
+      const usesFencing = owner.fenceGraceMs !== undefined
+      if (usesFencing && isFenced) return
       if (hasTimedOut(records, container, machine)) return
       if (requiresStoppedUnit(records, machine, owner.unit)) return
       // If two containers run the same unit, the agent may stop either.

@@ -17,17 +17,17 @@ import { TestMember } from './member.ts'
 import { raftOptions } from './options.ts'
 
 export const id = (value: number): MemberId => value as MemberId
-export const at = (value: number): Index => value as Index
+export const logIndex = (value: number): Index => value as Index
 export const term = (value: number): Term => value as Term
 export const session = (value: number): Session => value as Session
 export const readId = (value: number): ReadId => value as ReadId
 
 /** The commit fields in a vote message from a member that knows of no committed entry. */
-export const noCommit = { commit: at(0), commitTerm: term(0) }
+export const noCommit = { commit: logIndex(0), commitTerm: term(0) }
 
 export const entry = (inTerm: number, index: number, word = `${inTerm}/${index}`): Entry => ({
   kind: 'normal',
-  index: at(index),
+  index: logIndex(index),
   term: term(inTerm),
   data: utf8(word),
 })
@@ -41,7 +41,7 @@ export function joint(voters: readonly number[], outgoing: readonly number[]): R
 
 type WithoutAddressee<M> = M extends Message ? Omit<M, 'to'> : never
 
-export class IsolatedMember {
+export class MemberWithScriptedPeers {
   readonly member: TestMember
   /** The messages that the member sent, oldest first. */
   sent: Message[] = []
@@ -76,11 +76,11 @@ export class IsolatedMember {
     this.member.syncAll()
   }
 
-  /** Starts an election and delivers the votes of `voters`. */
-  campaign(...voters: readonly number[]): void {
+  /** Starts an election and delivers the votes of the members `votesFrom`. */
+  campaign({ votesFrom = [] }: { readonly votesFrom?: readonly number[] } = {}): void {
     this.member.step({ kind: 'campaign' })
     this.member.syncAll()
-    for (const voter of voters) {
+    for (const voter of votesFrom) {
       const from = id(voter)
       this.receive({
         kind: 'voteResponse',
@@ -101,7 +101,7 @@ export class IsolatedMember {
   }
 
   /** Member `from` acknowledges all entries up to `match`. */
-  accept(from: number, match: number): void {
+  receiveAccepted({ from, match }: { readonly from: number; readonly match: number }): void {
     const sent = this.last('append', from)
     if (sent === undefined) throw new Error(`nothing was sent to ${from}`)
     const { session: sentSession, term: sentTerm } = sent
@@ -110,7 +110,7 @@ export class IsolatedMember {
       from: id(from),
       term: sentTerm,
       session: sentSession,
-      match: at(match),
+      match: logIndex(match),
     })
   }
 }
