@@ -27,8 +27,20 @@ const regressionsOfTheApi = [
   'test/regressions/start-replace-returns',
 ]
 
+/** These wait for real timers, so they must not run with a low priority. */
+const regressionsInRealTime = [
+  'test/regressions/agent/pipe-as-environment-file',
+  'test/regressions/boot/node-serves-dhcp-before',
+  'test/regressions/machine-without-network',
+  'test/regressions/placement/broken-plan-for-one-unit',
+  'test/regressions/placement/plan-is-committed-after',
+]
+
 /**
- * The groups run one after another. A group's `paths` are parts of the paths of its files, and the
+ * The groups run one after another, except that the group with `usesIdleTime` runs beside those with `hasIdleTime`,
+ * whose tests wait for about a quarter of their time.
+ *
+ * A group's `paths` are parts of the paths of its files, and the
  * files start in this order. A file that fits several groups belongs to the last of them, unless it fits that
  * group's `except`. `npm run test:unit` runs only the groups with `isUnit`. `runInWorkers` explains the other
  * options.
@@ -53,7 +65,7 @@ const groups = [
         'test/tools/cli/',
       ],
       ['test/node/', 'test/core/', 'test/fuzz/'],
-      ['test/history/', 'test/daemon/', 'test/platform/', 'test/'],
+      ['test/history/', 'test/planted/', 'test/daemon/', 'test/platform/', 'test/'],
     ],
   },
   // V8 needs several seconds to compile the code of a simulated cluster, so these files run in the same
@@ -61,15 +73,17 @@ const groups = [
   {
     name: 'simulated clusters',
     isUnit: true,
+    usesIdleTime: true,
     processes: cores,
-    paths: ['test/sim/seeds', 'test/planted/', '.sim.test.ts', 'test/sim/', 'test/regressions/'],
-    except: regressionsOfTheApi,
+    paths: ['test/sim/seeds', '.sim.test.ts', 'test/sim/', 'test/regressions/'],
+    except: [...regressionsOfTheApi, ...regressionsInRealTime],
   },
   // These mount loop devices. A mount namespace that another test creates meanwhile would get a copy of such a
   // mount, and keep the device in use. So the mounts are private.
   {
     name: 'real disks',
     isUnit: false,
+    hasIdleTime: true,
     processes: cores + 1,
     ownMounts: true,
     paths: [
@@ -82,6 +96,7 @@ const groups = [
   {
     name: 'network namespaces',
     isUnit: false,
+    hasIdleTime: true,
     processes: cores + 1,
     paths: [
       'test/etcd/',
@@ -105,6 +120,7 @@ const groups = [
   {
     name: 'real engines, networks and firmware',
     isUnit: false,
+    hasIdleTime: true,
     processes: cores,
     isolate: true,
     paths: [
@@ -169,6 +185,40 @@ function testFiles(filters) {
     .sort()
 }
 
+/** Runs the groups in their order. Resolves to false if a signal has interrupted them. */
+async function runGroups([group, ...later], report) {
+  if (group === undefined) return true
+  const foreground = later.filter(({ hasIdleTime }) => group.usesIdleTime && hasIdleTime)
+  const rest = later.filter((each) => !foreground.includes(each))
+  return (await runGroup(group, foreground, report)) && runGroups(rest, report)
+}
+
+/**
+ * While the `foreground` groups run, `group` has one process with a low priority. Then its remaining files run as usual.
+ * Resolves to false if a signal has interrupted the tests.
+ */
+async function runGroup(group, foreground, report) {
+  const progress = report.beginGroup(group.name, group.files.length)
+  const remainingFiles = new Set(group.files)
+  const runRemainingFiles = (options) =>
+    runInWorkers([...remainingFiles], { ...group, ...options }, (file) => {
+      remainingFiles.delete(file.name)
+      report.addFile(progress, file)
+    })
+  const codes = []
+  let mayContinue = true
+  if (foreground.length > 0) {
+    const stop = new AbortController()
+    const background = runRemainingFiles({ processes: 1, isLowPriority: true, signal: stop.signal })
+    mayContinue = await runGroups(foreground, report)
+    stop.abort()
+    codes.push(...(await background))
+  }
+  if (mayContinue && !codes.some(isInterrupted)) codes.push(...(await runRemainingFiles()))
+  report.endGroup(progress, codes)
+  return mayContinue && !codes.some(isInterrupted)
+}
+
 await runMain(async () => {
   const filters = process.argv.slice(2).filter((word) => word !== '--unit')
   const isUnitOnly = process.argv.includes('--unit')
@@ -178,16 +228,15 @@ await runMain(async () => {
   const report = new TestReport(inRoot('.cache/test.log'))
   if (files.some((name) => !groupOf(name).isUnit)) await buildBinary()
 
-  for (const group of groups) {
-    const groupFiles = files
-      .filter((file) => groupOf(file) === group)
-      .sort((a, b) => positionIn(group, a) - positionIn(group, b))
-    if (groupFiles.length === 0) continue
-    report.beginGroup(group.name, groupFiles.length)
-    const options = { ...group, isQuick: isUnitOnly }
-    const codes = await runInWorkers(groupFiles, options, (file) => report.addFile(file))
-    report.endGroup(codes)
-    if (codes.some(isInterrupted)) break
-  }
+  const runs = groups
+    .map((group) => ({
+      ...group,
+      isQuick: isUnitOnly,
+      files: files
+        .filter((file) => groupOf(file) === group)
+        .sort((a, b) => positionIn(group, a) - positionIn(group, b)),
+    }))
+    .filter((group) => group.files.length > 0)
+  await runGroups(runs, report)
   return report.end() ? 0 : 1
 })

@@ -1,6 +1,6 @@
 /**
  * The output of `npm test`: one line for each group of files, and every failure as soon as it happens. The log file
- * has a line for each file. On a terminal, the last line shows the progress of the current group.
+ * has a line for each file. On a terminal, the last line shows the progress of the groups that run.
  */
 import { appendFileSync, mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -20,7 +20,7 @@ export class TestReport {
   #output
   #startMs = Date.now()
   #total = noCounts()
-  #group = undefined
+  #runningGroups = new Set()
 
   /** Empties `logFile`. */
   constructor(logFile, output = process.stdout) {
@@ -30,15 +30,18 @@ export class TestReport {
     writeFileSync(logFile, '')
   }
 
+  /** Returns the group, for `addFile` and `endGroup`. Several groups may run at the same time. */
   beginGroup(name, fileCount) {
-    this.#group = { name, fileCount, startMs: Date.now(), counts: noCounts() }
+    const group = { name, fileCount, startMs: Date.now(), counts: noCounts() }
+    this.#runningGroups.add(group)
     this.#showProgress()
+    return group
   }
 
   /** Takes a result of `TapReader`. */
-  addFile(file) {
+  addFile(group, file) {
     const { name, ms, passed, failed, skipped, failureLines } = file
-    this.#count({ files: 1, passed, failed, skipped })
+    this.#count(group, { files: 1, passed, failed, skipped })
     const line = resultLine(name, file, `${(ms / 1000).toFixed(1)} s`)
     if (failed === 0) this.#log(line)
     else for (const each of [line, ...failureLines]) this.#print(each)
@@ -46,14 +49,16 @@ export class TestReport {
   }
 
   /** A process that crashed or was interrupted counts as a failure, even if no assertion has failed. */
-  endGroup(exitCodes) {
-    const { name, counts, startMs } = this.#group
+  endGroup(group, exitCodes) {
+    const { name, counts, startMs } = group
     const code = exitCodes.find((each) => each !== 0)
     if (code !== undefined && counts.failed === 0) {
-      this.#count({ failed: 1 })
+      this.#count(group, { failed: 1 })
       this.#print(`a test process ended with code ${code}`)
     }
     this.#print(resultLine(`${name} (${filesText(counts.files)})`, counts, seconds(startMs)))
+    this.#runningGroups.delete(group)
+    this.#showProgress()
   }
 
   /** Prints the totals. Returns true when assertions have passed and none has failed. */
@@ -65,16 +70,20 @@ export class TestReport {
     return failed === 0 && passed > 0
   }
 
-  #count(more) {
-    for (const counts of [this.#total, this.#group.counts]) {
+  #count(group, more) {
+    for (const counts of [this.#total, group.counts]) {
       for (const [key, value] of Object.entries(more)) counts[key] += value
     }
   }
 
   #showProgress() {
-    if (!this.#output.isTTY) return
-    const { name, counts, fileCount } = this.#group
-    this.#output.write(`${clearLine}...    ${name}: ${counts.files} of ${filesText(fileCount)}`)
+    if (!this.#output.isTTY || this.#runningGroups.size === 0) return
+    const texts = [...this.#runningGroups].map(
+      ({ name, counts, fileCount }) => `${name}: ${counts.files} of ${filesText(fileCount)}`,
+    )
+    // `clearLine` cannot clear a line that has wrapped.
+    const line = `...    ${texts.reverse().join('; ')}`.slice(0, (this.#output.columns || 80) - 1)
+    this.#output.write(`${clearLine}${line}`)
   }
 
   #print(line) {

@@ -36,20 +36,28 @@ const inOwnMounts = [
   'JANGADA_TEST_OWN_MOUNTS=1',
 ]
 
+const withLowPriority = ['nice', '-n', '8']
+
 /** True for the exit codes after SIGHUP, SIGINT and SIGTERM, which `run` forwards. */
 export const isInterrupted = (code) => [129, 130, 143].includes(code)
 
 /**
  * Calls `onFile` with the result of each file, and resolves to the exit codes of the processes. `processes` run at the
  * same time. With `isolate`, each file gets a new process. With `ownMounts`, each process has a private mount
- * namespace, which needs root. `isQuick` shortens randomized tests (test/support/run-count.ts).
+ * namespace, which needs root. `isQuick` shortens randomized tests (test/support/run-count.ts). With
+ * `isLowPriority`, the processes get little of the processors while other processes need them. After `signal` has
+ * aborted, no further file starts.
  *
  * `shares` has a list of parts of paths for each process. A file belongs to the first list that fits it. Without
  * `shares`, all processes take their files from one queue.
  */
 export async function runInWorkers(files, options, onFile) {
-  const { processes, isolate, shares = [['']] } = options
+  const { processes, isolate, signal, shares = [['']] } = options
   const queues = splitIntoQueues(files, shares)
+  const dropRemainingFiles = () => {
+    for (const queue of queues) queue.length = 0
+  }
+  signal?.addEventListener('abort', dropRemainingFiles)
   const codes = []
   const work = async (_, index) => {
     const takeFile = () => queues[index % queues.length].shift() ?? longestOf(queues).pop()
@@ -58,7 +66,7 @@ export async function runInWorkers(files, options, onFile) {
       const onlyFile = isolate ? [takeFile()] : undefined
       const code = await runWorker(isolate ? () => onlyFile.shift() : takeFile, onFile, options)
       codes.push(code)
-      if (isInterrupted(code)) for (const queue of queues) queue.length = 0
+      if (isInterrupted(code)) dropRemainingFiles()
     }
   }
   await Promise.all(Array.from({ length: processes }, work))
@@ -75,7 +83,7 @@ function splitIntoQueues(files, shares) {
 /** A process that has finished its own share continues at the end of this queue. */
 const longestOf = (queues) => queues.reduce((a, b) => (b.length > a.length ? b : a))
 
-async function runWorker(next, onFile, { ownMounts, isQuick }) {
+async function runWorker(next, onFile, { ownMounts, isQuick, isLowPriority }) {
   const unreported = new Set()
   const reader = new TapReader((file) => {
     unreported.delete(file.name)
@@ -95,7 +103,11 @@ async function runWorker(next, onFile, { ownMounts, isQuick }) {
     silenceTimer?.refresh()
     reader.line(line)
   }
-  const [program, ...args] = ownMounts ? [...inOwnMounts, ...command] : command
+  const [program, ...args] = [
+    ...(isLowPriority ? withLowPriority : []),
+    ...(ownMounts ? inOwnMounts : []),
+    ...command,
+  ]
   const code = await run(program, args, {
     signals: true,
     inheritStderr: true,
