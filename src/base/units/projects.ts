@@ -1,4 +1,8 @@
 /** The names of projects and their units, and access to the user's computer, which holds the project files. */
+import { JangadaError } from '../errors.ts'
+
+/** A deployment is a single transaction, with two operations for each unit. */
+export const projectUnitsMax = 200
 
 /** Compose's rule for project names, with a limit that leaves room for the names of units, volumes and secrets. */
 export const isProjectName = (text: string): boolean => /^[a-z0-9][a-z0-9_-]{0,62}$/.test(text)
@@ -10,6 +14,18 @@ export function unitsOfService(
 ): readonly string[] {
   if (replicas === 'global') return [`${project}-${name}.service`]
   return Array.from({ length: replicas }, (_, at) => `${project}-${name}@${at + 1}.service`)
+}
+
+/** Throws JGD_TOO_MANY if the services have more than `projectUnitsMax` units. */
+export function requireUnitCount(
+  services: readonly { readonly replicas: number | 'global' }[],
+): void {
+  const count = services.reduce(
+    (sum, { replicas }) => sum + (replicas === 'global' ? 1 : replicas),
+    0,
+  )
+  if (count <= projectUnitsMax) return
+  throw new JangadaError('JGD_TOO_MANY', `a project can have at most ${projectUnitsMax} containers`)
 }
 
 /** The template name that stands for all instances of a service, such as `shop-web@.service`. No unit has this name. */

@@ -486,3 +486,30 @@ t.test('"ps -q" prints only the ids of running containers', async (t) => {
   t.same(await compose('ps -q db'), { code: 0, out: '', err: '' })
   t.equal((await compose('ps -aq')).out, 'db-id\nweb-id\n')
 })
+
+t.test('a command with a mistake in its options stores no secret', async (t) => {
+  const { write, compose, jangada, directory } = await shop(t)
+  const secrets = async () => (await jangada('secret ls')).out.match(/shop_\S+/g) ?? []
+  const setKey = (value: string) => writeFileSync(path.join(directory, 'app.env'), `KEY=${value}`)
+  const app = 'app: {image: "app:1", env_file: app.env}'
+  write(web, app)
+  setKey('first')
+  for (const [line, err] of [
+    ['up --scale app', /expected SERVICE=NUMBER/],
+    ['up --scale cache=2', /no service cache/],
+    ['up --scale web=2', /cannot publish the same port/],
+    ['up --scale app=200', /at most 200 containers/],
+    ['job app --table - --range 1..2', /exclude each other/],
+  ] as const) {
+    t.match((await compose(line)).err, err, line)
+    t.strictSame(await secrets(), [], line)
+  }
+
+  await compose('up --scale app=2')
+  const deployed = await secrets()
+  t.equal(deployed.length, 1)
+  setKey('second')
+  t.match((await compose('up --spread --scale app=2 --canary 1')).err, /leave out --canary/)
+  t.match((await compose('up --spread app')).err, /web is not part of this deployment/)
+  t.strictSame(await secrets(), deployed, 'the new value is not stored')
+})

@@ -1,9 +1,8 @@
 /** The records of projects: sets of units that are deployed as one, such as the services of a Compose file. */
 import * as Type from 'typebox'
+import { projectUnitsMax } from '../../../base/units/projects.ts'
 import { count, digest, text, timeMs, version } from '../fields.ts'
 
-/** A deployment is a single transaction, with two operations for each unit. */
-export const projectUnitsMax = 200
 /** The current revision and four earlier ones. */
 export const revisionsKept = 5
 

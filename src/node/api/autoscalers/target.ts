@@ -1,17 +1,13 @@
 /** The target of an autoscaler: a project's service or a template. If both have the name, the service is used. */
 import { JangadaError } from '../../../base/errors.ts'
-import { templateOfService, unitsOfService } from '../../../base/units/projects.ts'
+import { projectUnitsMax, templateOfService, unitsOfService } from '../../../base/units/projects.ts'
 import type { Needs } from '../../../base/units/resources.ts'
 import type { UsageGoal } from '../../../core/autoscale/formula.ts'
 import type { Bound } from '../../../core/autoscale/scaler.ts'
 import { isLimitedToOneReplica } from '../../../core/compose/replicas.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import { projectRevisions, projects, units } from '../../../core/records/keyspace.ts'
-import {
-  type ProjectRevisionRecord,
-  projectUnitsMax,
-  type ServiceRecord,
-} from '../../../core/records/schemas/project.ts'
+import type { ProjectRevisionRecord, ServiceRecord } from '../../../core/records/schemas/project.ts'
 import { prefixEnd, type Stored } from '../../../core/records/record.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'

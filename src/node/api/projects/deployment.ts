@@ -3,7 +3,11 @@
  * revision. Each unit passes the same checks as a unit that is submitted alone.
  */
 import { JangadaError } from '../../../base/errors.ts'
-import { templateOfService, unitsOfService } from '../../../base/units/projects.ts'
+import {
+  requireUnitCount,
+  templateOfService,
+  unitsOfService,
+} from '../../../base/units/projects.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
 import {
@@ -18,7 +22,6 @@ import {
 import {
   type ProjectRecord,
   type ProjectRevisionRecord,
-  projectUnitsMax,
   revisionsKept,
   type ServiceRecord,
 } from '../../../core/records/schemas/project.ts'
@@ -91,13 +94,7 @@ export function usesOf(
   project: string,
   services: readonly ServiceRecord[],
 ): Pick<ProjectRecord['revisions'][number], 'blobs' | 'secrets'> {
-  const names = services.flatMap((service) => unitsOfService(project, service))
-  if (names.length > projectUnitsMax) {
-    throw new JangadaError(
-      'JGD_TOO_MANY',
-      `a project can have at most ${projectUnitsMax} containers`,
-    )
-  }
+  requireUnitCount(services)
   if (new Set(services.map(({ name }) => name)).size < services.length) {
     throw badRequest('two services have the same name')
   }

@@ -4,7 +4,7 @@ import { isJangadaError } from '../../../base/errors.ts'
 import { jobExistsError } from '../../../base/units/jobs.ts'
 import { jobOf } from '../../../core/compose/one-off.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
-import { jobOptions, readNewJob, startJob } from '../jobs/new-job.ts'
+import { checkTableOptions, jobOptions, readNewJob, startJob } from '../jobs/new-job.ts'
 import { detachOption, waitUnlessDetached } from '../jobs/wait.ts'
 import { openNode } from '../node-client.ts'
 import { text, repeatableText } from '../options.ts'
@@ -39,6 +39,7 @@ export const job = defineCommand({
       ])
       .epilogue('"jangada job" shows, stops and removes the job, and prints its results.'),
   handler: async (args) => {
+    checkTableOptions(args)
     const { plan, current, prepare } = await planForCluster(args, [args.service])
     const service = plan.services.find(({ name }) => name === args.service)
     assert(service !== undefined, 'a valid plan has the chosen service')

@@ -9,8 +9,9 @@ import type {
   BuildPlan,
   ProjectPlan,
   SecretPlan,
+  ServicePlan,
 } from '../../../core/compose/plan.ts'
-import { type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
+import { placeholders, type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
 import type { BuildLine, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import type { PackedBlob, ProjectFiles } from '../../../ports/files/blobs.ts'
 import { sizeText } from '../format.ts'
@@ -35,6 +36,12 @@ export interface PrepareOptions {
 }
 
 type Built = NonNullable<ServiceRecord['build']>
+
+/** The service with placeholders for its files, secrets and image. Use it for checks, and never deploy it. */
+export function draftService(plan: ProjectPlan, service: ServicePlan): ServiceRecord {
+  const { name, replicas, ports } = service
+  return { name, replicas, ports, file: unitFileOf(plan, service, placeholders) }
+}
 
 /** Resolves with the services as the cluster records them. No unit changes yet. */
 export async function prepareServices(

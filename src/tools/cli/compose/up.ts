@@ -1,5 +1,6 @@
 import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError } from '../../../base/errors.ts'
+import { requireUnitCount } from '../../../base/units/projects.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
@@ -10,7 +11,7 @@ import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { completes, repeatableText, wholeNumber } from '../options.ts'
 import { withCanaries } from './canary.ts'
-import { type PrepareOptions, prepareServices } from './prepare.ts'
+import { draftService, type PrepareOptions, prepareServices } from './prepare.ts'
 import {
   deploy,
   type ProjectArguments,
@@ -92,16 +93,13 @@ export const up = defineCommand({
       ...whole,
       services: whole.services.filter(({ name }) => takesAll || args.services.includes(name)),
     }
+    const others = keptServices(args, { plan, loaded, current })
+    // Check the options with placeholders first, so that a mistake uploads, builds and stores nothing.
+    const drafts = plan.services.map((service) => draftService(whole, service))
+    servicesToDeploy(args, [...drafts, ...others], current)
     const prepared = await prepareServices(whole, prepare, plan.services)
     const start = prepared.map(({ name }) => name)
-    const others = keptServices(args, { plan, loaded, current })
-    const sorted = [...prepared, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1))
-    const scaled = withReplicas(
-      { ...current, services: keepAutoscaledReplicas(sorted, current) },
-      args.scale ?? [],
-    )
-    const services =
-      args.canary === undefined ? scaled : withCanaries(scaled, current.services, args.canary)
+    const services = servicesToDeploy(args, [...prepared, ...others], current)
     const deployment = { services, start, basedOn: current.number, ...rollbackRule(plan) }
     const response = await deploy(node, plan.name, deployment)
     const restarted = args['force-recreate'] ? start : blockedUpdates(plan, current, prepared)
@@ -118,6 +116,24 @@ export const up = defineCommand({
     if (warning !== undefined) args.environment.stderr(warning)
   },
 })
+
+/** Applies the autoscalers, `--scale` and `--canary`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */
+function servicesToDeploy(
+  {
+    scale = [],
+    canary,
+  }: { readonly scale: string[] | undefined; readonly canary: number | undefined },
+  services: RevisionResponse['services'],
+  current: RevisionResponse,
+): RevisionResponse['services'] {
+  const sorted = services.toSorted((a, b) => (a.name < b.name ? -1 : 1))
+  const scaled = withReplicas(
+    { ...current, services: keepAutoscaledReplicas(sorted, current) },
+    scale,
+  )
+  requireUnitCount(scaled)
+  return canary === undefined ? scaled : withCanaries(scaled, current.services, canary)
+}
 
 /** The services of the current revision that this deployment leaves as they are. Throws JGD_USAGE. */
 function keptServices(

@@ -140,14 +140,19 @@ export async function readNewJob(
   }
 }
 
+/** Throws JGD_USAGE if `--table` conflicts with another option. */
+export function checkTableOptions({ table, range, 'token-file': tokenFile }: JobArguments): void {
+  if (table !== undefined && range !== undefined)
+    throw usageError('--table and --range exclude each other')
+  if (table === '-' && tokenFile === '-')
+    throw usageError('--table and --token-file cannot both read standard input')
+}
+
 async function readTable(args: JobArguments): Promise<NewJob['table']> {
+  checkTableOptions(args)
   const { environment, table: path, range } = args
   if (path === undefined) return range
-  if (range !== undefined) throw usageError('--table and --range exclude each other')
   const isInput = path === '-'
-  if (isInput && args['token-file'] === '-') {
-    throw usageError('--table and --token-file cannot both read standard input')
-  }
   const uploaded = new AbortController()
   const chunks = isInput
     ? environment.terminal.read(AbortSignal.any([environment.signal, uploaded.signal]))

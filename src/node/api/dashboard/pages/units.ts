@@ -1,9 +1,8 @@
 /** The pages about units: the list, and one unit or template. */
 import { memoize } from '../../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../../base/errors.ts'
-import { unitsOfService } from '../../../../base/units/projects.ts'
+import { projectUnitsMax, unitsOfService } from '../../../../base/units/projects.ts'
 import { isLimitedToOneReplica } from '../../../../core/compose/replicas.ts'
-import { projectUnitsMax } from '../../../../core/records/schemas/project.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { UnitRow, WhyResponse } from '../../response-schemas.ts'
 import type { RevisionResponse } from '../../projects/response-schemas.ts'
