@@ -47,7 +47,7 @@ async function shop(
       const lines = ['name: shop', 'services:', ...services.map((each) => `  ${each}`)]
       writeFileSync(path.join(directory, 'compose.yaml'), lines.join('\n'))
     },
-    compose: (line: string) =>
+    compose: (line: string, changes: Partial<CliEnvironment> = {}) =>
       jangada(`compose ${line}`, {
         projectFiles: async () => ({
           ...projectFiles(directory),
@@ -60,6 +60,7 @@ async function shop(
           nowMs += ms
           await new Promise(setImmediate)
         },
+        ...changes,
       }),
   }
 }
@@ -269,6 +270,8 @@ t.test('command lines mean the same as in Docker Compose', async (t) => {
     'compose exec -T --index 2 db psql -U app': 'compose exec -T --index 2 db -- psql -U app',
     'compose exec db -- ls -l': 'compose exec db -- ls -l',
     'compose run --rm -e A=1 web ls -l': 'compose run --rm -e A=1 web -- ls -l',
+    'compose -f - logs -f': 'compose --file=- logs --follow',
+    'compose -f - exec db tar -x -f -': 'compose --file=- exec db -- tar -x -f -',
     'logs -f compose': 'logs -f compose',
   }
   for (const [typed, parsed] of Object.entries(cases)) {
@@ -512,4 +515,34 @@ t.test('a command with a mistake in its options stores no secret', async (t) => 
   t.match((await compose('up --spread --scale app=2 --canary 1')).err, /leave out --canary/)
   t.match((await compose('up --spread app')).err, /web is not part of this deployment/)
   t.strictSame(await secrets(), deployed, 'the new value is not stored')
+})
+
+t.test(
+  '"-f -" reads standard input, and the working directory is that of the project',
+  async (t) => {
+    const { write, compose, jangada, directory } = await shop(t)
+    const piped = (text: string) => ({ terminal: pipedTerminal(text) })
+    writeFileSync(path.join(directory, '.env'), 'TAG=7')
+    const file = piped('name: shop\nservices:\n  db: {image: "db:${TAG}"}')
+    t.match(await compose('-f - up', file), { code: 0, out: /db-1 .*running/ })
+    t.match((await jangada('cat shop-db@1')).out, 'db:7')
+    write(web)
+    const override = piped('services: {web: {image: "web:2"}}')
+    t.match((await compose('-f compose.yaml --file - config', override)).out, /web:2[^]*8080/)
+    const mistake = piped('name: shop\nservices:\n  db: {image: "db:1", prots: []}')
+    t.match(await compose('config -f -', mistake), { code: 1, err: /standard input:3: .*prots/ })
+  },
+)
+
+t.test('"-f -" refuses input that is missing, cut off or needed for something else', async (t) => {
+  const { compose } = await shop(t)
+  const file = () => pipedTerminal(`services: {${db}}`)
+  for (const [line, changes, err] of [
+    ['down', {}, /standard input is empty/],
+    ['up', { terminal: pipedTerminal('', { isInputTty: true }) }, /is a terminal/],
+    ['config', { terminal: file(), signal: AbortSignal.abort() }, /interrupted/],
+    ['up --token-file -', { terminal: file() }, /--file and --token-file cannot both/],
+    ['job db --table -', { terminal: file() }, /--file and --table cannot both/],
+  ] as const)
+    t.match(await compose(`-f - ${line}`, changes), { code: 2, out: '', err }, line)
 })

@@ -56,7 +56,9 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
   if (argv[group] !== 'compose') return argv
   const subcommand = nextWord(group + 1)
   if (argv[subcommand] === 'logs')
-    return argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word))
+    return joinInputFile(
+      argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word)),
+    )
   const command = nextWord(subcommand + 1) + 1
   // After `run`, Docker Compose reads `-p` as `--publish`. Here it does so if the value looks like a port.
   const isPublish = (word: string, at: number): boolean =>
@@ -68,5 +70,15 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
   const words = argv.map((word, at) => (isPublish(word, at) ? '--publish' : word))
   const needsDashes =
     /^(?:exec|run)$/.test(argv[subcommand] ?? '') && command < argv.length && argv[command] !== '--'
-  return needsDashes ? words.toSpliced(command, 0, '--') : words
+  return joinInputFile(needsDashes ? words.toSpliced(command, 0, '--') : words)
+}
+
+/** Rewrites `-f -` to `--file=-`, because yargs does not take a lone `-` for the value of a repeatable option. */
+function joinInputFile(words: readonly string[]): readonly string[] {
+  const end = words.includes('--') ? words.indexOf('--') : words.length
+  const isInputFile = (at: number): boolean =>
+    at < end && /^(?:-f|--file)$/.test(words[at] ?? '') && words[at + 1] === '-'
+  return words.flatMap((word, at) =>
+    isInputFile(at) ? '--file=-' : isInputFile(at - 1) ? [] : word,
+  )
 }

@@ -1,7 +1,9 @@
 /** The options that all `compose` commands share, and how the commands find their project. */
 import type { Argv, InferredOptionTypes } from 'yargs'
+import { GrowingBytes } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { type LoadedProject, loadProject } from '../../../core/compose/load.ts'
+import { resolvePath } from '../../../core/compose/paths.ts'
 import { type Problem, Report } from '../../../core/compose/values.ts'
 import type {
   DeploymentResponse,
@@ -20,7 +22,9 @@ import type { DeployProjectRequest } from '../generated/api.ts'
 export const projectOptions = {
   file: {
     alias: 'f',
-    ...repeatableText('Compose file; later ones override earlier ones [$COMPOSE_FILE]'),
+    ...repeatableText(
+      'Compose file; - is standard input; later ones override earlier ones [$COMPOSE_FILE]',
+    ),
   },
   'project-name': {
     alias: 'p',
@@ -52,12 +56,45 @@ export interface LocalProject {
   readonly report: Report
 }
 
+/** The loader sees standard input as a file of this name in the working directory. Messages show the name. */
+const inputName = 'standard input'
+/** Far more than any Compose file has. It ends an input that has no end. */
+const inputBytesMax = 16 * 2 ** 20
+
+/** Reads the file of `--file -`. Rejects with JGD_USAGE. */
+async function readInput(
+  args: ProjectArguments & { readonly table?: string },
+): Promise<Uint8Array> {
+  const { terminal, signal } = args.environment
+  const other = (['token-file', 'table'] as const).find((option) => args[option] === '-')
+  if (other !== undefined) throw usageError(`--file and --${other} cannot both read standard input`)
+  const hint = 'pipe a Compose file into the command, or name the file with --file'
+  if (terminal.isInputTty)
+    throw usageError('"--file -" reads standard input, which is a terminal', hint)
+  const input = new GrowingBytes()
+  for await (const chunk of terminal.read(signal)) {
+    input.append(chunk)
+    if (input.length > inputBytesMax) throw usageError('standard input has more than 16 MiB', hint)
+  }
+  if (signal.aborted) throw usageError('interrupted while reading standard input', hint)
+  // If the program before the pipe has failed, `down` must not remove the project that has the directory's name.
+  if (input.length === 0) throw usageError('standard input is empty', hint)
+  return input.bytes
+}
+
+function withInput(files: ProjectFiles, input: Uint8Array): ProjectFiles {
+  const inputPath = resolvePath(files.workingDirectory, inputName)
+  return { ...files, read: (path) => (path === inputPath ? input : files.read(path)) }
+}
+
 /** Rejects with JGD_USAGE when there is no Compose file. */
 export async function readProject(args: ProjectArguments): Promise<LocalProject> {
-  const files = await args.environment.projectFiles()
+  const { file: named = [] } = args
+  const onDisk = await args.environment.projectFiles()
+  const files = named.includes('-') ? withInput(onDisk, await readInput(args)) : onDisk
   const report = new Report()
   const options = {
-    files: args.file ?? [],
+    files: named.map((file) => (file === '-' ? inputName : file)),
     envFiles: args['env-file'] ?? [],
     projectName: args['project-name'],
     projectDirectory: args['project-directory'],
