@@ -78,7 +78,7 @@ function hasWorkingDirectory(): boolean {
 
 async function environment(): Promise<CliEnvironment> {
   const { openHttpClient } = await import('./platform/http/client.ts')
-  const { createPrivateFile, openFile, readUserFile, unreadableFileError } =
+  const { createPrivateFile, openFile, readUserBytes, readUserFile, unreadableFileError } =
     await import('./platform/files/file-tree.ts')
   const { systemClock } = await import('./platform/clock.ts')
   const { userConfigFiles } = await import('./platform/files/config-files.ts')
@@ -114,6 +114,7 @@ async function environment(): Promise<CliEnvironment> {
     configFiles: userConfigFiles(process.env),
     openNode: openHttpClient,
     readFile: readUserFile,
+    readBytes: readUserBytes,
     readDocumentation: async (page) => {
       const { embeddedAsset } = await import('./platform/assets.ts')
       const { fromUtf8 } = await import('./base/encoding/bytes.ts')

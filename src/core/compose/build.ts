@@ -1,6 +1,6 @@
 /** The keys `image` and `build` of a service. */
-import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { isImageReference } from '../units/docker/run.ts'
+import { decodeFile, placeOfFile } from './load.ts'
 import { resolvePath, resolveWithHome } from './paths.ts'
 import type { BuildPlan, ServiceContext } from './plan.ts'
 import { type Field, Report } from './values.ts'
@@ -45,7 +45,7 @@ export function readImage(context: ServiceContext): void {
 }
 
 function readBuild(
-  { project }: ServiceContext,
+  { project, report }: ServiceContext,
   service: string,
   build: Field,
 ): BuildPlan | undefined {
@@ -55,7 +55,7 @@ function readBuild(
   const dockerfilePath = resolvePath(path, build.get('dockerfile').text() ?? 'Dockerfile')
   const readText = (file: string): string | undefined => {
     const bytes = computer.read(file)
-    return bytes && fromUtf8(bytes)
+    return bytes && decodeFile(bytes, placeOfFile(computer, file), report)
   }
   const dockerfile =
     build.get('dockerfile_inline').text() ??

@@ -1,5 +1,6 @@
 /** Finds the Compose files of a project, resolves `include` and `extends`, and merges the files. */
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
+import { findInvalidUtf8Line, invalidUtf8Reason } from '../../base/encoding/invalid-utf8.ts'
 import { isProjectName, type LocalComputer } from '../../base/units/projects.ts'
 import { mergeMappings, normalize, withoutResets } from './merge.ts'
 import { baseName, directoryOf, relativePath, resolvePath } from './paths.ts'
@@ -156,6 +157,13 @@ export const placeOfFile = (
   directory,
 })
 
+/** Reports the first line that is not UTF-8, unless the whole line is a comment. */
+export function decodeFile(bytes: Uint8Array, file: Place, report: Report): string {
+  const line = findInvalidUtf8Line(bytes, /^\s*#/)
+  if (line !== undefined) report.error({ ...file, line }, invalidUtf8Reason)
+  return fromUtf8(bytes)
+}
+
 /** Adds the variables of the files, or of the directory's `.env`. Variables that exist already take precedence. */
 function withVariableFiles(
   { computer, report, lookup, directory }: Context,
@@ -166,7 +174,7 @@ function withVariableFiles(
   for (const path of paths.length > 0 ? paths : [resolvePath(directory, '.env')]) {
     const [bytes, at] = [computer.read(path), placeOfFile(computer, path)]
     if (bytes === undefined && paths.length > 0) report.error(at, missingFileText(computer, path))
-    const text = bytes === undefined ? '' : fromUtf8(bytes)
+    const text = bytes === undefined ? '' : decodeFile(bytes, at, report)
     parseVariables(text, lookup, at, report, variables)
   }
   return combined
@@ -189,7 +197,8 @@ function readDocuments(
   reads.count += 1
   const isBounded = depth <= depthMax && reads.count <= readsMax
   const bytes = isBounded ? computer.read(path) : undefined
-  if (bytes !== undefined) return parseYaml(fromUtf8(bytes), at, lookup, report).map(normalize)
+  if (bytes !== undefined)
+    return parseYaml(decodeFile(bytes, at, report), at, lookup, report).map(normalize)
   if (isBounded) report.error(at, missingFileText(computer, path))
   else if (depth > depthMax) report.error(at, 'the file includes or extends itself')
   else report.error(at, `the project includes or extends files more than ${readsMax} times`)

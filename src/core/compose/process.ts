@@ -1,8 +1,8 @@
 /** The keys that describe a service's process: command, variables, health check, and keys that map to one flag. */
-import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
+import { utf8 } from '../../base/encoding/bytes.ts'
 import { parseDuration } from '../units/docker-values.ts'
 import { isVariableName } from '../units/syntax/environment.ts'
-import { placeOfFile } from './load.ts'
+import { decodeFile, placeOfFile } from './load.ts'
 import { resolveWithHome } from './paths.ts'
 import { addFlag, joinFields, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
@@ -234,8 +234,9 @@ function readVariableFile(
   const bytes = project.computer.read(path)
   if (bytes === undefined && isRequired)
     item.error(`the file ${written} does not exist. Create it, or write "required: false"`)
-  const text = bytes === undefined ? '' : fromUtf8(bytes)
-  if (!isRaw) parseVariables(text, lookup, placeOfFile(project.computer, path), report, variables)
+  const at = placeOfFile(project.computer, path)
+  const text = bytes === undefined ? '' : decodeFile(bytes, at, report)
+  if (!isRaw) parseVariables(text, lookup, at, report, variables)
   else {
     for (const [, name = '', value = ''] of text.matchAll(/^([^#=\s]+)=(.*)$/gm))
       variables.set(name, value)

@@ -176,6 +176,13 @@ export const readUserFile = (file: string): Promise<string | undefined> =>
     throw unreadableFileError(file, error)
   })
 
+/** Like `readUserFile`, without decoding. */
+export const readUserBytes = (file: string): Promise<Uint8Array | undefined> =>
+  readFile(file).catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    throw unreadableFileError(file, error)
+  })
+
 async function* readChunks(file: string): AsyncGenerator<Uint8Array> {
   try {
     yield* createReadStream(file)

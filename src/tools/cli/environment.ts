@@ -65,6 +65,8 @@ export interface CliEnvironment {
   readonly openNode: (target: NodeTarget) => HttpClient
   /** Undefined when there is no such file. Rejects with JGD_USAGE when it cannot be read. */
   readonly readFile: (path: string) => Promise<string | undefined>
+  /** Like `readFile`, without decoding. `text-file.ts` uses it for text that the cluster stores. */
+  readonly readBytes: (path: string) => Promise<Uint8Array | undefined>
   /** Reads `docs/PAGE.md`, which is embedded in the binary. */
   readonly readDocumentation: (page: string) => Promise<string>
   /** Creates a file that only this user can read. Rejects with JGD_CONFLICT if the file already exists. */

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { Test } from 'tap'
-import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision } from '../../../src/base/ids.ts'
 import { placements, states, units } from '../../../src/core/records/keyspace.ts'
 import type { UnitRecord } from '../../../src/core/records/schemas/unit.ts'
@@ -131,6 +131,7 @@ const testEnvironment = (
   configFiles: userConfigFiles({ HOME: path.dirname(socketPath) }),
   openNode: openHttpClient,
   readFile: async (name) => files.get(name),
+  readBytes: async (name) => (files.has(name) ? utf8(files.get(name)!) : undefined),
   readDocumentation: async (page) => fromUtf8(embeddedAsset(`docs/${page}.md`)),
   createFile: createPrivateFile,
   createKey: async (name) => {

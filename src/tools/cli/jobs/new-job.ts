@@ -9,6 +9,7 @@ import type { JobSummary, NewJob, StartedJob } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'
 import { completes, duration, durationMs, text, wholeNumber } from '../options.ts'
 import type { CommandOutput } from '../output-filter.ts'
+import { readUnitFile } from '../text-file.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { unitOfFile } from '../units/unit-names.ts'
 import { tableUpload } from './table-file.ts'
@@ -94,13 +95,13 @@ export const jobFilePositional = {
   ...completes('units', 'files'),
 } as const
 
-/** Reads the file that `word` names, or else the file of the cluster's unit. Rejects with JGD_USAGE. */
+/** Reads the file that `word` names, or else the file of the cluster's unit. Rejects with JGD_USAGE and JGD_UNIT_SYNTAX. */
 export async function readJobFile(args: GlobalArguments, word: string): Promise<JobFile> {
   const name = unitOfFile(word).replace(/@?(?:\.service)?$/, '')
   const candidates = [...new Set([withServiceSuffix(word), `${word}@.service`])]
   const isPath = word.includes('/') || /\.\w+$/.test(word)
   for (const fileName of isPath ? [word, ...candidates] : candidates) {
-    const file = await args.environment.readFile(fileName)
+    const file = await readUnitFile(args.environment, fileName)
     if (file !== undefined) return { file, fileName, name }
   }
   for (const fileName of word.includes('/') ? [] : candidates) {

@@ -6,6 +6,7 @@ import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { valueText } from './values.ts'
 import type { RunTransactionRequest } from '../generated/api.ts'
+import { readTextFile } from '../text-file.ts'
 
 /** This is far more than a node accepts. */
 const inputBytesMax = 8 * 2 ** 20
@@ -35,7 +36,7 @@ export const txn = defineCommand({
     const { environment, file, json, setExitCode } = args
     const text = await (file === '-'
       ? readPiped(environment, inputBytesMax)
-      : environment.readFile(file))
+      : readTextFile(environment, file))
     if (text === undefined) throw usageError(`the file ${file} does not exist`)
     if (utf8(text).length >= inputBytesMax) throw usageError('the transaction has more than 8 MiB')
     const response = await openNode(args).runTransaction(parseJson(file, text))

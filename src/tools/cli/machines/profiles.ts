@@ -13,6 +13,7 @@ import {
   printTable,
   type TableArguments,
 } from '../output.ts'
+import { readTextFile } from '../text-file.ts'
 
 const settingsText = ({ settings }: ProfileRow, isMatch: boolean): string =>
   settings
@@ -98,7 +99,7 @@ const set = defineCommand({
       return [setting.slice(0, equals), setting.slice(equals + 1)]
     })
     const file = args['cloud-config']
-    const cloudConfig = file === undefined ? undefined : await args.environment.readFile(file)
+    const cloudConfig = file === undefined ? undefined : await readTextFile(args.environment, file)
     if (file !== undefined && cloudConfig === undefined)
       throw usageError(`there is no file ${file}`)
     if (settings.length === 0 && cloudConfig === undefined) {

@@ -3,6 +3,7 @@ import { expandNames, parseUnitName, withServiceSuffix } from '../../../core/uni
 import { usageError } from '../command.ts'
 import { completes } from '../options.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
+import { readUnitFile } from '../text-file.ts'
 import { isQuadletFile, unitOfFile } from './unit-names.ts'
 
 /** The positional argument of commands that take units or unit files. */
@@ -44,7 +45,7 @@ const isFile = (environment: CommandEnvironment, path: string): Promise<boolean>
 /**
  * Resolves words to units. A word names a file if that file exists. Otherwise it names a unit of the cluster,
  * or an instance of a template in the cluster or in the same directory: `./hello@{1..3}.service` with
- * `./hello@.service`. Throws JGD_USAGE.
+ * `./hello@.service`. Throws JGD_USAGE and JGD_UNIT_SYNTAX.
  */
 export async function readUnitArguments(
   environment: CommandEnvironment,
@@ -72,7 +73,7 @@ async function readUnitArgument(
 ): Promise<UnitArgument[]> {
   const name = unitOfFile(path)
   const directory = path.slice(0, path.lastIndexOf('/') + 1)
-  const file = await environment.readFile(path)
+  const file = await readUnitFile(environment, path)
   if (file !== undefined) return [{ name, file }]
   if (isQuadletFile(path)) throw usageError(`no such file: ${path}`)
   const parsed = parseUnitName(name)
@@ -82,7 +83,9 @@ async function readUnitArgument(
     return [{ name, file, ...(hasLocalTemplate && { localTemplate: templateName }) }]
   }
   const template =
-    templateName === undefined ? undefined : await environment.readFile(directory + templateName)
+    templateName === undefined
+      ? undefined
+      : await readUnitFile(environment, directory + templateName)
   if (template === undefined || templateName === undefined) {
     throw usageError(`no such file: ${path}`, 'names of unit files end in .service')
   }

@@ -1,6 +1,9 @@
+import { fromUtf8 } from '../../../base/encoding/bytes.ts'
+import { findInvalidUtf8Line, invalidUtf8Reason } from '../../../base/encoding/invalid-utf8.ts'
 import type { UnitProblem, UnitWarning } from '../../../core/units/types.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { printJson } from '../output.ts'
+import { unitComment } from '../text-file.ts'
 import { unitOfFile } from './unit-names.ts'
 
 export const verify = defineCommand({
@@ -20,12 +23,12 @@ export const verify = defineCommand({
     const results = []
     const missing: string[] = []
     for (const file of files) {
-      const text = await environment.readFile(file)
-      if (text === undefined) {
+      const bytes = await environment.readBytes(file)
+      if (bytes === undefined) {
         missing.push(file)
         continue
       }
-      results.push(await verifyFile(file, text))
+      results.push(await verifyFile(file, bytes))
     }
     const hasProblems = results.some(({ ok }) => !ok)
     if (json) printJson(environment, { files: results })
@@ -51,12 +54,12 @@ export const verify = defineCommand({
   },
 })
 
-async function verifyFile(file: string, text: string) {
+async function verifyFile(file: string, bytes: Uint8Array) {
   // The parser of unit files is large, and only this command needs it.
   const { parseUnit } = await import('../../../core/units/unit.ts')
   const { unitHash } = await import('../../../core/units/syntax/options.ts')
   const { privilegedSettings } = await import('../../../core/units/privileged-settings.ts')
-  const parsed = parseUnit(unitOfFile(file), text, { file, isNew: true })
+  const parsed = parseUnit(unitOfFile(file), fromUtf8(bytes), { file, isNew: true })
   const { ok, warnings } = parsed
   const empty = {
     file,
@@ -67,6 +70,11 @@ async function verifyFile(file: string, text: string) {
     problems: [],
     warnings,
     privileged: [],
+  }
+  const line = findInvalidUtf8Line(bytes, unitComment)
+  if (line !== undefined) {
+    const problem: UnitProblem = { file, line, reason: invalidUtf8Reason, code: 'JGD_UNIT_SYNTAX' }
+    return { ...empty, ok: false, problems: [problem, ...(parsed.ok ? [] : parsed.problems)] }
   }
   if (!parsed.ok) return { ...empty, problems: parsed.problems }
   const { spec, options } = parsed
