@@ -16,6 +16,9 @@ import {
   issuersSentWith,
 } from '../crypto/certificates.ts'
 
+/** OpenSSL reports one of these, depending on its version, when a server answers the handshake in plain text. */
+const noTlsCodes = new Set(['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'])
+
 export function nodePinnedHttps(): PinnedHttps {
   return {
     request: async (target, request) => {
@@ -54,7 +57,9 @@ export function connectPinned(target: PinnedTarget, deadline: AbortSignal): Prom
     }
     const onDeadline = (): void => fail(unreachableError(target, 'there was no response in time'))
     deadline.addEventListener('abort', onDeadline, { once: true })
-    socket.on('error', (error) => fail(unreachableError(target, error)))
+    socket.on('error', (error: NodeJS.ErrnoException) =>
+      fail(noTlsCodes.has(error.code ?? '') ? noTlsError(target) : unreachableError(target, error)),
+    )
     socket.on('close', () => fail(unreachableError(target, 'the connection was closed')))
     socket.once('secureConnect', () => {
       deadline.removeEventListener('abort', onDeadline)
@@ -130,6 +135,15 @@ const unreachableError = ({ host, port }: PinnedTarget, why: unknown): JangadaEr
     hint: `check the address, that a node runs there, and that its firewall allows TCP port ${port}`,
     ...(why instanceof Error ? { cause: why } : {}),
   })
+
+const noTlsError = ({ host, port }: PinnedTarget): JangadaError =>
+  new JangadaError(
+    'JGD_UNREACHABLE',
+    `cannot reach ${host}:${port}: this port does not speak TLS`,
+    {
+      hint: 'by default, the API is on port 7381; port 7380 has only plain HTTP, for the dashboard and monitoring',
+    },
+  )
 
 const pinMismatchError = ({ host, port }: PinnedTarget): JangadaError =>
   new JangadaError(

@@ -10,6 +10,7 @@ import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { nodeCrypto } from '../../../src/platform/crypto/crypto.ts'
 import { openFile } from '../../../src/platform/files/file-tree.ts'
 import { openHttpClient } from '../../../src/platform/http/client.ts'
+import { nodePinnedHttps } from '../../../src/platform/http/pinned-https.ts'
 import { makeTestCluster } from '../crypto/test-identities.ts'
 
 t.test('an upload that cannot be read is not reported as an unreachable node', async (t) => {
@@ -61,4 +62,22 @@ t.test('a user cannot pose as a node and receive the tokens of others', async (t
   }
   t.equal(await send(node.privateKeyPem, node.certificatePem), 'Bearer secret')
   await t.rejects(send(key.privateKeyPem, certificatePem), { code: 'JGD_PIN_MISMATCH' })
+})
+
+t.test('a user who connects to the plain HTTP port learns where the API is', async (t) => {
+  const server = createServer()
+  t.teardown(() => server.close())
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
+  const { port } = server.address() as AddressInfo
+  const target = { host: '127.0.0.1', port, pin: '0'.repeat(64) }
+  const request = { method: 'GET', path: '/' } as const
+  const expected = {
+    code: 'JGD_UNREACHABLE',
+    message: new RegExp(`^cannot reach 127.0.0.1:${port}: this port does not speak TLS$`),
+    hint: /the API is on port 7381/,
+  }
+  const client = openHttpClient({ kind: 'tls', ...target, bearer: 'secret' })
+  await t.rejects(client.request(request), expected)
+  const limits = { timeoutMs: 60_000, responseBytesMax: 1000 }
+  await t.rejects(nodePinnedHttps().request(target, { ...request, ...limits }), expected, 'join')
 })
