@@ -24,6 +24,7 @@ import {
 import type { Dependencies, HostUnitSpec, LocatedOption, ParsedUnitName } from '../types.ts'
 import { formatUnexpanded, splitWords, parseUnexpanded } from '../syntax/words.ts'
 import { isSystemdKey, systemdKeys } from '../sections/systemd-keys.ts'
+import { findCalendarMistake } from './calendar.ts'
 
 const containerOnlyKeys: ReadonlySet<string> = new Set([
   ...groupKeys.filter((key) => key !== 'Group'),
@@ -253,6 +254,12 @@ function checkOtherType(
   const section = sectionOf(type)
   if (!options.some((option) => option.section === section) && !hasSyntaxErrors) {
     error(0, `a ${type} unit needs settings in [${section}]: see systemd.${type}(5)`)
+  }
+  for (const { value, line } of type === 'timer'
+    ? valuesOfKey(options, section, 'OnCalendar')
+    : []) {
+    const mistake = findCalendarMistake(value)
+    if (mistake !== undefined) diagnostics.errorOnSubmit(line, `OnCalendar=${value}: ${mistake}`)
   }
   const accept = valuesOfKey(options, 'Socket', 'Accept').at(-1)
   if (accept !== undefined && readBoolean(accept.value) === true) {

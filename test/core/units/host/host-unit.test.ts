@@ -134,3 +134,19 @@ t.test(
     }
   },
 )
+
+t.test(
+  'a timer with a mistake in OnCalendar= is refused, unless it is stored already',
+  async (t) => {
+    const timer = (value: string): string => `[Timer]\nOnCalendar=${value}`
+    t.match(
+      outcome(timer('dayly'), 'a.timer'),
+      /^refused: OnCalendar=dayly: .*did you mean daily\?/,
+    )
+    for (const value of ['0 3 * * *', '*:*/5', 'Mon..Fri 9am', 'daily 03:00', '24:00', '12:60'])
+      t.match(outcome(timer(value), 'a.timer'), /^refused.*systemd-analyze calendar/, value)
+    for (const value of ['', '%i', 'Weekly Europe/Lisbon', 'Mon..Fri *-*~1 9..17:0/15:1.5 UTC'])
+      t.match(outcome(timer(value), 'a@.timer'), /^host/, value)
+    t.ok(parseUnit('a.timer', timer('dayly')).ok, 'an earlier release has accepted it')
+  },
+)

@@ -1,0 +1,60 @@
+/**
+ * Finds mistakes in `OnCalendar=`. It checks only the form, and the hours and minutes, so it accepts some expressions that
+ * systemd refuses. It must never refuse a valid one: `test/systemd/calendar.test.ts` compares the two.
+ * Source: systemd.time(7).
+ */
+import { nearestWord } from '../../../base/text/nearest.ts'
+
+const shorthands = [
+  'minutely',
+  'hourly',
+  'daily',
+  'weekly',
+  'monthly',
+  'quarterly',
+  'yearly',
+  'annually',
+  'semiannually',
+]
+/** systemd accepts these too, although its manual does not list them. */
+const otherSpellings = ['anually', 'biannually', 'bi-annually', 'semi-annually']
+
+const weekday =
+  '(?:(?:mon|fri|sun)(?:day)?|tue(?:sday)?|wed(?:nesday)?|thu(?:rsday)?|sat(?:urday)?)'
+const weekdays = `${weekday}(?:(?:[,-]|\\.\\.)${weekday})*,?`
+/** `*`, or a list of values such as `5`, `1..5` and `0/15`. */
+function listOf(number: string): string {
+  const value = `${number}(?:\\.\\.${number})?(?:/${number})?`
+  return `(?:\\*|${value}(?:,${value})*)`
+}
+const numbers = listOf('\\d+')
+const date = `${numbers}(?:[-~]${numbers}){1,2}`
+const time = `(?<hours>${numbers}):(?<minutes>${numbers})(?::${listOf('\\d+(?:\\.\\d+)?')})?`
+const event = new RegExp(`^(?:${weekdays}(?: |$))?(?:@.+|(?:${date}(?: |$))?(?:${time})?)$`)
+/** Only the machine knows its time zones, so any last word of this form may be one. */
+const timeZone = / [a-z+-][\w+/-]*$/
+
+/** Undefined if systemd may accept the value. */
+export function findCalendarMistake(value: string): string | undefined {
+  // systemd expands specifiers first.
+  if (value.includes('%')) return undefined
+  const text = value.toLowerCase().replaceAll(/\s+/g, ' ')
+  if (mayBeEvent(text) || mayBeEvent(text.replace(timeZone, ''))) return undefined
+  const suggestion = nearestWord(text, shorthands)
+  const remedy =
+    suggestion === undefined
+      ? 'write it like "Mon..Fri *-*-* 03:00", and test it with "systemd-analyze calendar"'
+      : `did you mean ${suggestion}?`
+  return `this is not a calendar event of systemd: ${remedy}`
+}
+
+function mayBeEvent(text: string): boolean {
+  if (shorthands.includes(text) || otherSpellings.includes(text)) return true
+  const match = event.exec(text)
+  const { hours = '', minutes = '' } = match?.groups ?? {}
+  return match !== null && !startsAbove(hours, 23) && !startsAbove(minutes, 59)
+}
+
+/** The end of a range is not checked, because systemd first lowers it to the last repetition. */
+const startsAbove = (list: string, max: number): boolean =>
+  list.split(',').some((value) => Number.parseInt(value, 10) > max)
