@@ -367,6 +367,24 @@ t.test('a container starts the loaded sidekick that it requires, as under fleet'
   t.equal(await stateOf(cluster, 'announce.service'), 'inactive/dead')
 })
 
+t.test(
+  'as under fleet, a stop does not reach a loaded unit that systemd has started',
+  async (t) => {
+    const cluster = await startWithHostUnits()
+    await request(cluster, 'PUT', '/v1/units/cache.service', { file: daemon(), desired: 'loaded' })
+    await startUnit(
+      cluster,
+      'app.service',
+      daemon('MachineOf=cache.service', 'Requires=cache.service'),
+    )
+    await machineOf(cluster, 'cache.service')
+    await setDesiredState(cluster, 'cache.service', 'loaded')
+    t.equal(await stateOf(cluster, 'cache.service'), 'active/running')
+    await setDesiredState(cluster, 'cache.service', 'inactive')
+    await until(cluster, 'unload stops it', () => activeOn(cluster, 'cache.service').length === 0)
+  },
+)
+
 const kinds = {
   container: (rules = '', unit = '') => `[Unit]\n${unit}\n${unitFile(rules)}`,
   'host unit': daemon,

@@ -182,3 +182,26 @@ t.test(
     )
   },
 )
+
+t.test('the stop of a loaded host unit that systemd has started fails, and says why', async (t) => {
+  const { node, files, jangada } = await makeTestCluster(t)
+  await jangada('settings host-units=on')
+  files.set('echo.service', '[Service]\nExecStart=/opt/bin/echo\n')
+  await jangada('load echo.service --no-block')
+  const report = (active: 'active' | 'deactivating' | 'inactive'): void =>
+    node.store.put(putUnitState(node, 'echo.service', ids.n1, { isHostUnit: true, active }))
+  node.store.put(placement('echo.service', ids.n1, { desired: 'loaded' }))
+  report('active')
+  t.match(await jangada('stop echo --timeout 20', clockWithEvents()), {
+    code: 1,
+    out: /echo.service still runs on .*already loaded.*systemctl stop echo.service.*jangada unload/,
+    err: /^(?![^]*the time is up)/,
+  })
+
+  const stopsLate = () => clockWithEvents((nowMs) => nowMs === 15_000 && report('inactive'))
+  report('deactivating')
+  t.match(await jangada('stop echo', stopsLate()), { code: 0 }, 'an earlier stop is under way')
+  await jangada('start echo --no-block')
+  report('active')
+  t.match(await jangada('stop echo', stopsLate()), { code: 0 }, 'a launched unit stops late')
+})

@@ -20,6 +20,8 @@ const endedAfterMs = 5000
 const serviceArrivesMs = 5000
 /** A machine that was unreachable for only a moment sends heartbeats again within this time. */
 const lostForMs = 10_000
+/** An agent begins a requested stop within this time. */
+const stopBeginsMs = 5000
 
 const mayHaveContainer: ReadonlySet<string> = new Set(['active', 'activating', 'deactivating'])
 
@@ -59,6 +61,21 @@ export const stopOutcome: CheckOutcome = (rows, unchangedMs, name) => {
   return unknown.length > 0
     ? failureIfLost(unknown, unchangedMs, name)
     : { ok: true, text: `Unit ${name} stopped on ${machineOf(row)}` }
+}
+
+/**
+ * Like `stopOutcome`, for a unit whose desired state was `loaded` before the stop. As under fleet, the agent stops only
+ * the host units that it has started, so waiting for another one would not help.
+ */
+export const alreadyLoadedOutcome: CheckOutcome = (rows, unchangedMs, name) => {
+  const row = rows.find(
+    ({ isHostUnit, active }) => isHostUnit && (active === 'active' || active === 'activating'),
+  )
+  if (row === undefined || unchangedMs < stopBeginsMs) return stopOutcome(rows, unchangedMs, name)
+  const text =
+    `Unit ${name} still runs on ${machineOf(row)}: it was already loaded, and "stop" does not end a run that systemd has started. ` +
+    `Run "systemctl stop ${name}" there, or "jangada unload ${name}"`
+  return { ok: false, text }
 }
 
 export const unloadOutcome: CheckOutcome = (rows, unchangedMs, name) => {

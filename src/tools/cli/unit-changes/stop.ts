@@ -4,7 +4,7 @@ import { openNode } from '../node-client.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
 import { changeEach, finishChange, requestState } from './change-units.ts'
 import { waitOptions } from './options.ts'
-import { stopOutcome } from './outcomes.ts'
+import { alreadyLoadedOutcome, type CheckOutcome, stopOutcome } from './outcomes.ts'
 
 export const stop = defineCommand({
   command: 'stop <units..>',
@@ -21,16 +21,20 @@ export const stop = defineCommand({
   handler: async (args) => {
     const node = openNode(args)
     const names = await resolveUnits(node, args.units)
+    const alreadyLoaded = new Set<string>()
     const changed = await changeEach(
       names.map((name) => ({ name })),
       async ({ name }) => {
         const { desired } = await node.getUnit(name)
+        if (desired === 'loaded') alreadyLoaded.add(name)
         if (desired !== 'inactive') return requestState(node, name, 'loaded')
         throw new JangadaError('JGD_CONFLICT', `${name} is already inactive`, {
           hint: 'jangada units lists the units that can be stopped',
         })
       },
     )
-    await finishChange(args, node, changed, stopOutcome, 'jangada units')
+    const outcome: CheckOutcome = (rows, unchangedMs, name) =>
+      (alreadyLoaded.has(name) ? alreadyLoadedOutcome : stopOutcome)(rows, unchangedMs, name)
+    await finishChange(args, node, changed, outcome, 'jangada units')
   },
 })
