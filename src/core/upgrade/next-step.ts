@@ -66,7 +66,12 @@ export function nextUpgradeStep(
   )
   // The machine whose turn it is may be restarting its node, so its health is not checked.
   const current = waiting.find(({ id }) => id === upgrade.machine)
-  if (current !== undefined) return { kind: 'upgrade', machine: current }
+  if (current !== undefined) {
+    // A machine keeps its turn when the target changes, so it may restart again long after the turn began. The turn of
+    // an image has its own check.
+    const why = upgrade.turn ? undefined : findRebootObstacle(upgrade, current, machines)
+    return why === undefined ? { kind: 'upgrade', machine: current } : { kind: 'wait', why }
+  }
   const [next] = sortForUpgrade(waiting, upgrade)
   if (next === undefined && upgrade.state === 'done') return { kind: 'none' }
   const why = findUnhealthyMachine(upgrade, machines) ?? (next && findLostMajority(next, machines))
@@ -74,7 +79,7 @@ export function nextUpgradeStep(
   return next === undefined ? { kind: 'finish' } : { kind: 'upgrade', machine: next }
 }
 
-/** Why `machine` must not reboot now. A drain can take long, so the leader checks this again until the reboot. */
+/** Why `machine` must not restart or reboot now. A drain can take long, so the leader checks this again until the reboot. */
 export function findRebootObstacle(
   upgrade: Progress,
   machine: UpgradeMachine,

@@ -44,7 +44,7 @@ export function startUpgrade(
     state: 'running',
     reason: '',
     attempt,
-    ...progressForNewTarget(current, lost),
+    ...progressForNewTarget(current, image, lost),
     source,
     intervalMs,
     startedMs: nowMs,
@@ -117,10 +117,20 @@ function findReboot({ state, machine, turn, absent }: UpgradeRecord) {
   return state === 'done' && !absent.includes(machine) ? undefined : { machine, turn }
 }
 
+/** The machine that may be replacing its binary. It keeps its turn, or a second node would restart at the same time. */
+function findReplacingMachine({ image, state, machine, absent }: UpgradeRecord) {
+  if (image !== undefined || state === 'failed' || machine === undefined) return undefined
+  return state === 'done' && !absent.includes(machine) ? undefined : machine
+}
+
+/** `image`: the name of the system image that is the new target; undefined for a binary. */
 function progressForNewTarget(
   current: UpgradeRecord | undefined,
+  image: string | undefined,
   lost: readonly string[],
 ): Pick<UpgradeRecord, 'absent' | 'machine' | 'turn'> {
+  const replacing = current && image === undefined ? findReplacingMachine(current) : undefined
+  if (replacing !== undefined) return { absent: [...lost], machine: replacing }
   const reboot = current && findReboot(current)
   if (reboot === undefined) return { absent: [...lost] }
   const { machine, turn } = reboot
@@ -154,7 +164,7 @@ export function revertUpgrade(
     state: 'running',
     reason: '',
     attempt: upgrade.attempt + 1,
-    ...progressForNewTarget(current, lost),
+    ...progressForNewTarget(current, image, lost),
     startedMs: nowMs,
     ...(isBack !== true && { isBack: true }),
   }

@@ -42,6 +42,12 @@ t.test('the machine whose turn it is comes before all others, whatever its statu
   t.match(step, { kind: 'upgrade', machine: { name: 'n5' } })
 })
 
+t.test('a machine that has kept its turn does not restart without a majority', async (t) => {
+  const upgrade = { ...running, machine: second.id, absent: [third.id] }
+  const step = nextUpgradeStep(upgrade, changed(third, { status: 'lost' }))
+  t.match(step, { kind: 'wait', why: /without n2.* no majority/ })
+})
+
 t.test('the upgrade does not wait for a machine that is off', async (t) => {
   const machines = [{ ...leader, isUpgraded: true }, machine('n7', { status: 'off' })]
   t.same(nextUpgradeStep(running, machines), { kind: 'finish' })

@@ -119,3 +119,13 @@ t.test(
     t.ok(start({ ...late, absent: [] }, third), 'the machine has left the cluster')
   },
 )
+
+t.test('a new target keeps the turn of a machine that may be replacing its binary', async (t) => {
+  const machine = 'd'.repeat(32)
+  const replacing: UpgradeRecord = { ...upgrade, machine }
+  t.match(revertUpgrade(replacing, conditions, 2), { machine })
+  t.match(start(pauseUpgrade(replacing), third), { machine })
+  t.match(start({ ...replacing, state: 'done', absent: [machine] }, third), { machine })
+  for (const state of ['failed', 'done'] as const)
+    t.equal(start({ ...replacing, state }, third).machine, undefined, `not when it is ${state}`)
+})

@@ -101,6 +101,8 @@ export class UpgradeController {
       case 'none':
         return false
       case 'wait':
+        // The leader asks no machine meanwhile, so the wait must not count as a machine's silence.
+        this.#lastResponse = undefined
         await this.#wait(upgrade, step.why)
         return false
       case 'upgrade':
