@@ -109,6 +109,19 @@ t.test('each setting round-trips, and an empty string removes it', (t) => {
   t.end()
 })
 
+t.test('kernel arguments and consoles keep repeated words, because their order matters', (t) => {
+  const words = 'hugepagesz=1G hugepages=16 hugepagesz=2M hugepages=16'
+  const values = { 'kernel-arguments': words, console: 'ttyS0 tty0 ttyS0' }
+  t.same(profile('one', { ...values, 'match-mac': `${mac},${mac}` }), {
+    v: 1,
+    name: 'one',
+    kernelArguments: words.split(' '),
+    consoles: ['ttyS0', 'tty0', 'ttyS0'],
+    macs: [mac],
+  })
+  t.end()
+})
+
 t.test('malformed values are refused', (t) => {
   for (const [name, ...texts] of [
     ['match-mac', '52:54:00', 'x', `${mac},`, '01:00:5e:00:00:01', '52:54:00:*|'],

@@ -65,7 +65,7 @@ function parseList(
 ): string[] | undefined {
   const values = parts.flatMap((part) => parse(part) ?? [])
   const isValid = values.length === parts.length && values.length > 0 && values.length <= max
-  return isValid ? [...new Set(values)] : undefined
+  return isValid ? values : undefined
 }
 
 const splitAtCommas = (text: string): string[] => text.split(',').map((part) => part.trim())
@@ -82,7 +82,10 @@ const identifiers = (
 ): ProfileSetting =>
   define(field, {
     ...rules,
-    parse: (text) => parseList(splitAtCommas(text), identifiersMax, parse),
+    parse: (text) => {
+      const values = parseList(splitAtCommas(text), identifiersMax, parse)
+      return values && [...new Set(values)]
+    },
     format: (values) => values.join(','),
   })
 
