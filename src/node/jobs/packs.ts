@@ -16,7 +16,8 @@ import { readBlob } from './tables.ts'
 /** The packs that one reader keeps in memory. */
 export const cacheBytesMax = 64 * 2 ** 20
 
-const packr = new Packr({ useRecords: false })
+/** Users name the columns, so a row may have a key `toJSON`. */
+const packr = new Packr({ useRecords: false, useToJSON: false })
 
 export const encodeResults = (results: readonly RowResult[]): Uint8Array =>
   concat(results.map((result) => packr.pack(result)))

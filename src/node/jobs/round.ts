@@ -278,15 +278,16 @@ export class JobRound {
     const placements = [instance.placement, ...this.#options.placements.of(instance)]
     const reporting = placements.findLast((each) => each?.machine === machine)
     if (reporting === undefined) return
+    const origin = { machine, machineName: this.#nameOf(machine) }
+    // This comes before all other changes: if it throws, the instance must still need its report.
+    this.#writer.add(instance, this.#outcomeOf(instance, report, origin))
     const first = instance.placement?.machine ?? machine
     if (first !== machine) this.#finishedElsewhere.set(instance, first)
     instance.placement = reporting
     if (report.wasRestarted === true) instance.restartedOn = machine
-    const origin = { machine, machineName: this.#nameOf(machine) }
     this.#instances.setPhase(instance, 'ended', this.#context.clock.monotonicMs())
     this.#ends.add(instance, machine, { isReported: true })
     this.#changed.add(instance.unit)
-    this.#writer.add(instance, this.#outcomeOf(instance, report, origin))
     this.#options.onChange()
   }
 

@@ -74,7 +74,8 @@ interface IncomingStreamingCall {
   wake: (() => void) | undefined
 }
 
-const packr = new Packr({ useRecords: false })
+/** Users name some keys, such as those of labels, so an object may have a key `toJSON`. */
+const packr = new Packr({ useRecords: false, useToJSON: false })
 
 export class CallStream {
   readonly #stream: Stream

@@ -396,3 +396,22 @@ t.test('an attempt whose number would make its unit privileged does not run', as
   t.equal(farm.starts.length, 2)
   t.match((await farm.results().next()).value, { message: /no further attempt: .*own ports/ })
 })
+
+t.test('columns may have the names of the methods of objects', async (t) => {
+  const farm = new Farm(1)
+  const values = { constructor: 'a', toJSON: 'b', hasOwnProperty: 'c' }
+  const table = await storeTable(farm.blobs, Object.keys(values), [Object.values(values)])
+  await farm.start(0, { table })
+  t.has(await farm.finish(60_000), { state: 'succeeded' })
+  t.equal(JSON.stringify((await farm.results().next()).value?.values), JSON.stringify(values))
+})
+
+t.test('a report that the leader could not process is accepted when it is repeated', async (t) => {
+  const farm = new Farm(1)
+  await farm.start(1)
+  await farm.time.runFor(100)
+  const { unit, machine } = farm.runs[0]!
+  const broken = { ...farm.reportOf(unit), exitCode: Symbol() as never }
+  t.throws(() => farm.controller.receive(machine, broken))
+  t.has(await farm.finish(60_000), { state: 'succeeded' })
+})

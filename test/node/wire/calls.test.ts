@@ -129,6 +129,16 @@ async function stall(
   await time.runFor(1000)
 }
 
+t.test('a body may have keys with the names of the methods of objects', async (t) => {
+  const { time, calls } = await connectedPeers({
+    calls: new Map([['echo', async (body: unknown) => body]]),
+    streamingCalls: new Map(),
+  })
+  const body = { labels: { constructor: 'a', toJSON: 'b', hasOwnProperty: 'c' } }
+  const echo = await time.runUntilSettled(calls.call('echo', body, 1000), 1000)
+  t.equal(JSON.stringify(echo), JSON.stringify(body))
+})
+
 t.test('a peer that is being disconnected gets only its pending responses', async (t) => {
   const { promise: refusal, resolve: refuse } = Promise.withResolvers<void>()
   const executed: unknown[] = []
