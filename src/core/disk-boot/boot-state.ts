@@ -15,6 +15,11 @@ export interface BootState {
   readonly slot: SlotName
   /** The other slot, if it is complete. GRUB starts it when `slot` fails three times. */
   readonly other: SlotName | undefined
+  /**
+   * The slot with the last system in which the node has run, if that is known. Invariant: it is `slot` or `other`.
+   * GRUB ignores it.
+   */
+  readonly confirmed?: SlotName
   /** The number of boot attempts from the disk since the node last ran: 0 to 3. */
   readonly tries: number
   /** Kernel arguments that only this machine has, such as its last address. */
@@ -38,6 +43,7 @@ export function encodeBootState(state: BootState): Uint8Array {
     other: state.other ?? '',
     tries: 'x'.repeat(state.tries),
     machine: state.machineArguments.join(' '),
+    ...(state.confirmed && { confirmed: state.confirmed }),
   }
   const lines = Object.entries(variables).map(([name, value]) => `${name}=${value}\n`)
   const text = header + lines.join('')
@@ -54,13 +60,15 @@ export function parseBootState(bytes: Uint8Array): BootState | undefined {
   const slot = toSlotName(value('slot'))
   if (slot === undefined) return undefined
   const other = toSlotName(value('other'))
+  const confirmed = toSlotName(value('confirmed'))
   return {
     slot,
     other: other === slot ? undefined : other,
+    ...(confirmed && (confirmed === slot || confirmed === other) && { confirmed }),
     tries: value('tries').length,
     machineArguments: value('machine').split(' ').filter(isPlainArgument),
   }
 }
 
-const toSlotName = (text: string): SlotName | undefined =>
+export const toSlotName = (text: string): SlotName | undefined =>
   text === 'a' || text === 'b' ? text : undefined

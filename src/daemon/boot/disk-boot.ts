@@ -7,6 +7,7 @@ import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import { formatIpv4 } from '../../base/network/ipv4.ts'
 import type { NodeNetwork } from '../../core/netboot/subnet-settings.ts'
+import { toSlotName } from '../../core/disk-boot/boot-state.ts'
 import { machineArguments } from '../../core/disk-boot/machine-arguments.ts'
 import { repeatedArguments } from '../../core/disk-boot/slot.ts'
 import type { NodeBinary } from '../../node/assets/image-copies.ts'
@@ -56,7 +57,9 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
   if (rootImage === undefined || !(await fileExists(`${diskDirectory}/state`))) return undefined
   const directory = `${diskDirectory}/boot`
   await makeDurablePath(directory, 0o700)
+  const runningSlot = toSlotName((await kernelArgument('slot')) ?? '')
   const slots = new BootSlots({
+    runningSlot,
     disk: directoryDisk(directory),
     newSha256,
     grubConfig: fromUtf8(embeddedAsset('grub/disk.cfg')),
@@ -70,7 +73,7 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
     ...options,
     slots,
     rootImage,
-    isFromDisk: (await kernelArgument('slot')) !== undefined,
+    isFromDisk: runningSlot !== undefined,
     kernelArguments: repeatedArguments((await readTextIfExists('/proc/cmdline')) ?? ''),
     machineArguments: () => ownArguments(mac, options),
     binary: async () => (binary ??= await ownBinary(options)),

@@ -1,6 +1,6 @@
 /**
  * The two boot slots on a machine's own disk, from which it boots when no boot node answers. `slot-updates.ts` chooses
- * the version to store. The previous version stays in the other slot.
+ * the version to store. The last version that has run stays in the other slot.
  *
  * Invariant: a slot that `grubenv` names is complete, durable, and does not change. A slot is first removed
  * from `grubenv`, then written, and then named again. So a power cut at any time leaves a bootable disk.
@@ -34,6 +34,8 @@ export interface BootSlotsOptions {
    * not read the journal of the file system, so the syncs of `Disk` are not enough.
    */
   readonly flushForGrub: () => Promise<void>
+  /** The slot from which the machine has started. Undefined after a boot over the network. */
+  readonly runningSlot?: SlotName | undefined
 }
 
 /** Writing a slot leaves this space free, because the state of the node is on the same disk. */
@@ -50,9 +52,12 @@ export class BootSlots {
 
   /** Undefined before the first version is stored. */
   async state(): Promise<BootState | undefined> {
-    const { disk } = this.#options
+    const { disk, runningSlot } = this.#options
     if (!(await disk.exists(stateFile))) return undefined
-    return parseBootState(await disk.readFile(stateFile))
+    const state = parseBootState(await disk.readFile(stateFile))
+    if (state === undefined || runningSlot === undefined) return state
+    const isComplete = runningSlot === state.slot || runningSlot === state.other
+    return isComplete ? { ...state, confirmed: runningSlot } : state
   }
 
   /**
@@ -72,10 +77,12 @@ export class BootSlots {
   }
 
   /**
-   * Makes `version` the version that the machine boots. Writes its files into the slot that is not in use, unless
-   * a slot has them already. `open` returns the file with the given digest. Resolves to whether files were
+   * Makes `version` the version that the machine boots. Writes its files unless a slot has them already, and never
+   * into the confirmed slot. `open` returns the file with the given digest. Resolves to whether files were
    * written. Rejects with `JGD_DIGEST_MISMATCH`, `DiskError`, or the errors of `open`; the machine then boots the
-   * previous version.
+   * version in the confirmed slot.
+   *
+   * `isRunning` says that the machine has booted `version` over the network, which confirms its slot.
    *
    * Without `mayRetrySlot`, a version that is already in the other slot is not reactivated, because GRUB may have
    * abandoned that slot after failed boots.
@@ -83,34 +90,52 @@ export class BootSlots {
   async store(
     version: SlotVersion,
     open: (sha256: string) => Promise<FileStream>,
-    { mayRetrySlot = true } = {},
+    { mayRetrySlot = true, isRunning = false } = {},
   ): Promise<boolean> {
     const state = await this.state()
     if (state === undefined) {
-      await this.#createFirstSlot(version, open)
+      await this.#createFirstSlot(version, open, isRunning)
       return true
     }
     if (!this.#isFlushedForGrub) await this.#flushForGrub()
-    if (await this.#contains(state.slot, version)) return false
-    const next = { ...state, slot: otherSlot(state.slot), other: state.slot, tries: 0 }
-    const isStored = state.other !== undefined && (await this.#contains(state.other, version))
-    if (isStored && !mayRetrySlot) return false
-    if (!isStored) {
-      await this.#replaceState({ ...state, other: undefined })
-      await this.#writeSlot(next.slot, version, open)
-      await this.#flushForGrub()
+    const activate = (slot: SlotName): Promise<void> =>
+      this.#replaceState({
+        ...state,
+        slot,
+        other: otherSlot(slot),
+        tries: 0,
+        ...(isRunning && { confirmed: slot }),
+      })
+    if (await this.#contains(state.slot, version)) {
+      if (isRunning) await this.#replaceState({ ...state, confirmed: state.slot })
+      return false
     }
-    await this.#replaceState(next)
-    return !isStored
+    if (state.other !== undefined && (await this.#contains(state.other, version))) {
+      if (mayRetrySlot) await activate(state.other)
+      return false
+    }
+    const kept = state.confirmed ?? state.slot
+    await this.#replaceState({ ...state, slot: kept, other: undefined })
+    await this.#writeSlot(otherSlot(kept), version, open)
+    await this.#flushForGrub()
+    await activate(otherSlot(kept))
+    return true
   }
 
   /** GRUB itself is not on the disk yet, so the machine cannot start from an incomplete slot. */
   async #createFirstSlot(
     version: SlotVersion,
     open: (sha256: string) => Promise<FileStream>,
+    isRunning: boolean,
   ): Promise<void> {
     const { disk, grubConfig } = this.#options
-    const state = { slot: 'a', other: undefined, tries: 0, machineArguments: [] } as const
+    const state: BootState = {
+      slot: 'a',
+      other: undefined,
+      ...(isRunning && { confirmed: 'a' }),
+      tries: 0,
+      machineArguments: [],
+    }
     await this.#writeSlot(state.slot, version, open)
     await this.#writeFile(grubConfigFile, [utf8(grubConfig)])
     await this.#writeFile(stateFile, [encodeBootState(state)])

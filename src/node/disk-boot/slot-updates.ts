@@ -112,7 +112,8 @@ export class SlotUpdates {
       // Throttle the copy, because the member's log is on the same disk.
       return { ...stream, chunks: readSlowly(stream.chunks, clock, signal) }
     }
-    const isWritten = await slots.store(version, open, { mayRetrySlot })
+    const isRunning = !this.#options.isFromDisk && rootImage === this.#options.rootImage
+    const isWritten = await slots.store(version, open, { mayRetrySlot, isRunning })
     await this.#markBootSuccessful()
     this.#stored = rootImage
     this.#options.onStored()

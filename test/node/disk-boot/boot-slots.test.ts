@@ -168,36 +168,45 @@ function failingDisk(disk: SimulatedDisk, lastCall: number): { disk: Disk; faile
   return { disk: counted(mounted), failed }
 }
 
-t.test('a power cut at any moment leaves the machine bootable', async (t) => {
-  const outcomes = new Map<SlotVersion | undefined, number>()
-  for (let seed = 1; seed <= 3; seed += 1) {
-    for (let lastCall = 1; ; lastCall += 1) {
-      const disk = new SimulatedDisk(new SeededRandom(seed * 1000 + lastCall))
-      const before = bootSlots(disk.mount())
-      await before.store(first, open)
-      await before.store(second, open)
-      const failing = failingDisk(disk, lastCall)
-      const stored = bootSlots(failing.disk).store(third, open)
-      const isComplete = await Promise.race([stored, failing.failed.then(() => false)])
-      const state = parseBootState(disk.contentOf('grubenv'))
-      if (state === undefined) throw new Error(`seed ${seed}, call ${lastCall}: no state`)
-      for (const slot of [state.slot, state.other]) {
-        if (slot === undefined) continue
-        const version = versionIn(disk, slot)
-        if (version === undefined) t.fail(`seed ${seed}, call ${lastCall}: ${slot} is incomplete`)
-        if (slot === state.slot) outcomes.set(version, (outcomes.get(version) ?? 0) + 1)
+for (const [situation, kept] of [
+  ['the last version has run', second],
+  ['the last version never ran', first],
+] as const) {
+  t.test(`a power cut at any moment leaves the machine bootable if ${situation}`, async (t) => {
+    const outcomes = new Map<SlotVersion | undefined, number>()
+    for (let seed = 1; seed <= 2; seed += 1) {
+      for (let lastCall = 1; ; lastCall += 1) {
+        const when = `seed ${seed}, call ${lastCall}`
+        const disk = new SimulatedDisk(new SeededRandom(seed * 1000 + lastCall))
+        const before = bootSlots(disk.mount())
+        await before.store(first, open, { isRunning: true })
+        await before.store(second, open, { isRunning: kept === second })
+        const failing = failingDisk(disk, lastCall)
+        const stored = bootSlots(failing.disk).store(third, open)
+        const isComplete = await Promise.race([
+          stored.then(() => true),
+          failing.failed.then(() => false),
+        ])
+        const state = parseBootState(disk.contentOf('grubenv'))
+        if (state === undefined) throw new Error(`${when}: no state`)
+        const versions = [state.slot, state.other].flatMap((slot) =>
+          slot === undefined ? [] : [versionIn(disk, slot)],
+        )
+        if (versions.includes(undefined)) t.fail(`${when}: a slot is incomplete`)
+        if (!versions.includes(kept)) t.fail(`${when}: the version that has run is gone`)
+        outcomes.set(versions[0], (outcomes.get(versions[0]) ?? 0) + 1)
+        await bootSlots(disk.mount()).store(third, open)
+        if (versionIn(disk, (await bootSlots(disk.mount()).state())?.slot ?? '') !== third) {
+          t.fail(`${when}: the next node does not repair the slot`)
+        }
+        if (isComplete) break
       }
-      await bootSlots(disk.mount()).store(third, open)
-      if (versionIn(disk, (await bootSlots(disk.mount()).state())?.slot ?? '') !== third) {
-        t.fail(`seed ${seed}, call ${lastCall}: the next node does not repair the slot`)
-      }
-      if (isComplete) break
     }
-  }
-  t.ok((outcomes.get(second) ?? 0) > 30, 'most power cuts leave the old version')
-  t.ok((outcomes.get(third) ?? 0) > 0, 'late power cuts leave the new version')
-  t.equal(outcomes.get(first), undefined)
-})
+    t.ok((outcomes.get(kept) ?? 0) > 20, 'most power cuts leave the version that has run')
+    t.ok((outcomes.get(third) ?? 0) > 0, 'late power cuts leave the new version')
+    if (kept === second) t.equal(outcomes.get(first), undefined)
+  })
+}
 
 t.test('GRUB never starts a slot that is being written', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
@@ -223,6 +232,8 @@ t.test('GRUB never starts a slot that is being written', async (t) => {
     check('settle')
     unsettled.clear()
   })
-  for (const version of [second, third, first]) await slots.store(version, open)
+  for (const version of [second, third, first]) {
+    await slots.store(version, open, { isRunning: version === second })
+  }
   check('at the end')
 })

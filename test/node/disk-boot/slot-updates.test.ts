@@ -1,7 +1,13 @@
 import t from 'tap'
+import { assertPresent } from '../../../src/base/assert.ts'
 import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
+import {
+  type BootState,
+  parseBootState,
+  type SlotName,
+} from '../../../src/core/disk-boot/boot-state.ts'
 import { BootSlots } from '../../../src/node/disk-boot/boot-slots.ts'
 import type { SlotImage } from '../../../src/node/disk-boot/slot-images.ts'
 import { SlotUpdates } from '../../../src/node/disk-boot/slot-updates.ts'
@@ -21,52 +27,72 @@ function imageWith(text: string): SlotImage {
     open: async () => ({ size, ...range, chunks: open(range), close: async () => undefined }),
   }
 }
-const images = [imageWith('old'), imageWith('new')]
-const [old, next] = images.map(({ manifest }) => rootImageOf(manifest)) as [string, string]
+const images = [imageWith('old'), imageWith('new'), imageWith('third')]
+const [old, next, third] = images.map(({ manifest }) => rootImageOf(manifest)) as [
+  string,
+  string,
+  string,
+]
+
+/** A machine with an empty disk. The cluster gives it the old image. */
+function makeMachine() {
+  const disk = new SimulatedDisk(new SeededRandom(1))
+  const cluster = { nextRootImage: old, hasBootSlot: false }
+  const readState = (): BootState =>
+    assertPresent(parseBootState(disk.contentOf('grubenv')), 'the state of the slots')
+  const imageIn = (slot: SlotName | undefined): string | undefined =>
+    slot && /jangada\.sha256=(\w+)/.exec(fromUtf8(disk.contentOf(`${slot}/slot.cfg`)))?.[1]
+  /** Without `runningSlot`, the machine has booted over the network. */
+  const startNode = (rootImage: string, runningSlot?: SlotName, binary = 'binary'): SlotUpdates =>
+    new SlotUpdates({
+      slots: new BootSlots({
+        disk: disk.mount(),
+        newSha256,
+        grubConfig: '',
+        flushForGrub: async () => undefined,
+        runningSlot,
+      }),
+      images: () => ({
+        nextRootImage: async () => cluster.nextRootImage,
+        find: async (root) => images.find(({ manifest }) => rootImageOf(manifest) === root),
+      }),
+      rootImage,
+      isFromDisk: runningSlot !== undefined,
+      kernelArguments: [],
+      machineArguments: () => [],
+      binary: async () => nodeBinary(utf8(binary)),
+      onStored: () => {
+        cluster.hasBootSlot = true
+      },
+      clock: systemClock(),
+      log: logTo(() => undefined),
+      signal: new AbortController().signal,
+    })
+  return {
+    cluster,
+    startNode,
+    startFromDisk: (): SlotUpdates => {
+      const { slot } = readState()
+      return startNode(imageIn(slot) ?? '', slot)
+    },
+    /** The root images of the active slot and of the fallback slot. */
+    readSlots: () => [imageIn(readState().slot), imageIn(readState().other)],
+  }
+}
 
 /** A machine that runs the old image. */
-function makeMachine({ isFromDisk }: { readonly isFromDisk: boolean }) {
-  const disk = new SimulatedDisk(new SeededRandom(1))
-  const slots = new BootSlots({
-    disk: disk.mount(),
-    newSha256,
-    grubConfig: '',
-    flushForGrub: async () => undefined,
-  })
-  const cluster = { nextRootImage: old, hasBootSlot: false }
-  const updates = new SlotUpdates({
-    slots,
-    images: () => ({
-      nextRootImage: async () => cluster.nextRootImage,
-      find: async (root) => images.find(({ manifest }) => rootImageOf(manifest) === root),
-    }),
-    rootImage: old,
-    isFromDisk,
-    kernelArguments: [],
-    machineArguments: () => [],
-    binary: async () => nodeBinary(utf8('binary')),
-    onStored: () => {
-      cluster.hasBootSlot = true
-    },
-    clock: systemClock(),
-    log: logTo(() => undefined),
-    signal: new AbortController().signal,
-  })
-  /** The root images of the active slot and of the fallback slot. */
-  const readSlots = async (): Promise<readonly (string | undefined)[]> => {
-    const { slot, other } = (await slots.state()) ?? {}
-    return [slot, other].map(
-      (name) =>
-        name && /jangada\.sha256=(\w+)/.exec(fromUtf8(disk.contentOf(`${name}/slot.cfg`)))?.[1],
-    )
-  }
-  return { cluster, updates, readSlots }
+async function startMachine({ isFromDisk }: { readonly isFromDisk: boolean }) {
+  const machine = makeMachine()
+  if (!isFromDisk) return { ...machine, updates: machine.startNode(old) }
+  await machine.startNode(old).update()
+  machine.cluster.hasBootSlot = false
+  return { ...machine, updates: machine.startFromDisk() }
 }
 
 for (const isFromDisk of [false, true]) {
   const start = isFromDisk ? 'a start from the disk' : 'a boot over the network'
   t.test(`after ${start}, the boot slots follow an upgrade and its rollback`, async (t) => {
-    const { cluster, updates, readSlots } = makeMachine({ isFromDisk })
+    const { cluster, updates, readSlots } = await startMachine({ isFromDisk })
     await updates.markBootSuccessful()
     t.notOk(cluster.hasBootSlot)
     t.equal(
@@ -78,18 +104,45 @@ for (const isFromDisk of [false, true]) {
     t.equal(await updates.prepare(next), true)
     t.ok(cluster.hasBootSlot)
     await updates.update()
-    t.same(await readSlots(), [next, old])
+    t.same(readSlots(), [next, old])
     cluster.nextRootImage = old
     await updates.update()
-    t.same(await readSlots(), [old, next])
+    t.same(readSlots(), [old, next])
     cluster.nextRootImage = next
     await updates.update()
-    t.same(
-      await readSlots(),
-      [old, next],
-      'GRUB may have abandoned the other slot after failed boots',
-    )
+    t.same(readSlots(), [old, next], 'GRUB may have abandoned the other slot after failed boots')
     await updates.prepare(next)
-    t.same(await readSlots(), [next, old], 'only an upgrade tries that slot again')
+    t.same(readSlots(), [next, old], 'only an upgrade tries that slot again')
+  })
+
+  t.test(`after ${start}, a second new image replaces the first, which never ran`, async (t) => {
+    const { cluster, updates, readSlots } = await startMachine({ isFromDisk })
+    for (const image of [next, third]) {
+      cluster.nextRootImage = image
+      await updates.prepare(image)
+      t.same(readSlots(), [image, old])
+    }
   })
 }
+
+t.test(
+  'a new binary does not replace the running system with an image that never ran',
+  async (t) => {
+    const { cluster, updates, startNode, readSlots } = await startMachine({ isFromDisk: true })
+    cluster.nextRootImage = next
+    await updates.update()
+    await startNode(old, 'a', 'new binary').update()
+    t.same(readSlots(), [next, old])
+  },
+)
+
+t.test('an image that has run becomes the fallback, however the machine booted it', async (t) => {
+  for (const runningSlot of ['b', undefined] as const) {
+    const { cluster, updates, startNode, readSlots } = await startMachine({ isFromDisk: false })
+    cluster.nextRootImage = next
+    await updates.prepare(next)
+    cluster.nextRootImage = third
+    await startNode(next, runningSlot).prepare(third)
+    t.same(readSlots(), [third, next])
+  }
+})
