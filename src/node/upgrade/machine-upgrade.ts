@@ -3,7 +3,7 @@
  * and restarts its node. The containers keep running meanwhile. The leader repeats its request until the machine
  * has the release or has failed, so a lost response, a restart or a new leader changes nothing.
  */
-import { describeError, JangadaError } from '../../base/errors.ts'
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { clusterSettings, upgrades } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Disk } from '../../ports/files/disk.ts'
@@ -163,7 +163,8 @@ export class MachineUpgrade {
         }
       } catch (error) {
         log.warn('cannot copy the binary', { source, cause: describeError(error) })
-        lastError = error
+        // Some sources lack the binary. Their response must not hide another cause, such as a full disk.
+        if (!isJangadaError(error, 'JGD_ASSET_MISSING')) lastError = error
       }
     }
     throw lastError

@@ -9,7 +9,7 @@ const upgradeRequestSchema = Type.Object({
   size: Type.Integer({ minimum: 1 }),
   /** As in the upgrade's record. */
   attempt: Type.Integer({ minimum: 0 }),
-  /** Machines that have the binary. */
+  /** Machines that may have the binary. */
   sources: Type.Array(Type.String({ pattern: '^[0-9a-f]{32}$' }), { maxItems: 16 }),
 })
 export type UpgradeRequest = Type.Static<typeof upgradeRequestSchema>

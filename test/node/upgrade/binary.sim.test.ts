@@ -142,6 +142,37 @@ t.test(
   },
 )
 
+/** The machine gets this binary from a boot node, and has no other. */
+async function bootOverNetwork(
+  cluster: SimulatedCluster,
+  machine: SimulatedMachine,
+  binary: Uint8Array,
+): Promise<void> {
+  machine.losePower()
+  machine.program = new SimulatedProgram(machine, cluster.time, binary)
+  await cluster.runFor(2000)
+  machine.restorePower()
+  await cluster.runFor(3000)
+}
+
+t.test('a rollback copies the earlier binary from any member that has it', async (t) => {
+  const cluster = await startCluster(25)
+  const [source, worker] = [cluster.machines[0]!, cluster.machines.at(-1)!]
+  await upgradeTo(cluster, next, source)
+  await waitFor(cluster, 'done')
+  for (const machine of [worker, source]) await bootOverNetwork(cluster, machine, next)
+  await request(cluster, 'POST', '/v1/upgrade/back')
+  t.ok(await cluster.runUntil(() => cluster.machines.every(runs(oldSha256)), 30_000))
+})
+
+t.test('a source without the binary does not hide why a machine cannot store it', async (t) => {
+  const cluster = await startCluster(26)
+  await upgradeTo(cluster, next, cluster.leader!.machine)
+  for (const machine of cluster.machines)
+    programOf(machine).stageError = new JangadaError('JGD_DISK_FULL', 'no space')
+  t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /JGD_DISK_FULL/)
+})
+
 t.test('a stolen worker cannot read the binary many times at once', async (t) => {
   const cluster = await startCluster(24)
   const [source, other, , worker] = cluster.machines as SimulatedMachine[]

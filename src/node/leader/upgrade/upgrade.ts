@@ -34,8 +34,8 @@ const checkEveryMs = 250
 const waitMs = 1000
 /** An obstacle that lasts for this long is reported in an event, in case nobody is watching the upgrade. */
 const reportObstacleAfterMs = 10 * 60_000
-/** The maximum number of sources for the release. The upgrading machine tries them in turn. */
-const sourcesMax = 8
+/** The maximum number of sources for the release: enough for all members. The upgrading machine tries them in turn. */
+const sourcesMax = 16
 
 interface Views {
   readonly machines: RecordView<MachineRecord, [string]>
@@ -284,10 +284,10 @@ export class UpgradeController {
     if (this.#lastResponse?.machine !== id || this.#lastResponse.attempt !== attempt)
       this.#lastResponse = { machine: id, attempt, atMs: clock.monotonicMs() }
     // Workers are not used as sources: a restricted worker cannot read the record that says which binary it may send.
-    const upgraded = all.filter(
-      (each) => each.isUpgraded && each.status === 'ready' && each.role !== 'worker',
-    )
-    const sources = [...new Set([source, ...upgraded.map((each) => each.id)])]
+    const others = all.filter((each) => each.status === 'ready' && each.role !== 'worker')
+    // A member that has not had its turn may have the binary too: in a rollback, as `jangada.previous`.
+    const candidates = [...others.filter((each) => each.isUpgraded), ...others]
+    const sources = [...new Set([source, ...candidates.map((each) => each.id)])]
     const request = { sha256: to.sha256, size: to.size, attempt }
     let response: UpgradeResponse
     try {
