@@ -173,7 +173,8 @@ async function environment(): Promise<CliEnvironment> {
     readImageManifest: async (file) =>
       (await import('./tools/image/read-manifest.ts')).readImageManifest(file),
     imageBuild,
-    imagePack: async (options) => (await import('./tools/image/pack.ts')).packImage(options),
+    imagePack: async (options) =>
+      (await import('./tools/image/pack.ts')).packImage(options, signal),
     offline,
     rack: async () => {
       const commands = await import('./tools/rack/commands.ts')

@@ -79,17 +79,23 @@ export interface FileToPack {
  * Writes `files` as a `.tar.zst`. Owners and times are left out, so that the same files give the same
  * archive. The files of an image are compressed already, so a low compression level is enough and saves time.
  */
-export async function writeTarZstd(path: string, files: readonly FileToPack[]): Promise<void> {
+export async function writeTarZstd(
+  path: string,
+  files: readonly FileToPack[],
+  signal?: AbortSignal,
+): Promise<void> {
   const archive = pack()
   const written = pipeline(
     archive,
     createZstdCompress({ chunkSize, params: { [constants.ZSTD_c_compressionLevel]: 1 } }),
     createWriteStream(path),
+    { signal },
   )
   const packed = packFiles(archive, files)
-  // A failure in either packing or writing aborts the other. Both are awaited, so that no error is lost.
+  // A failure in either packing or writing aborts the other. The file is closed first, so that the caller can remove it.
   packed.catch((error: unknown) => archive.destroy(error as Error))
-  await Promise.all([written, packed])
+  await written
+  await packed
 }
 
 async function packFiles(

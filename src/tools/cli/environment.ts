@@ -128,7 +128,7 @@ export interface CliEnvironment {
   /** Undefined when the file is not an archive. Rejects when it cannot be read, and with JGD_IMAGE_FORMAT. */
   readonly readImageManifest: (path: string) => Promise<ImageManifest | undefined>
   readonly imageBuild: (options: ImageBuildOptions) => Promise<BuiltImage>
-  /** Rejects like `packImage` of `tools/image`. */
+  /** Rejects like `packImage` of `tools/image`, also when `signal` aborts. */
   readonly imagePack: (options: ImagePackOptions) => Promise<BuiltImage>
   readonly offline: () => Promise<OfflineAccess>
   readonly rack: () => Promise<RackAccess>

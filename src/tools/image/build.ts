@@ -13,12 +13,12 @@ import { digestOfFile, sha256OfText } from '../../platform/crypto/digest.ts'
 import {
   copyOneFile,
   makeDirectories,
-  moveTree,
   namesIn,
   readText,
   readTextIfExists,
   writeText,
 } from '../../platform/files/file-tree.ts'
+import { withPartialFile } from '../../platform/files/partial-file.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { debianSources } from './apt-sources.ts'
 import type { AptFile, AptSource } from './apt-sources.ts'
@@ -238,8 +238,9 @@ async function packStep(
     writeArchive(path.join(directory, 'image.tar.zst'), manifest, paths),
   )
   await makeDirectories(path.dirname(options.output))
-  await copyOneFile(path.join(packed.directory, 'image.tar.zst'), `${options.output}.new`)
-  await moveTree(`${options.output}.new`, options.output)
+  await withPartialFile(options.output, (partialFile) =>
+    copyOneFile(path.join(packed.directory, 'image.tar.zst'), partialFile),
+  )
   const archive = await digestOfFile(options.output)
   await writeChecksum(options.output, archive.sha256)
   return { path: options.output, ...archive, manifest }
@@ -254,9 +255,10 @@ export async function writeArchive(
   archive: string,
   manifest: ImageManifest,
   paths: ReadonlyMap<string, string>,
+  signal?: AbortSignal,
 ): Promise<void> {
   const bytes = new TextEncoder().encode(`${JSON.stringify(manifest, null, 2)}\n`)
-  await writeTarZstd(archive, [
+  const files = [
     // The manifest comes first, so that a reader can check each file as it arrives.
     { name: 'manifest.json', size: bytes.length, from: { bytes } },
     ...manifest.files.map((file) => ({
@@ -264,7 +266,8 @@ export async function writeArchive(
       size: file.size,
       from: { path: paths.get(file.name) ?? '' },
     })),
-  ])
+  ]
+  await writeTarZstd(archive, files, signal)
 }
 
 async function checkMachine(): Promise<void> {

@@ -2,7 +2,6 @@
  * `jangada image pack` packs any Linux system, such as a live system, into an image. Machines can boot the image, but
  * do not join the cluster.
  */
-import { randomBytes } from 'node:crypto'
 import path from 'node:path'
 import { concat, toLatin1 } from '../../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
@@ -12,12 +11,8 @@ import {
   parseImageManifest,
 } from '../../base/machines/image-manifest.ts'
 import { digestOfFile, sha256OfText } from '../../platform/crypto/digest.ts'
-import {
-  moveTree,
-  openFile,
-  removeTree,
-  unreadableFileError,
-} from '../../platform/files/file-tree.ts'
+import { openFile, unreadableFileError } from '../../platform/files/file-tree.ts'
+import { withPartialFile } from '../../platform/files/partial-file.ts'
 import { writeArchive, writeChecksum } from './build.ts'
 
 export interface PackOptions {
@@ -31,9 +26,13 @@ export interface PackOptions {
   readonly output: string
 }
 
-/** Rejects with JGD_IMAGE_FORMAT when machines could not boot the image, and with JGD_USAGE for a file that cannot be read or written. */
+/**
+ * Rejects with JGD_IMAGE_FORMAT when machines could not boot the image, and with JGD_USAGE for a file that cannot be read or
+ * written. Also rejects if `signal` aborts before the archive is complete. A failure leaves no partial file.
+ */
 export async function packImage(
   options: PackOptions,
+  signal?: AbortSignal,
 ): Promise<{ readonly path: string; readonly sha256: string; readonly size: number }> {
   const paths = new Map([
     ['vmlinuz', options.kernel],
@@ -51,6 +50,7 @@ export async function packImage(
     if (path.resolve(file) === path.resolve(options.output)) {
       throw new JangadaError('JGD_USAGE', `the image would replace its own input ${file}`)
     }
+    signal?.throwIfAborted()
     const digest = await digestOfFile(file).catch((error: unknown) => {
       throw unreadableFileError(file, error)
     })
@@ -68,13 +68,11 @@ export async function packImage(
     files,
   }
   parseImageManifest(JSON.stringify(manifest))
-  // The name is unique, because another run may write the same file at the same time.
-  const partialFile = `${options.output}.${randomBytes(6).toString('hex')}.part`
   try {
-    await writeArchive(partialFile, manifest, paths)
-    await moveTree(partialFile, options.output)
+    await withPartialFile(options.output, (partialFile) =>
+      writeArchive(partialFile, manifest, paths, signal),
+    )
   } catch (error) {
-    await removeTree(partialFile).catch(() => undefined)
     throw new JangadaError('JGD_USAGE', `cannot write ${options.output}: ${describeError(error)}`)
   }
   const archive = await digestOfFile(options.output)

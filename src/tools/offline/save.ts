@@ -1,8 +1,8 @@
 /** Saves a snapshot from a node to a file, atomically. */
-import { randomBytes } from 'node:crypto'
-import { lstat, open, rename, rm } from 'node:fs/promises'
+import { lstat, open } from 'node:fs/promises'
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
+import { withPartialFile } from '../../platform/files/partial-file.ts'
 import { verifySnapshot, type SnapshotReport } from './snapshot-file.ts'
 
 /** Only the owner may read the file, because it contains everything that the cluster stores. */
@@ -29,16 +29,14 @@ export async function saveSnapshot(
       hint: 'use another file, or add --replace',
     })
   }
-  // The name is unique, because another run may write the same file at the same time.
-  const partialFile = `${file}.${randomBytes(6).toString('hex')}.part`
   try {
-    await write(partialFile, chunks)
-    const report = await verifySnapshot(partialFile)
-    await rename(partialFile, file)
+    const report = await withPartialFile(file, async (partialFile) => {
+      await write(partialFile, chunks)
+      return verifySnapshot(partialFile)
+    })
     await syncDirectory(path.dirname(path.resolve(file)))
     return { ...report, path: file }
   } catch (error) {
-    await rm(partialFile).catch(() => undefined)
     if (!(error instanceof Error) || !('code' in error) || error instanceof JangadaError)
       throw error
     throw new JangadaError('JGD_DISK_FAILED', `cannot write ${file}: ${String(error.code)}`, {

@@ -1,4 +1,5 @@
 import { defineCommand } from '../command.ts'
+import { interruptedCode } from '../environment.ts'
 import { sizeText } from '../format.ts'
 import { completes, text, repeatableText } from '../options.ts'
 import { printJson } from '../output.ts'
@@ -26,7 +27,7 @@ export const pack = defineCommand({
           '"jangada docs boot" has an example with a live system of Debian.',
       ),
   handler: async ({ environment, name, kernel, initramfs, file = [], json, ...args }) => {
-    const image = await environment.imagePack({
+    const packing = environment.imagePack({
       name,
       kernel,
       initramfs,
@@ -34,7 +35,13 @@ export const pack = defineCommand({
       kernelArguments: args.arguments ?? '',
       output: args.output ?? `${name}.tar.zst`,
     })
-    if (json) printJson(environment, image)
+    const image = await packing.catch((error: unknown) => {
+      if (!environment.signal.aborted) throw error
+    })
+    if (image === undefined) {
+      environment.stderr('jangada: interrupted\n')
+      args.setExitCode(interruptedCode)
+    } else if (json) printJson(environment, image)
     else {
       environment.printLines([
         `${image.path}, ${sizeText(image.size)}`,

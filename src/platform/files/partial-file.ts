@@ -1,0 +1,32 @@
+/** Writes a file of a command under a temporary name, so that the final name never has incomplete content. */
+import { randomBytes } from 'node:crypto'
+import { rmSync } from 'node:fs'
+import { rename } from 'node:fs/promises'
+
+/**
+ * `write` creates `partialFile`, which then replaces `file`. The partial file is removed if `write` rejects, and also if
+ * the process exits meanwhile, as it does at a second Ctrl-C. Only SIGKILL or a power cut leaves it behind.
+ */
+export async function withPartialFile<T>(
+  file: string,
+  write: (partialFile: string) => Promise<T>,
+): Promise<T> {
+  // The name is unique, because another run may write the same file at the same time.
+  const partialFile = `${file}.${randomBytes(6).toString('hex')}.part`
+  const remove = (): void => {
+    try {
+      rmSync(partialFile)
+    } catch {
+      // The file was renamed or never created. Another error must not hide that of `write`.
+    }
+  }
+  process.once('exit', remove)
+  try {
+    const result = await write(partialFile)
+    await rename(partialFile, file)
+    return result
+  } finally {
+    process.off('exit', remove)
+    remove()
+  }
+}
