@@ -79,15 +79,12 @@ function resolveAliases(documents: readonly yaml.Document[]): Context['anchored'
 
 /** `at` is the location of the value's key, because that is where people look for a multi-line value. */
 function toValue(written: unknown, at: Place, context: Context, depth: number): Value {
-  const node = yaml.isAlias(written) ? context.anchored.get(written) : written
+  const node = resolve(written, at, context)
   context.valueCount +=
     1 + (yaml.isScalar(node) ? String(node.value).length / charactersPerValue : 0)
   if (context.valueCount > valuesMax || depth > depthMax) {
     context.report.error(context.file, 'the file is too large after its aliases are replaced')
     return { kind: 'scalar', at, text: null }
-  }
-  if (yaml.isAlias(written) && node === undefined) {
-    context.report.error(at, `the anchor &${written.source} is not defined before this line`)
   }
   const { tag } = yaml.isNode(node) ? node : { tag: undefined }
   const common = {
@@ -111,6 +108,16 @@ function toValue(written: unknown, at: Place, context: Context, depth: number): 
   }
 }
 
+/** The node that an alias stands for. Reports an alias without an anchor. */
+function resolve(written: unknown, at: Place, { anchored, report }: Context): unknown {
+  if (!yaml.isAlias(written)) return written
+  const node = anchored.get(written)
+  if (node === undefined) {
+    report.error(at, `the anchor &${written.source} is not defined before this line`)
+  }
+  return node
+}
+
 function placeOf(node: unknown, fallback: Place, { lineAt }: Context): Place {
   const offset = yaml.isNode(node) ? node.range?.[0] : undefined
   return offset === undefined ? fallback : { ...fallback, line: lineAt(offset) }
@@ -121,8 +128,9 @@ function toMapping(node: yaml.YAMLMap, at: Place, context: Context, depth: numbe
   const inherited: (readonly [string, Value])[] = []
   for (const pair of node.items) {
     if (context.valueCount > valuesMax) break
-    const key = String(yaml.isAlias(pair.key) ? context.anchored.get(pair.key) : pair.key)
-    const value = toValue(pair.value, placeOf(pair.key, at, context), context, depth + 1)
+    const keyAt = placeOf(pair.key, at, context)
+    const key = String(resolve(pair.key, keyAt, context))
+    const value = toValue(pair.value, keyAt, context, depth + 1)
     if (own.has(key)) context.report.error(value.at, `the key ${key} appears twice`)
     if (key !== '<<') own.set(key, value)
     else {

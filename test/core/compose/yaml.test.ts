@@ -46,6 +46,7 @@ t.test('a YAML error is reported with its line', (t) => {
       'services:\n  web: *later\nx-a: &later {}',
       /^compose.yaml:2: the anchor &later is not defined/,
     ],
+    ['services:\n  *web : {image: a}', /^compose.yaml:2: the anchor &web is not defined/],
     ['- web', /^compose.yaml:1: expected keys/],
   ] as const)
     t.match(lines(compose(text).errors), message)

@@ -66,3 +66,14 @@ t.test('text that is not a cloud-config is refused', (t) => {
   t.match(faultOf('#cloud-config\nhostname: a\nhostname: b\n'), /^line 3: .*unique/)
   t.end()
 })
+
+t.test('aliases that cannot be resolved are refused', (t) => {
+  const faultsOf = (text: string): string =>
+    findCloudConfigFaults(`#cloud-config\n${text}\n`).join()
+  t.equal(faultsOf('hostname: &name n7\nfqdn: *name'), '')
+  t.match(faultsOf('runcmd:\n  - [chmod, +x, *.sh]'), /^line 3: \*\.sh is .* in quotes$/)
+  t.match(faultsOf('fqdn: *name\nhostname: &name n7'), /^line 2: \*name is /)
+  t.match(faultsOf('ntp:\n  <<: 3'), /^cannot resolve the aliases: Merge sources/)
+  t.match(faultsOf(`runcmd: [&a date${', *a'.repeat(200)}]`), /^cannot resolve the aliases: /)
+  t.end()
+})

@@ -5,7 +5,17 @@
 import * as Type from 'typebox'
 import type { TSchema } from 'typebox'
 import { Compile } from 'typebox/compile'
-import { type Document, isMap, isScalar, LineCounter, parseDocument } from 'yaml'
+import {
+  type Alias,
+  type Document,
+  isAlias,
+  isMap,
+  isScalar,
+  LineCounter,
+  parseDocument,
+  visit,
+} from 'yaml'
+import { describeError } from '../../../base/errors.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'
 
 const line = Type.String({ minLength: 1, pattern: '^[^\\n]*$' })
@@ -129,7 +139,19 @@ export function findCloudConfigFaults(text: string): readonly string[] {
   if (syntaxError !== undefined)
     return [`line ${lineOf(syntaxError.pos[0])}: ${syntaxError.message}`]
   if (!isMap(document.contents)) return ['line 2: expected keys with their values, such as runcmd:']
-  const value = document.toJS() as Readonly<Record<string, unknown>>
+  const alias = findUnresolvedAlias(document)
+  if (alias !== undefined) {
+    return [
+      `line ${lineOf(alias.range?.[0] ?? 0)}: *${alias.source} is a YAML alias without an anchor. Put text that begins with "*" in quotes`,
+    ]
+  }
+  let value: Readonly<Record<string, unknown>>
+  try {
+    value = document.toJS() as typeof value
+  } catch (error) {
+    // The library gives no position for too many aliases, or for a `<<` whose value has no keys.
+    return [`cannot resolve the aliases: ${describeError(error)}`]
+  }
   const faults = Object.entries(value).flatMap(([key, part]) => {
     const valueSchema = schemas[key]
     return valueSchema === undefined
@@ -141,6 +163,19 @@ export function findCloudConfigFaults(text: string): readonly string[] {
     .toSorted((a, b) => a.line - b.line)
     .slice(0, faultsMax)
     .map((found) => `line ${found.line}: ${found.fault}`)
+}
+
+/** The first alias that comes before its anchor, or has none. The parser does not report these. */
+function findUnresolvedAlias(document: Document): Alias | undefined {
+  const anchors = new Set<string>()
+  let unresolved: Alias | undefined
+  visit(document, {
+    Node: (_key, node) => {
+      if (isAlias(node) && !anchors.has(node.source)) unresolved ??= node
+      if (node.anchor !== undefined) anchors.add(node.anchor)
+    },
+  })
+  return unresolved
 }
 
 interface Fault {
