@@ -124,7 +124,7 @@ export interface ApiContext {
   /** Whether a secret of a project has this value. Only a voter can tell, so this may reject with JGD_UNREACHABLE. */
   readonly secretMatches: (request: SecretComparison) => Promise<boolean>
   /** The files and images of projects, and the tables and results of jobs. Absent only in tests. */
-  readonly blobs?: Pick<Blobs, 'exists' | 'receive' | 'replicate' | 'read'>
+  readonly blobs?: Pick<Blobs, 'exists' | 'findOnlyOn' | 'receive' | 'replicate' | 'read'>
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: Program

@@ -125,6 +125,11 @@ export const leaveResponseSchema = namedSchema(
     units: integer(
       'The number of units that are still placed there or known to its engine. With isDone, they are units with Fencing=stop that wait for a request with isOff.',
     ),
+    blobs: Type.Optional(
+      integer(
+        'The number of results, tables, files and images that no other member has yet. Without force, the machine begins to leave when they are copied.',
+      ),
+    ),
     isMember: boolean('The machine is still a member of the Raft group.'),
     isDone: boolean('The machine has left, and its key is revoked.'),
   },

@@ -5,7 +5,8 @@
  * Every member keeps every blob that a project or job refers to, so a machine finds a blob as long as the cluster has a
  * quorum. Before a project is deployed, two members get each of its blobs, or one if no second member can take it
  * (`replicate`). The remaining members, and any new member, copy the blobs soon after. Machines without a member read
- * a blob when a unit needs it, and keep no copy.
+ * a blob when a unit needs it, and keep no copy. A machine that has lost its member hands over the blobs that no member
+ * has, and a machine leaves the cluster only after that (`findOnlyOn`).
  *
  * The exception is a pack of results that was written while no second member was ready. Another machine, its holder,
  * keeps a copy (`copyToOneOf`), and members that lack the pack get it from there.
@@ -103,6 +104,8 @@ export class Blobs {
   readonly #listing = new Set<string>()
   /** The member that most recently failed to store a copy. It is asked last, because its disk may hang. */
   #lastRefusedBy: string | undefined
+  /** False until this node has seen that the members have all of its used blobs, and again while it has a member. */
+  #isHandedOver = false
 
   constructor(options: BlobsOptions) {
     this.#options = options
@@ -148,6 +151,21 @@ export class Blobs {
       log.warn('only one member has a blob so far', { digest })
     }
     return copies
+  }
+
+  /**
+   * The digests of the used blobs that would be lost with the machine, because none of `others` has them. One of
+   * `others` that does not answer counts as empty. If the machine itself does not answer, it may have any blob.
+   */
+  async findOnlyOn(machine: string, others: readonly string[]): Promise<ReadonlySet<string>> {
+    const { store } = this.#options
+    let found = (await readUsedBlobs(store(), 'linearizable')).union(
+      await readJobOfEachPack(store()),
+    )
+    for (const other of others) {
+      if (found.size > 0) found = found.difference((await this.#listOn(other)) ?? new Set())
+    }
+    return found.size === 0 ? found : found.intersection((await this.#listOn(machine)) ?? found)
   }
 
   /**
@@ -218,6 +236,7 @@ export class Blobs {
       calls: new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
         ['blob.has', (body) => this.#hasAndDelayRemoval(checkRequest(body).digest)],
         ['blob.keep', keep],
+        ['blob.list', () => this.#files.list()],
         ['blob.listHeld', (_body, { peer }) => this.#listHeld(peer.machineId)],
       ]),
       streamingCalls: new Map([
@@ -242,6 +261,13 @@ export class Blobs {
     }
   }
 
+  /** The digests of the blobs on the machine, or undefined if it does not answer. */
+  async #listOn(machine: string): Promise<ReadonlySet<string> | undefined> {
+    if (machine === this.#options.machineId) return new Set(await this.#files.list())
+    const response = await this.#call(machine, 'blob.list', {}, responseTimeoutMs)
+    return response === undefined ? undefined : new Set(checkDigests(response))
+  }
+
   get #otherMembers(): readonly string[] {
     return this.#options.members().filter((machine) => machine !== this.#options.machineId)
   }
@@ -250,13 +276,22 @@ export class Blobs {
     const { machineId, members, store, isThisMachineRestrictedWorker } = this.#options
     const isMember = members().includes(machineId)
     const stored = await this.#files.list()
-    if (!isMember && stored.length === 0) return
+    if (isMember) this.#isHandedOver = false
+    else if (stored.length === 0) return
     if (isThisMachineRestrictedWorker()) return this.#removeReleasedPacks(stored)
     const jobOfPack = await readJobOfEachPack(store())
     const used = (await readUsedBlobs(store(), 'local')).union(jobOfPack)
     for (const digest of stored) if (jobOfPack.has(digest)) this.#packs.add(digest)
     await this.#removeUnused(stored, used)
     if (isMember) await this.#copyMissing(used.difference(new Set(stored)), jobOfPack)
+    else if (!this.#isHandedOver) await this.#handOver()
+  }
+
+  /** Members copy blobs only from each other. So a new member would never get a blob that only a former member has. */
+  async #handOver(): Promise<void> {
+    const digests = await this.findOnlyOn(this.#options.machineId, this.#otherMembers)
+    for (const digest of digests) await this.replicate(digest)
+    this.#isHandedOver = true
   }
 
   async #removeUnused(stored: readonly string[], used: ReadonlySet<string>): Promise<void> {

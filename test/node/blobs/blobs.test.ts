@@ -126,6 +126,23 @@ t.test('two members get a blob before a deployment, and all others after it', as
   t.equal(cluster.time.pending, 0, 'no timer survives the stop')
 })
 
+t.test('a former member hands a blob over to the members that have replaced it', async (t) => {
+  const cluster = new Cluster()
+  cluster.members = ['a']
+  await cluster.upload('a')
+  cluster.store.put(project([digest]))
+  await cluster.time.runFor(minuteMs)
+  cluster.members = ['b', 'c']
+  cluster.down.add('b').add('c')
+  await cluster.time.runFor(minuteMs)
+  cluster.down.clear()
+  await cluster.time.runFor(minuteMs)
+  t.same(cluster.holders, ['a', 'b', 'c'])
+  const { connectionCount } = cluster
+  await cluster.time.runFor(10 * minuteMs)
+  t.equal(cluster.connectionCount, connectionCount, 'then it asks no more')
+})
+
 t.test('a worker reads only the blobs of the units that are placed on it', async (t) => {
   const cluster = new Cluster()
   await cluster.upload('b')

@@ -4,7 +4,13 @@ import t from 'tap'
 import { features } from '../../../src/core/records/features.ts'
 import { jobPacks, machines } from '../../../src/core/records/keyspace.ts'
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
-import { eventMessages, settingsOf, timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'
+import {
+  putVotingRecord,
+  eventMessages,
+  settingsOf,
+  timeoutMs,
+  write,
+} from '../../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import {
@@ -86,6 +92,37 @@ for (const [role, workers] of [
     t.has(await waitForJob(cluster, 'second'), { state: 'succeeded' })
   })
 }
+
+/** The first machine has the only copy of a job's result, and the second has just replaced it as the only voter. */
+async function startWithOneCopy() {
+  const { cluster, other: second } = await startTwoMachines({ workers: 0 })
+  await startJob(cluster, 'once', { file })
+  await waitForJob(cluster, 'once')
+  // The second machine removes a damaged copy. Then it has what it would have if it had joined after the job.
+  const [digest = ''] = blobsOn(second)
+  second.disk.corrupt(`blobs/${digest}`, 0)
+  await onLeader(cluster, () =>
+    second.process!.blobs.read(digest, readText, new AbortController().signal),
+  )
+  await write(cluster, putVotingRecord(second, 'voter'))
+  await cluster.runUntil(() => cluster.leader?.machine === second, timeoutMs)
+  await cluster.runUntil(
+    () => cluster.leader?.store.member.status().config.voters.length === 1,
+    timeoutMs,
+  )
+  return { cluster, second }
+}
+
+t.test('a machine leaves only after a new member has copied its results', async (t) => {
+  const { cluster, second } = await startWithOneCopy()
+  const leave = async () =>
+    (await requestFrom(cluster, second, 'POST', '/v1/machines/m1/leave', {})).value
+  t.has(await leave(), { status: 'ready', blobs: 1, isDone: false })
+  void second.process!.blobs.run()
+  await cluster.runUntil(() => blobsOn(second).length === 1, timeoutMs)
+  t.has(await leave(), { status: 'left' })
+  t.same((await resultsOf(cluster, 'once')).map(filesOf), [{ text: 'confidential\n' }])
+})
 
 t.test('a job wakes a machine for its second copy, and keeps it on', async (t) => {
   const { cluster, leader, other } = await startTwoMachines({ workers: 1 })

@@ -1,9 +1,10 @@
 import { createHash } from 'node:crypto'
 import { concat } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
+import type { Blobs } from '../../../src/node/blobs/blobs.ts'
 import type { JobBlobs } from '../../../src/node/jobs/context.ts'
 
-export interface MemoryBlobs extends JobBlobs {
+export interface MemoryBlobs extends JobBlobs, Pick<Blobs, 'findOnlyOn'> {
   readonly stored: Map<string, Uint8Array>
   /** The number of members that take a blob. */
   copies: number
@@ -27,6 +28,7 @@ export function memoryBlobs(): MemoryBlobs {
       stored.set(digest, bytes)
       return digest
     },
+    findOnlyOn: async () => new Set(),
     replicate: async () => blobs.copies,
     copyToOneOf: async (_digest, [machine]) => (blobs.copies > 1 ? machine : undefined),
     read: (digest, use) => use(chunksOf(digest)),

@@ -1,5 +1,5 @@
 /**
- * Removes a machine from the cluster. First, the machine's status becomes `left`. Then its
+ * Removes a machine from the cluster. When other members have all of its blobs, its status becomes `left`. Then its
  * remaining units move to other machines, and another machine replaces it as voter. When it has neither units
  * nor a Raft member any more, its key is revoked. The client repeats the request until the response has
  * `isDone: true`. If it stops earlier, the leader revokes the key (`leader/housekeeping.ts`).
@@ -84,7 +84,14 @@ async function decideLeave(
   if (machine.status === 'left') return finish(context, records, machine, rows, request)
   const { force = false } = request
   await requireMayLeave(context, records, machine, rows, { force })
-  if (!force) requireDrained(records, machine)
+  if (!force) {
+    requireDrained(records, machine)
+    const blobs = await countUncopiedBlobs(context, records, machine, rows)
+    if (blobs > 0) {
+      const value = { ...responseOf(machine, unitsOn(records, machine), rows), blobs }
+      return { value, compare: [], then: [] }
+    }
+  }
   const stored = await readRecord(context.store, machines, machine.id)
   const { drain: _drain, power: _power, ...rest } = machine
   const record: MachineRecord = {
@@ -178,6 +185,19 @@ function requireDrained(records: ClusterRecords, machine: MachineRecord): void {
       hint: `run "jangada drain ${shellSafeMachineName(machine)}" first, or use --force to stop the units there before they start elsewhere`,
     },
   )
+}
+
+/** Counts the blobs that the machine has, and that no ready member has copied yet. */
+async function countUncopiedBlobs(
+  { blobs }: ApiContext,
+  records: ClusterRecords,
+  { id }: MachineRecord,
+  rows: readonly MemberRow[],
+): Promise<number> {
+  const stayingMembers = rows
+    .map(({ machineId }) => machineId)
+    .filter((each) => each !== id && records.machines.get(each)?.status === 'ready')
+  return (await blobs?.findOnlyOn(id, stayingMembers))?.size ?? 0
 }
 
 const mayStillRunError = (name: string): JangadaError =>

@@ -1415,6 +1415,8 @@ export interface LeaveResponse {
   status: MachineStatus
   /** The number of units that are still placed there or known to its engine. With isDone, they are units with Fencing=stop that wait for a request with isOff. */
   units: number
+  /** The number of results, tables, files and images that no other member has yet. Without force, the machine begins to leave when they are copied. */
+  blobs?: number
   /** The machine is still a member of the Raft group. */
   isMember: boolean
   /** The machine has left, and its key is revoked. */

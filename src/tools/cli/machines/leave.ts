@@ -143,10 +143,7 @@ async function removeMachine(
       environment.printLines(`${response.name}: ${progress}\n`)
     lastProgress = progress
     if (environment.signal.aborted) {
-      environment.stderr([
-        `interrupted; ${response.name} still leaves the cluster`,
-        'next: jangada machines',
-      ])
+      environment.stderr(interruptionLines(response))
       return response
     }
     await environment.sleep(pollMs)
@@ -163,9 +160,18 @@ async function removeMachine(
   return response
 }
 
-const progressText = ({ units, isMember }: LeaveResponse): string =>
-  units > 0
-    ? `${countText(units, 'unit')} to stop`
-    : isMember
-      ? 'another machine replaces it as voter'
-      : 'its key is removed'
+const interruptionLines = (response: LeaveResponse): string[] =>
+  response.status === 'left'
+    ? [`interrupted; ${response.name} still leaves the cluster`, 'next: jangada machines']
+    : [
+        `interrupted; ${response.name} is drained, and stays in the cluster`,
+        `next: jangada leave ${shellSafeMachineName(response)}`,
+      ]
+
+function progressText({ blobs, units, isMember }: LeaveResponse): string {
+  if (blobs !== undefined) {
+    return `waiting until another member has copied ${countText(blobs, 'file')} of jobs and projects`
+  }
+  if (units > 0) return `${countText(units, 'unit')} to stop`
+  return isMember ? 'another machine replaces it as voter' : 'its key is removed'
+}

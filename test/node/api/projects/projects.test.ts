@@ -88,7 +88,13 @@ t.test('a deployment changes only the units that differ, and keeps five revision
 t.test('a refused deployment changes nothing', async (t) => {
   const missing = (): Promise<never> => Promise.reject(new JangadaError('JGD_NOT_FOUND', 'no blob'))
   const node = await makeNode({
-    blobs: { exists: missing, receive: missing, replicate: missing, read: missing },
+    blobs: {
+      exists: missing,
+      findOnlyOn: missing,
+      receive: missing,
+      replicate: missing,
+      read: missing,
+    },
   })
   await node.ask('PUT', '/v1/units/shop-taken@1.service', { file: unitFile() })
   const { revision } = node.store.store
