@@ -20,6 +20,8 @@ export interface BootState {
    * GRUB ignores it.
    */
   readonly confirmed?: SlotName
+  /** The value that the node last gave to `slot`. GRUB ignores it, so it differs after GRUB has changed slots. */
+  readonly chosen?: SlotName
   /** The number of boot attempts from the disk since the node last ran: 0 to 3. */
   readonly tries: number
   /** Kernel arguments that only this machine has, such as its last address. */
@@ -44,6 +46,7 @@ export function encodeBootState(state: BootState): Uint8Array {
     tries: 'x'.repeat(state.tries),
     machine: state.machineArguments.join(' '),
     ...(state.confirmed && { confirmed: state.confirmed }),
+    ...(state.chosen && { chosen: state.chosen }),
   }
   const lines = Object.entries(variables).map(([name, value]) => `${name}=${value}\n`)
   const text = header + lines.join('')
@@ -61,10 +64,12 @@ export function parseBootState(bytes: Uint8Array): BootState | undefined {
   if (slot === undefined) return undefined
   const other = toSlotName(value('other'))
   const confirmed = toSlotName(value('confirmed'))
+  const chosen = toSlotName(value('chosen'))
   return {
     slot,
     other: other === slot ? undefined : other,
     ...(confirmed && (confirmed === slot || confirmed === other) && { confirmed }),
+    ...(chosen && { chosen }),
     tries: value('tries').length,
     machineArguments: value('machine').split(' ').filter(isPlainArgument),
   }

@@ -38,6 +38,9 @@ export interface BootSlotsOptions {
   readonly runningSlot?: SlotName | undefined
 }
 
+/** `present`: a slot had the files already. `abandoned`: GRUB has given up on that slot, so nothing has changed. */
+export type StoreOutcome = 'written' | 'present' | 'abandoned'
+
 /** Writing a slot leaves this space free, because the state of the node is on the same disk. */
 const reservedBytes = 256 * 1024 * 1024
 
@@ -78,24 +81,21 @@ export class BootSlots {
 
   /**
    * Makes `version` the version that the machine boots. Writes its files unless a slot has them already, and never
-   * into the confirmed slot. `open` returns the file with the given digest. Resolves to whether files were
-   * written. Rejects with `JGD_DIGEST_MISMATCH`, `DiskError`, or the errors of `open`; the machine then boots the
-   * version in the confirmed slot.
+   * into the confirmed slot. `open` returns the file with the given digest. Rejects with `JGD_DIGEST_MISMATCH`,
+   * `DiskError`, or the errors of `open`; the machine then boots the version in the confirmed slot.
    *
-   * `isRunning` says that the machine has booted `version` over the network, which confirms its slot.
-   *
-   * Without `mayRetrySlot`, a version that is already in the other slot is not reactivated, because GRUB may have
-   * abandoned that slot after failed boots.
+   * `isRunning` says that the machine has booted `version` over the network, which confirms its slot. Without
+   * `mayRetrySlot`, a slot that GRUB has abandoned after failed boots is not reactivated.
    */
   async store(
     version: SlotVersion,
     open: (sha256: string) => Promise<FileStream>,
     { mayRetrySlot = true, isRunning = false } = {},
-  ): Promise<boolean> {
+  ): Promise<StoreOutcome> {
     const state = await this.state()
     if (state === undefined) {
       await this.#createFirstSlot(version, open, isRunning)
-      return true
+      return 'written'
     }
     if (!this.#isFlushedForGrub) await this.#flushForGrub()
     const activate = (slot: SlotName): Promise<void> =>
@@ -103,23 +103,25 @@ export class BootSlots {
         ...state,
         slot,
         other: otherSlot(slot),
+        chosen: slot,
         tries: 0,
         ...(isRunning && { confirmed: slot }),
       })
     if (await this.#contains(state.slot, version)) {
       if (isRunning) await this.#replaceState({ ...state, confirmed: state.slot })
-      return false
+      return 'present'
     }
     if (state.other !== undefined && (await this.#contains(state.other, version))) {
-      if (mayRetrySlot) await activate(state.other)
-      return false
+      if (state.other === state.chosen && !mayRetrySlot) return 'abandoned'
+      await activate(state.other)
+      return 'present'
     }
     const kept = state.confirmed ?? state.slot
-    await this.#replaceState({ ...state, slot: kept, other: undefined })
+    await this.#replaceState({ ...state, slot: kept, other: undefined, chosen: kept })
     await this.#writeSlot(otherSlot(kept), version, open)
     await this.#flushForGrub()
     await activate(otherSlot(kept))
-    return true
+    return 'written'
   }
 
   /** GRUB itself is not on the disk yet, so the machine cannot start from an incomplete slot. */

@@ -82,7 +82,7 @@ export class SlotUpdates {
     if (next !== this.#prepared) this.#prepared = undefined
     const wanted = isFromDisk ? next : (this.#prepared ?? rootImage)
     if (wanted === undefined || wanted === this.#stored) return
-    await this.#store(wanted, { mayRetrySlot: wanted === rootImage })
+    await this.#store(wanted, { mayRetrySlot: !isFromDisk })
   }
 
   /** Resolves to false while this machine does not have the image. */
@@ -113,11 +113,18 @@ export class SlotUpdates {
       return { ...stream, chunks: readSlowly(stream.chunks, clock, signal) }
     }
     const isRunning = !this.#options.isFromDisk && rootImage === this.#options.rootImage
-    const isWritten = await slots.store(version, open, { mayRetrySlot, isRunning })
+    const outcome = await slots.store(version, open, { mayRetrySlot, isRunning })
     await this.#markBootSuccessful()
     this.#stored = rootImage
     this.#options.onStored()
-    if (isWritten) log.info('this machine can start from its disk', { image: imageVersion })
+    const fields = { image: imageVersion }
+    if (outcome === 'written') log.info('this machine can start from its disk', fields)
+    if (outcome === 'abandoned') {
+      log.warn(
+        'this machine keeps its system, because the new one did not start from its disk',
+        fields,
+      )
+    }
     return true
   }
 

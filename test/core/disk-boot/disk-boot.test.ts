@@ -20,6 +20,8 @@ import {
 const state: BootState = {
   slot: 'b',
   other: 'a',
+  confirmed: 'a',
+  chosen: 'b',
   tries: 2,
   machineArguments: ['jangada.hostname=n1', 'jangada.address=10.0.0.5/24'],
 }
@@ -38,6 +40,8 @@ t.test('GRUB and the node read and write the same state', (t) => {
     'other=a',
     'tries=xx',
     'machine=jangada.hostname=n1 jangada.address=10.0.0.5/24',
+    'confirmed=a',
+    'chosen=b',
   ])
   run('grub-editenv', [file, 'set', 'slot=a', 'other=', 'tries=x'])
   const changed = { ...state, slot: 'a', other: undefined, tries: 1 }

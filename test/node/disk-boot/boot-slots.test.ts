@@ -63,16 +63,16 @@ t.test('a new version takes the slot that is not in use, and the old one stays',
   const disk = new SimulatedDisk(new SeededRandom(1))
   const slots = bootSlots(disk.mount())
   t.equal(await slots.state(), undefined)
-  t.equal(await slots.store(first, open), true)
+  t.equal(await slots.store(first, open), 'written')
   t.match(await slots.state(), { slot: 'a', other: undefined })
-  t.equal(await slots.store(first, open), false, 'the same version is not written again')
-  t.equal(await slots.store(second, open), true)
+  t.equal(await slots.store(first, open), 'present', 'the same version is not written again')
+  t.equal(await slots.store(second, open), 'written')
   t.match(await slots.state(), { slot: 'b', other: 'a' })
   t.equal(versionIn(disk, 'a'), first)
   t.equal(versionIn(disk, 'b'), second)
-  t.equal(await slots.store(first, open), false, 'a rollback copies no files')
+  t.equal(await slots.store(first, open), 'present', 'a rollback copies no files')
   t.match(await slots.state(), { slot: 'a', other: 'b' })
-  t.equal(await slots.store(third, open), true)
+  t.equal(await slots.store(third, open), 'written')
   t.match(await slots.state(), { slot: 'b', other: 'a' })
   t.equal(versionIn(disk, 'b'), third)
 })
@@ -97,7 +97,7 @@ t.test('a failed GRUB installation is retried later', async (t) => {
   let settled = 0
   const settle = async (): Promise<void> => void (settled += 1)
   const next = bootSlots(disk.mount(), settle)
-  t.equal(await next.store(first, open), false, 'the files are complete')
+  t.equal(await next.store(first, open), 'present', 'the files are complete')
   t.equal(settled, 1)
   await next.store(first, open)
   t.equal(settled, 1)
@@ -112,11 +112,12 @@ t.test('a slot that GRUB abandoned after failed boots is not used again', async 
   const state = {
     slot: 'a',
     other: 'b',
+    chosen: 'b',
     tries: 1,
     machineArguments: ['jangada.hostname=n1'],
   } as const
   disk.overwrite('grubenv', 0, encodeBootState(state))
-  t.equal(await slots.store(second, open, { mayRetrySlot: false }), false)
+  t.equal(await slots.store(second, open, { mayRetrySlot: false }), 'abandoned')
   await slots.markBootSuccessful(undefined)
   t.same(await slots.state(), { ...state, tries: 0 }, 'the machine arguments are kept too')
 })

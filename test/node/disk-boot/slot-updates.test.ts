@@ -5,6 +5,8 @@ import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import {
   type BootState,
+  encodeBootState,
+  otherSlot,
   parseBootState,
   type SlotName,
 } from '../../../src/core/disk-boot/boot-state.ts'
@@ -38,6 +40,7 @@ const [old, next, third] = images.map(({ manifest }) => rootImageOf(manifest)) a
 function makeMachine() {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const cluster = { nextRootImage: old, hasBootSlot: false }
+  const warnings: string[] = []
   const readState = (): BootState =>
     assertPresent(parseBootState(disk.contentOf('grubenv')), 'the state of the slots')
   const imageIn = (slot: SlotName | undefined): string | undefined =>
@@ -65,12 +68,19 @@ function makeMachine() {
         cluster.hasBootSlot = true
       },
       clock: systemClock(),
-      log: logTo(() => undefined),
+      log: logTo((level, message) => void (level === 'warn' && warnings.push(message))),
       signal: new AbortController().signal,
     })
   return {
     cluster,
+    warnings,
     startNode,
+    /** Does what `grub/disk.cfg` does after three failed boots. */
+    fallBack: (): void => {
+      const state = readState()
+      const swapped = { ...state, slot: otherSlot(state.slot), other: state.slot, tries: 1 }
+      disk.overwrite('grubenv', 0, encodeBootState(swapped))
+    },
     startFromDisk: (): SlotUpdates => {
       const { slot } = readState()
       return startNode(imageIn(slot) ?? '', slot)
@@ -110,9 +120,7 @@ for (const isFromDisk of [false, true]) {
     t.same(readSlots(), [old, next])
     cluster.nextRootImage = next
     await updates.update()
-    t.same(readSlots(), [old, next], 'GRUB may have abandoned the other slot after failed boots')
-    await updates.prepare(next)
-    t.same(readSlots(), [next, old], 'only an upgrade tries that slot again')
+    t.same(readSlots(), isFromDisk ? [next, old] : [old, next])
   })
 
   t.test(`after ${start}, a second new image replaces the first, which never ran`, async (t) => {
@@ -145,4 +153,39 @@ t.test('an image that has run becomes the fallback, however the machine booted i
     await startNode(next, runningSlot).prepare(third)
     t.same(readSlots(), [third, next])
   }
+})
+
+t.test('a machine that starts from its disk returns to its earlier image', async (t) => {
+  const { cluster, updates, startFromDisk, readSlots } = await startMachine({ isFromDisk: true })
+  cluster.nextRootImage = next
+  await updates.update()
+  cluster.nextRootImage = old
+  await startFromDisk().update()
+  t.same(readSlots(), [old, next])
+})
+
+t.test('only an upgrade tries an image again that GRUB has abandoned', async (t) => {
+  const machine = await startMachine({ isFromDisk: true })
+  const { cluster, readSlots, warnings } = machine
+  cluster.nextRootImage = next
+  await machine.updates.update()
+  machine.fallBack()
+  for (let boots = 1; boots <= 2; boots += 1) {
+    const updates = machine.startFromDisk()
+    await updates.markBootSuccessful()
+    await updates.update()
+    await updates.update()
+    t.same(readSlots(), [old, next])
+    t.equal(warnings.length, boots, 'the node warns once after each boot')
+  }
+  await machine.startFromDisk().prepare(next)
+  t.same(readSlots(), [next, old])
+})
+
+t.test('an abandoned slot stays unused even if it has the running root image', async (t) => {
+  const machine = await startMachine({ isFromDisk: true })
+  await machine.startNode(old, 'a', 'broken binary').update()
+  machine.fallBack()
+  await machine.startNode(old, 'a', 'broken binary').update()
+  t.match(machine.warnings, [/did not start/])
 })
