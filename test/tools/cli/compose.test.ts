@@ -14,6 +14,7 @@ import { permissionsOf } from '../../../src/node/api/permissions.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { openFile } from '../../../src/platform/files/file-tree.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
+import { openHttpClient } from '../../../src/platform/http/client.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { startWithRetries } from '../../../src/tools/cli/unit-changes/restart-units.ts'
@@ -436,6 +437,58 @@ t.test('"restart" starts the services again although the node is away for a mome
   t.match(await compose('restart'), { code: 0 })
   t.ok(writes > 2, 'the start was repeated')
   t.match((await jangada('unit-files --fields dstate')).out, 'launched')
+})
+
+/** Runs `other` once, just before the command's first request to `method` and `path`. */
+function before(
+  method: string,
+  path: string,
+  other: () => Promise<unknown>,
+): Partial<CliEnvironment> {
+  let running: Promise<unknown> | undefined
+  return {
+    openNode: (target) => ({
+      request: async (request) => {
+        if (request.method === method && request.path === path) await (running ??= other())
+        return openHttpClient(target).request(request)
+      },
+    }),
+  }
+}
+
+t.test('"restart" does not undo an "up" that comes between its stop and its start', async (t) => {
+  const { write, compose, jangada } = await shop(t)
+  write(db)
+  await compose('up')
+  write(db.replace('db:1', 'db:2'))
+  const up = before('PUT', '/v1/projects/shop', () => compose('up'))
+  t.match(await compose('restart', up), { code: 0, out: /db-1 .*running/ })
+  t.match((await jangada('cat shop-db@1')).out, 'db:2')
+})
+
+t.test(
+  '"restart" does not wait for the stop of a service that another command has started',
+  async (t) => {
+    const { write, compose } = await shop(t)
+    write(db)
+    await compose('up')
+    const start = before('GET', '/v1/units', () => compose('start'))
+    const { code, out, err } = await compose('restart', start)
+    t.match({ code, out }, { code: 1, out: /db-1 .*running/ })
+    t.match(err, 'db-1: another command has started it again')
+    t.notMatch(err, 'have not stopped yet')
+  },
+)
+
+t.test('"restart" does not bring back a project that "down" has removed meanwhile', async (t) => {
+  const { write, compose, jangada } = await shop(t)
+  write(db)
+  await compose('up')
+  const down = before('PUT', '/v1/projects/shop', () => compose('down'))
+  const { code, err } = await compose('restart', down)
+  t.match({ code, err }, { code: 1, err: /the project shop does not exist/ })
+  t.notMatch(err, 'when the cluster answers again')
+  t.notMatch((await jangada('unit-files')).out, 'shop-db')
 })
 
 t.test('a refused "job" starts no dependency, and a refused "run" says why', async (t) => {

@@ -103,11 +103,15 @@ export async function startWithRetries<T>(
     } catch (error) {
       if (!isJangadaError(error)) throw error
       if (attempt === attemptsMax) {
+        // Another command may have removed the project or the unit. `command` would then fail too.
+        const isGone = error.code === 'JGD_NOT_FOUND' || error.code === 'JGD_UNIT_UNKNOWN'
         throw new JangadaError(
           error.code,
           `${what} may be stopped, and was not started again: ${error.message}`,
           {
-            hint: `when the cluster answers again: ${command}`,
+            hint: isGone
+              ? (error.hint ?? 'jangada units')
+              : `when the cluster answers again: ${command}`,
           },
         )
       }
