@@ -1,10 +1,12 @@
 /** The HTTP client of the command line, with real servers. */
+import { execFile } from 'node:child_process'
 import { createServer } from 'node:http'
 import { createServer as createTlsServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
+import { promisify } from 'node:util'
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { nodeCrypto } from '../../../src/platform/crypto/crypto.ts'
@@ -80,4 +82,27 @@ t.test('a user who connects to the plain HTTP port learns where the API is', asy
   await t.rejects(client.request(request), expected)
   const limits = { timeoutMs: 60_000, responseBytesMax: 1000 }
   await t.rejects(nodePinnedHttps().request(target, { ...request, ...limits }), expected, 'join')
+})
+
+t.test('a user who may not open the socket is told to use sudo', async (t) => {
+  const directory = mkdtempSync(path.join(tmpdir(), 'jangada-http-'))
+  t.teardown(() => rmSync(directory, { recursive: true }))
+  const socket = path.join(directory, 'api.sock')
+  const request = () =>
+    openHttpClient({ kind: 'socket', path: socket }).request({ method: 'GET', path: '/' })
+  await t.rejects(request(), { hint: /^start the node/ }, 'sudo does not help without a node')
+  const server = createServer()
+  await new Promise<void>((resolve) => server.listen(socket, resolve))
+  t.teardown(() => server.close())
+  chmodSync(socket, 0)
+  // Root may open any socket. It gives up its rights in a process of its own, because other tests share this one.
+  const script = `
+    const { openHttpClient } = await import(process.argv[1])
+    if (process.getuid() === 0) process.setuid(65534)
+    await openHttpClient({ kind: 'socket', path: process.argv[2] })
+      .request({ method: 'GET', path: '/' })
+      .catch((error) => console.log(error.message, error.hint))`
+  const client = import.meta.resolve('../../../src/platform/http/client.ts')
+  const { stdout } = await promisify(execFile)(process.execPath, ['-e', script, client, socket])
+  t.match(stdout, /EACCES.*only root may use the socket: use sudo/)
 })

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
@@ -10,6 +11,7 @@ import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
 import { ids, machine, unitFile } from '../../../node/api/fixture.ts'
 import { changeStatus, recordOf, storeResults } from '../../../node/api/jobs/fixture.ts'
 import { pipedTerminal } from '../fixture.ts'
+import { startProgram } from '../program.ts'
 import { makeJobsCluster, rowsOf } from './fixture.ts'
 
 /** The bytes of a file, in one chunk. Standard input arrives byte by byte in these tests. */
@@ -294,4 +296,38 @@ t.test('results that are cut off are an error', async (t) => {
     })
     t.match(await jangada('job results load', { openNode }), { code: 1, err: 'incomplete' })
   }
+})
+
+t.test('"wait" still reports a failed job when nobody reads its output', async (t) => {
+  const { jangada, node, socket } = await makeJobsCluster(t)
+  await jangada('job start load -d')
+  const line = `job wait load --endpoint unix://${socket}`
+  for (const [state, code] of [
+    ['failed', 1],
+    ['succeeded', 0],
+  ] as const) {
+    await changeStatus(node, 'load', { state: 'running' })
+    const { child, ended } = startProgram(t, path.dirname(socket), line)
+    child.stdout.destroy()
+    // As with `2>&1 | head -1`, the reader leaves after the first line of progress.
+    await once(child.stderr, 'data')
+    child.stderr.destroy()
+    await changeStatus(node, 'load', { state })
+    t.match(await ended, { code }, state)
+  }
+})
+
+t.test('--output saves the files of all rows when nobody reads the table', async (t) => {
+  const { jangada, node, socket } = await makeJobsCluster(t)
+  await jangada('job start load -d --range 1..20')
+  // The first write fails long before the last row.
+  const files = [{ name: 'text', bytes: utf8('x'.repeat(20_000)) }]
+  const results = Array.from({ length: 20 }, (_, at) => ({ row: at + 1, files }))
+  await storeResults(node, 'load', results)
+  const directory = path.dirname(socket)
+  const line = `job results load --format json --output out --endpoint unix://${socket}`
+  const { child, ended } = startProgram(t, directory, line)
+  child.stdout.destroy()
+  t.match(await ended, { code: 0 })
+  t.equal(readdirSync(`${directory}/out`).length, 20)
 })
