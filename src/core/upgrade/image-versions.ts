@@ -14,7 +14,7 @@ import { type ImageManifest, isImageName, rootImageOf } from '../../base/machine
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { Release, UpgradeRecord } from '../records/schemas/upgrade.ts'
 
-const versionKinds = ['current', 'next', 'previous'] as const
+export const versionKinds = ['current', 'next', 'previous'] as const
 export type VersionKind = (typeof versionKinds)[number]
 
 /** The manifests of the images that the cluster has under the three names. */

@@ -1,10 +1,12 @@
 /** The system images that a machine may store in its boot slots. */
+import { JangadaError } from '../../base/errors.ts'
 import {
   type ImageFile,
   type ImageManifest,
   rootImageOf,
 } from '../../base/machines/image-manifest.ts'
 import { admissions, machines, profiles, systemImages } from '../../core/records/keyspace.ts'
+import { versionKinds, versionName } from '../../core/upgrade/image-versions.ts'
 import type { Assets } from '../assets/assets.ts'
 import type { FileStream } from '../assets/stream-file.ts'
 import { listRecords } from '../cluster-state/follow.ts'
@@ -24,8 +26,23 @@ export interface SlotImages {
    * image.
    */
   readonly nextRootImage: () => Promise<string | undefined>
-  /** Undefined while the machine cannot read the image. */
+  /** Undefined while the machine cannot read the image, or if the image does not belong to its profile. */
   readonly find: (rootImage: string) => Promise<SlotImage | undefined>
+}
+
+/**
+ * The names of all versions of the image in a machine's profile. The first is the version that a boot node would give
+ * the machine now. Reads this node's copy of the store.
+ */
+async function readImageNames(store: RecordReader, id: string): Promise<readonly string[]> {
+  const admission = (await readLocalRecord(store, admissions, id))?.value
+  const machine = (await readLocalRecord(store, machines, id))?.value
+  if (admission === undefined || machine === undefined) return []
+  const records = (await listRecords(store, profiles, 'local')).map(({ value }) => value)
+  const { image } = profileOfAdmitted(records, admission, machine)
+  if (image === undefined) return []
+  const versions = versionKinds.map((kind) => versionName(image, kind))
+  return [...new Set([await readImageToBoot(store, image, { id }), ...versions])]
 }
 
 /** The image that a machine of the cluster would get from a boot node now. Reads this node's copy of the store. */
@@ -33,13 +50,8 @@ export async function readNextImage(
   store: RecordReader,
   id: string,
 ): Promise<ImageManifest | undefined> {
-  const admission = (await readLocalRecord(store, admissions, id))?.value
-  const machine = (await readLocalRecord(store, machines, id))?.value
-  if (admission === undefined || machine === undefined) return undefined
-  const records = (await listRecords(store, profiles, 'local')).map(({ value }) => value)
-  const { image } = profileOfAdmitted(records, admission, machine)
-  if (image === undefined) return undefined
-  const name = await readImageToBoot(store, image, { id })
+  const [name] = await readImageNames(store, id)
+  if (name === undefined) return undefined
   const manifest = manifestOf((await readLocalRecord(store, systemImages, name))?.value)
   return manifest?.joins === false ? undefined : manifest
 }
@@ -55,8 +67,14 @@ export const storedImages = (
     return manifest && rootImageOf(manifest)
   },
   find: async (rootImage) => {
+    // The image of another profile may have the same root image, but another kernel or initramfs.
+    const names = await readImageNames(store, machineId).catch((cause: unknown) => {
+      throw new JangadaError('JGD_ASSET_MISSING', "cannot read this machine's profile", { cause })
+    })
     const manifests = (await assets.images()).map(({ manifest }) => manifest)
-    const manifest = manifests.find((each) => rootImageOf(each) === rootImage)
+    const manifest = names
+      .flatMap((name) => manifests.filter((each) => each.name === name))
+      .find((each) => rootImageOf(each) === rootImage)
     return manifest && { manifest, open: ({ sha256 }) => assets.open(sha256) }
   },
 })

@@ -1,0 +1,55 @@
+import t from 'tap'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
+import { admissions, profiles } from '../../../src/core/records/keyspace.ts'
+import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
+import { storedImages } from '../../../src/node/disk-boot/slot-images.ts'
+import { fakeSystemImage } from '../../sim/system-images.ts'
+import { LocalStore } from '../../support/local-store.ts'
+import { ids, machine } from '../api/fixture.ts'
+
+const imageOf = (name: string, root: string) => {
+  const files = { vmlinuz: utf8('kernel'), 'initrd.img': utf8(name), 'root.squashfs': utf8(root) }
+  return fakeSystemImage(files, name)
+}
+/** It differs from the other images only in its initramfs. */
+const canary = imageOf('jangada-next', 'root')
+const rootImage = rootImageOf(canary.manifest) ?? ''
+
+const admission: AdmissionRecord = {
+  v: 1,
+  machineId: ids.n1,
+  state: 'joined',
+  keyHash: 'a'.repeat(64),
+  publicKey: '',
+  name: 'n1',
+  macs: ['52:54:00:00:00:01'],
+  uuid: '',
+  address: '',
+  by: 'nonce',
+  tokenId: '',
+  roleCeiling: 'voter',
+  sticky: true,
+  requestedMs: 0,
+  decidedMs: 0,
+}
+
+t.test('a machine stores only a version of the image that its profile names', async (t) => {
+  const store = new LocalStore()
+  store.put(machine(ids.n1, 'n1'), admissions.put(admission, ids.n1))
+  const findAmong = async (...others: readonly ReturnType<typeof imageOf>[]) => {
+    const assets = { images: async () => [canary, ...others], open: () => Promise.reject() }
+    return (await storedImages(ids.n1, store, assets).find(rootImage))?.manifest.name
+  }
+  const [current, previous] = [imageOf('jangada', 'root'), imageOf('jangada.previous', 'root')]
+  const replaced = imageOf('jangada', 'another root')
+  t.equal(await findAmong(previous, current), 'jangada')
+  t.equal(await findAmong(previous, replaced), 'jangada.previous')
+  t.equal(await findAmong(replaced), undefined)
+
+  store.put(profiles.put({ v: 1, name: 'default', image: 'jangada-next' }, 'default'))
+  t.equal(await findAmong(current), 'jangada-next')
+
+  store.isReachable = false
+  await t.rejects(findAmong(current), { code: 'JGD_ASSET_MISSING' }, 'an upgrade asks again')
+})
