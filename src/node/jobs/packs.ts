@@ -4,13 +4,14 @@ import { concat, fromHex } from '../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { RowResult } from '../../core/jobs/results.ts'
 import { packOfEachRow } from '../../core/jobs/rows.ts'
-import type { JobPackRecord, JobStatusRecord } from '../../core/records/schemas/job.ts'
-import { jobPacks } from '../../core/records/keyspace.ts'
+import type { JobPackRecord } from '../../core/records/schemas/job.ts'
+import { jobPacks, jobs } from '../../core/records/keyspace.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { listRecords } from '../cluster-state/follow.ts'
-import type { RecordReader } from '../cluster-state/record-access.ts'
+import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import type { JobBlobs, JobsContext } from './context.ts'
+import type { FoundJob } from './decisions.ts'
 import { readBlob } from './tables.ts'
 
 /** The packs that one reader keeps in memory. */
@@ -43,16 +44,22 @@ export interface ResultsContext extends PackSource {
 
 /**
  * Yields the result of each row that has one, in the order of the rows. It works on any node that may read the store,
- * and while the job runs. Throws JGD_NOT_FOUND if no member that answers has a pack.
+ * and while the job runs. Throws JGD_NOT_FOUND if no member that answers has a pack, or if the job was removed.
  */
 export async function* readResults(
   { store, blobs, crypto, clock }: ResultsContext,
-  { name, total }: Pick<JobStatusRecord, 'name' | 'total'>,
+  { job, status }: FoundJob,
   signal: AbortSignal,
   { onlyFailed = false } = {},
 ): AsyncGenerator<RowResult> {
+  const { name, total } = status.value
   const readIndex = async () => {
     const stored = await listRecords(store, jobPacks, 'linearizable', { under: [name] })
+    // The packs may belong to a new job of the same name, which the caller may not be allowed to read.
+    const current = await readLocalRecord(store, jobs, name)
+    if (current?.createRevision !== job.createRevision || current.value.desired === 'removed') {
+      throw new JangadaError('JGD_NOT_FOUND', `the job ${name} was removed with its results`)
+    }
     const packs = stored.map(({ value }) => value)
     return { packs, packOf: packOfEachRow(total, packs) }
   }

@@ -305,6 +305,22 @@ t.test('a slow reader finds the results of packs that were merged meanwhile', as
   await t.rejects(verifyAndCountResults(farm), { message: /no member has the result of row 1 / })
 })
 
+t.test('a slow reader does not continue with a new job of the same name', async (t) => {
+  const farm = new Farm(1)
+  const { store } = farm
+  farm.runMs = () => 3000
+  await farm.start(2, { parallel: 1 })
+  await farm.finish()
+  const results = farm.results()
+  await results.next()
+  await decideAndCommit(store, async () => decideRemove(farm.context, await findJob(store, 'farm')))
+  await farm.time.runFor(100)
+  farm.blobs.stored.clear()
+  await farm.start(2)
+  await farm.finish()
+  await t.rejects(results.next(), { code: 'JGD_NOT_FOUND', message: /job farm was removed/ })
+})
+
 t.test('no instance becomes a host unit', async (t) => {
   const farm = new Farm(1)
   const file = '[Service]\nExecStart=/usr/bin/docker run busybox\n[X-Fleet]\nRunAs=host\n'

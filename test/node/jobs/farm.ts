@@ -14,7 +14,7 @@ import type { Operation } from '../../../src/core/store/types.ts'
 import { requireInstanceAllowed } from '../../../src/node/api/jobs/access.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { JobController } from '../../../src/node/jobs/controller.ts'
-import { decideStart } from '../../../src/node/jobs/decisions.ts'
+import { decideStart, findJob } from '../../../src/node/jobs/decisions.ts'
 import { readResults } from '../../../src/node/jobs/packs.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { simulatedCrypto } from '../../sim/ports/crypto.ts'
@@ -99,8 +99,8 @@ export class Farm {
     return this.status
   }
 
-  results(): AsyncGenerator<RowResult> {
-    return readResults(this.context, this.status!, new AbortController().signal)
+  async *results(): AsyncGenerator<RowResult> {
+    yield* readResults(this.context, await findJob(this.store, name), new AbortController().signal)
   }
 
   stopLeader(): void {

@@ -97,10 +97,10 @@ export async function waitForJob(
 
 export const resultsOf = (cluster: SimulatedCluster, name: string): Promise<RowResult[]> =>
   onLeader(cluster, async (context) => {
-    const { status } = await findJob(context.store, name)
+    const found = await findJob(context.store, name)
     const results: RowResult[] = []
     const { signal } = new AbortController()
-    for await (const result of readResults(context, status.value, signal)) results.push(result)
+    for await (const result of readResults(context, found, signal)) results.push(result)
     return results
   })
 

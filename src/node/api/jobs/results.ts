@@ -9,6 +9,7 @@ import type { JobStatusRecord } from '../../../core/records/schemas/job.ts'
 import { jobInterruptions } from '../../../core/records/keyspace.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
+import type { FoundJob } from '../../jobs/decisions.ts'
 import { cacheBytesMax, readResults } from '../../jobs/packs.ts'
 import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
@@ -56,9 +57,9 @@ export function jobResultRoutes(context: ApiContext): Route[] {
         responses: { 200: jsonLines(jobResultLineSchema, 'The results in the order of the rows.') },
       },
       handler: async ({ params, query, caller, client }, reply) => {
-        const { status } = await findAccessibleJob(context, permissionsOf(caller), params.name)
+        const found = await findAccessibleJob(context, permissionsOf(caller), params.name)
         const callerId = 'id' in caller ? `${caller.kind} ${caller.id}` : ''
-        const reader = { callerId, status: status.value, query, signal: client.disconnectSignal }
+        const reader = { callerId, found, query, signal: client.disconnectSignal }
         return reply.type('application/x-ndjson').stream(encode(linesOf(context, memory, reader)))
       },
     }),
@@ -115,7 +116,7 @@ class ReadersMemory {
 interface Reader {
   /** The token or user. Empty for root. */
   readonly callerId: string
-  readonly status: JobStatusRecord
+  readonly found: FoundJob
   readonly query: ResultsQuery
   readonly signal: AbortSignal
 }
@@ -124,8 +125,9 @@ interface Reader {
 async function* linesOf(
   context: ApiContext,
   memory: ReadersMemory,
-  { callerId, status, query, signal }: Reader,
+  { callerId, found, query, signal }: Reader,
 ): AsyncGenerator<JobResultLine> {
+  const status = found.status.value
   let release = (): void => undefined
   try {
     release = memory.take(callerId, status)
@@ -135,7 +137,7 @@ async function* linesOf(
     }
     const source = { ...context, blobs: blobsOf(context) }
     let count = 0
-    for await (const result of readResults(source, status, signal, { onlyFailed: query.failed })) {
+    for await (const result of readResults(source, found, signal, { onlyFailed: query.failed })) {
       yield { result: toResponse(result, interruptions[result.row] ?? 0, query) }
       count += 1
       if (count === query.limit) break
