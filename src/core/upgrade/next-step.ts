@@ -5,7 +5,8 @@
  * Voters come first, because they check everything that workers write, and an older voter may refuse what a newer
  * worker writes. In a rollback, voters come last for the same reason.
  */
-import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { Release, UpgradedRecord, UpgradeRecord } from '../records/schemas/upgrade.ts'
 
 export interface UpgradeMachine {
   readonly id: string
@@ -30,6 +31,25 @@ export type UpgradeStep =
 
 interface Progress extends Pick<UpgradeRecord, 'state' | 'machine' | 'isBack' | 'turn'> {
   readonly absent: readonly string[]
+}
+
+export interface UpgradeTarget extends Pick<UpgradeRecord, 'state' | 'absent'> {
+  readonly to: Pick<Release, 'sha256'>
+}
+
+/**
+ * Whether the machine counts as running the binary of the upgrade. A netbooted machine gets its binary from a boot
+ * node, which may not have had its turn. So after a reboot, the leader asks a machine again, as long as the upgrade
+ * continues for it.
+ */
+export function hasTargetBinary(
+  { to, state, absent }: UpgradeTarget,
+  { id, bootId }: Pick<MachineRecord, 'id' | 'bootId'>,
+  upgraded: UpgradedRecord | undefined,
+): boolean {
+  if (upgraded?.sha256 !== to.sha256) return false
+  const hasRebooted = upgraded.bootId !== undefined && upgraded.bootId !== bootId
+  return !hasRebooted || (state === 'done' && !absent.includes(id))
 }
 
 /** The leader is the last voter, so that the leadership moves only once. */

@@ -4,6 +4,7 @@ import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { UnitRecord, VolumeRecord } from '../../core/records/schemas/unit.ts'
 import { needsApprovalAfterReboot } from '../../core/trust/admission.ts'
+import { hasTargetBinary } from '../../core/upgrade/next-step.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import { noLongerNeedsMachine, unitFileOf } from '../cluster-state/unit-files.ts'
@@ -49,7 +50,7 @@ export class PowerFactsReader {
       isMember: memberMachines.includes(id),
       job: await findJobThatNeeds(store, machine, memberMachines),
       upgrade,
-      isUpgraded: upgraded !== undefined && upgraded.sha256 === upgrade?.to.sha256,
+      isUpgraded: upgrade !== undefined && hasTargetBinary(upgrade, machine, upgraded),
       needsApproval: needsApprovalAfterReboot(admission?.value, machine, policy),
       unit: await findUnitOn(store, id),
     }

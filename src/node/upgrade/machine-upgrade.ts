@@ -78,13 +78,16 @@ export class MachineUpgrade {
   async handle(body: unknown): Promise<UpgradeResponse> {
     const request = checkUpgradeRequest(body)
     const { sha256, attempt } = request
-    const { program, disk } = this.#options
+    const { program, disk, bootId } = this.#options
     const trial = await readTrial(disk)
     const isRunning = (await program.running()).sha256 === sha256
     const isSame = (other: { readonly sha256: string; readonly attempt: number }): boolean =>
       other.sha256 === sha256 && other.attempt === attempt
+    // A netbooted machine keeps this file on its disk, but loses even a working binary when it reboots.
+    const isLostByReboot = trial?.state === 'confirmed' && trial.bootId !== bootId
+    const wasInstalled = trial !== undefined && isSame(trial) && !isLostByReboot
     // No matter why the new node exited, the same attempt must not install the binary a second time.
-    if (this.#work === undefined && !isRunning && trial !== undefined && isSame(trial)) {
+    if (this.#work === undefined && !isRunning && wasInstalled) {
       const reason = 'the new node did not work in time, so this machine runs the earlier one again'
       return { state: 'failed', reason }
     }

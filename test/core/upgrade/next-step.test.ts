@@ -1,6 +1,7 @@
 import t from 'tap'
 import {
   findRebootObstacle,
+  hasTargetBinary,
   nextUpgradeStep,
   type UpgradeMachine,
   sortForUpgrade,
@@ -104,3 +105,14 @@ t.test('a machine that does not boot the image is not rebooted, but must be heal
   const machines = changed(second, { isSkipped: true, status: 'lost' })
   t.equal(findRebootObstacle(running, third, machines), 'n2 is lost')
 })
+
+t.test(
+  'after a complete upgrade, only an absent machine is asked again when it reboots',
+  async (t) => {
+    const to = { sha256: 'a'.repeat(64) }
+    const record = { v: 1, machine: 'n1', ...to, bootId: 'first', atMs: 1 } as const
+    const rebooted = { id: 'n1', bootId: 'second' }
+    t.ok(hasTargetBinary({ to, state: 'done', absent: [] }, rebooted, record))
+    t.notOk(hasTargetBinary({ to, state: 'done', absent: ['n1'] }, rebooted, record))
+  },
+)

@@ -1,6 +1,7 @@
 /** All machines are upgraded one after the other, while machines fail and leaders change. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
+import { upgradedMachines } from '../../../src/core/records/keyspace.ts'
 import type { UpgradeResponse } from '../../../src/node/api/operation-response-schemas.ts'
 import { readProgramMethod } from '../../../src/node/upgrade/messages.ts'
 import { callApi } from '../../support/call-api.ts'
@@ -163,6 +164,17 @@ t.test('a rollback copies the earlier binary from any member that has it', async
   for (const machine of [worker, source]) await bootOverNetwork(cluster, machine, next)
   await request(cluster, 'POST', '/v1/upgrade/back')
   t.ok(await cluster.runUntil(() => cluster.machines.every(runs(oldSha256)), 30_000))
+})
+
+t.test('a machine that boots the other binary after its turn gets another turn', async (t) => {
+  const cluster = await startCluster(27)
+  await upgradeTo(cluster, next)
+  const hasHadTurn = ({ id }: SimulatedMachine): boolean =>
+    cluster.records.get(upgradedMachines.key(id)) !== undefined
+  await cluster.runUntil(() => cluster.machines.some(hasHadTurn), limitMs)
+  await bootOverNetwork(cluster, cluster.machines.find(hasHadTurn)!, old)
+  await waitFor(cluster, 'done')
+  t.ok(cluster.machines.every(runs(nextSha256)))
 })
 
 t.test('a source without the binary does not hide why a machine cannot store it', async (t) => {

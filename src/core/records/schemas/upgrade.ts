@@ -79,6 +79,8 @@ export const upgradedSchema = Type.Object({
   v: version,
   machine: hexId,
   sha256: digest,
+  /** The machine's boot id at the time. */
+  bootId: Type.Optional(text),
   atMs: timeMs,
 })
 export type UpgradedRecord = Type.Static<typeof upgradedSchema>

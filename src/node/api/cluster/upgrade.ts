@@ -15,7 +15,7 @@ import {
   upgrades,
 } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import type { Release, UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
+import type { UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
 import {
   isUpgradableName,
   renamesForRollback,
@@ -23,7 +23,7 @@ import {
   toRelease,
   versionName,
 } from '../../../core/upgrade/image-versions.ts'
-import { sortForUpgrade } from '../../../core/upgrade/next-step.ts'
+import { sortForUpgrade, type UpgradeTarget } from '../../../core/upgrade/next-step.ts'
 import {
   acceptUpgrade,
   describeTarget,
@@ -277,7 +277,8 @@ async function planImageUpgrade(
 ): Promise<ImagePlanResponse> {
   // `toRelease` throws for a third-party operating system, whose machines do not join the cluster.
   toRelease(await requireUpgradableImage(context, image))
-  const rows = await readRows(context, { image, to: { sha256: root }, state: 'running' })
+  const to = { sha256: root }
+  const rows = await readRows(context, { image, to, state: 'running', absent: [] })
   const ids = new Set(rows.map(({ id }) => id))
   const units = await findUnmovableUnits(await readClusterWithFiles(context), ids, context.clock)
   return { machines: rows.map((row) => ({ ...row, unmovableUnits: units.get(row.id) ?? [] })) }
@@ -368,9 +369,7 @@ async function readUpgrade(context: ApiContext, { isPlan = false } = {}): Promis
   }
 }
 
-type Progress = Pick<UpgradeRecord, 'image' | 'state' | 'isBack' | 'machine' | 'turn'> & {
-  readonly to: Pick<Release, 'sha256'>
-}
+type Progress = UpgradeTarget & Pick<UpgradeRecord, 'image' | 'isBack' | 'machine' | 'turn'>
 
 /** The machines that the upgrade is for. */
 async function readRows(

@@ -17,7 +17,11 @@ import type {
 } from '../../../core/records/schemas/upgrade.ts'
 import { needsApprovalAfterReboot } from '../../../core/trust/admission.ts'
 import { whyNotRebooted } from '../../../core/upgrade/image-machines.ts'
-import type { UpgradeMachine } from '../../../core/upgrade/next-step.ts'
+import {
+  hasTargetBinary,
+  type UpgradeMachine,
+  type UpgradeTarget,
+} from '../../../core/upgrade/next-step.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { profileOfAdmitted } from '../../cluster-state/machine-profile.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
@@ -36,7 +40,7 @@ export interface UpgradeRecords {
 /** All machines that have not left the cluster. Without `upgrade`, none of them counts as upgraded. */
 export function toUpgradeMachines(
   { machines, members, upgraded }: UpgradeRecords,
-  upgrade: { readonly to: Pick<Release, 'sha256'> } | undefined,
+  upgrade: UpgradeTarget | undefined,
   quorum: QuorumReport,
 ): readonly UpgradeMachine[] {
   const reports = new Map(quorum.members.map((report) => [report.memberId, report]))
@@ -46,13 +50,14 @@ export function toUpgradeMachines(
       return report === undefined ? [] : [[machineId, report] as const]
     }),
   )
-  const releases = new Map(upgraded.map(({ machine, sha256 }) => [machine, sha256]))
+  const upgradedOf = new Map(upgraded.map((record) => [record.machine, record]))
   return machines.flatMap((machine) => {
     const { id, name, conditions = [] } = machine
     const status = statusOf(machine)
     if (status === 'left') return []
     const report = reportOf.get(id)
-    const isUpgraded = upgrade !== undefined && releases.get(id) === upgrade.to.sha256
+    const isUpgraded =
+      upgrade !== undefined && hasTargetBinary(upgrade, machine, upgradedOf.get(id))
     const isBehind =
       report !== undefined && (!report.isReachable || report.lagEntries > lagEntriesMax)
     const isEngineReachable = !conditions.some(({ type }) => type === 'EngineReady')

@@ -289,6 +289,8 @@ export class UpgradeController {
     const candidates = [...others.filter((each) => each.isUpgraded), ...others]
     const sources = [...new Set([source, ...candidates.map((each) => each.id)])]
     const request = { sha256: to.sha256, size: to.size, attempt }
+    // Read before the request, because the machine may reboot after its response.
+    const bootId = this.#views?.machines.get(id)?.value.bootId ?? ''
     let response: UpgradeResponse
     try {
       response = await this.#options.upgradeMachine(machineId(id), {
@@ -302,13 +304,13 @@ export class UpgradeController {
     }
     this.#lastResponse.atMs = clock.monotonicMs()
     if (response.state === 'failed') await this.#fail(upgrade, id, `${name}: ${response.reason}`)
-    if (response.state === 'done') await this.#recordUpgraded(upgrade, id)
+    if (response.state === 'done') await this.#recordUpgraded(upgrade, id, bootId)
   }
 
-  async #recordUpgraded(upgrade: Stored<UpgradeRecord>, id: string): Promise<void> {
+  async #recordUpgraded(upgrade: Stored<UpgradeRecord>, id: string, bootId: string): Promise<void> {
     const { to, absent } = upgrade.value
     const atMs = this.#options.context.clock.wallMs()
-    const record = { v: 1, machine: id, sha256: to.sha256, atMs } as const
+    const record = { v: 1, machine: id, sha256: to.sha256, bootId, atMs } as const
     this.#upgradedMs = this.#options.context.clock.monotonicMs()
     const change = { absent: absent.filter((each) => each !== id) }
     await this.#write(upgrade, change, [upgradedMachines.put(record, id)])
