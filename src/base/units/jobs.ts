@@ -93,3 +93,8 @@ export const instanceStateHoldMs = 5000
 
 /** The sub state of an instance that is recorded as ended, and whose machine cannot report its result any more. */
 export const resultLostSubState = 'result-lost'
+
+export const jobReplacedError = (name: string): JangadaError =>
+  new JangadaError('JGD_NOT_FOUND', `the job ${name} was removed, and another job has its name`, {
+    hint: `jangada job status ${name}`,
+  })

@@ -1,4 +1,6 @@
 /** The routes of jobs. docs/jobs.md explains them for users. */
+import * as Type from 'typebox'
+import { jobReplacedError } from '../../../base/units/jobs.ts'
 import { isScheduledJobName } from '../../../base/units/schedules.ts'
 import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import {
@@ -123,18 +125,30 @@ const changeRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
+const changeQuery = Type.Object({
+  createdMs: Type.Optional(
+    Type.Number({
+      description:
+        'Change the job only if it has this `createdMs`. A new job of the same name gives 404.',
+    }),
+  ),
+})
+
 const changeRoute = (context: ApiContext, { method, url, decide, ...schema }: Change): Route =>
   route({
     method,
     url,
     access: 'deploy',
     limitedTokens: 'filtered',
-    schema: { ...schema, responses: { 200: jobChangeSchema } },
-    handler: async ({ params: { name }, caller }) => {
+    schema: { ...schema, querystring: changeQuery, responses: { 200: jobChangeSchema } },
+    handler: async ({ params: { name }, query: { createdMs }, caller }) => {
       const permissions = permissionsOf(caller)
-      const changed = await commitAndAwaitApplied(context.store, async () =>
-        decide(await findAccessibleJob(context, permissions, name), permissions),
-      )
+      const changed = await commitAndAwaitApplied(context.store, async () => {
+        const found = await findAccessibleJob(context, permissions, name)
+        if (createdMs !== undefined && createdMs !== found.job.value.createdMs)
+          throw jobReplacedError(name)
+        return decide(found, permissions)
+      })
       return { job: jobSummary(changed, undefined, context.clock.wallMs()) }
     },
   })

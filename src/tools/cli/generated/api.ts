@@ -4003,26 +4003,47 @@ export abstract class Operations {
   }
 
   /** Stops a job, and removes it with its results. */
-  removeJob(name: string): Promise<JobChange> {
+  removeJob(
+    name: string,
+    query?: Loose<{
+      /** Change the job only if it has this `createdMs`. A new job of the same name gives 404. */
+      createdMs?: number
+    }>,
+  ): Promise<JobChange> {
     return this.requestJson({
       method: 'DELETE',
       path: `/v1/jobs/${encodeURIComponent(name)}`,
+      query,
     })
   }
 
   /** Stops the instances of a job. Its results stay. */
-  stopJob(name: string): Promise<JobChange> {
+  stopJob(
+    name: string,
+    query?: Loose<{
+      /** Change the job only if it has this `createdMs`. A new job of the same name gives 404. */
+      createdMs?: number
+    }>,
+  ): Promise<JobChange> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/jobs/${encodeURIComponent(name)}/stop`,
+      query,
     })
   }
 
   /** Runs the rows of an ended job again that have failed or have not run. */
-  rerunJob(name: string): Promise<JobChange> {
+  rerunJob(
+    name: string,
+    query?: Loose<{
+      /** Change the job only if it has this `createdMs`. A new job of the same name gives 404. */
+      createdMs?: number
+    }>,
+  ): Promise<JobChange> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/jobs/${encodeURIComponent(name)}/rerun`,
+      query,
     })
   }
 

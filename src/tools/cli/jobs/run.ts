@@ -2,6 +2,7 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import type { CliEnvironment } from '../environment.ts'
+import type { JobSummary } from '../generated/api.ts'
 import { text, repeatableText } from '../options.ts'
 import { AttachedRun } from './attached-run.ts'
 import { limitOptions, readNewJob, startJob } from './new-job.ts'
@@ -65,7 +66,7 @@ export const run = defineCommand({
     try {
       args.setExitCode(await attached.run())
     } finally {
-      if (args.rm || !attached.hasEnded) await cleanUp(args, job.name)
+      if (args.rm || !attached.hasEnded) await cleanUp(args, job)
     }
   },
 })
@@ -84,12 +85,12 @@ function newName({ wallMs, monotonicMs }: Pick<CliEnvironment, 'wallMs' | 'monot
 /** Stops or removes the job, even after Ctrl-C. A failure is only reported, so that it hides no earlier error. */
 async function cleanUp(
   args: GlobalArguments & { readonly rm: boolean | undefined },
-  name: string,
+  { name, createdMs }: JobSummary,
 ): Promise<void> {
   const { signal } = new AbortController()
   const node = openNodeWithTimeout({ ...args, environment: { ...args.environment, signal } })
   try {
-    await (args.rm ? node.removeJob(name) : node.stopJob(name))
+    await (args.rm ? node.removeJob(name, { createdMs }) : node.stopJob(name, { createdMs }))
   } catch (error) {
     if (!isJangadaError(error)) throw error
     if (error.code === 'JGD_NOT_FOUND') return

@@ -1,5 +1,6 @@
 /** Waits for a job, through leader changes and restarts of the node. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { jobReplacedError } from '../../../base/units/jobs.ts'
 import type { GlobalArguments } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { durationText } from '../format.ts'
@@ -60,7 +61,7 @@ export async function* followJob(
     if (signal.aborted) return
     try {
       const { job, stale } = await openNodeWithTimeout(args).getJob(first.name)
-      if (job.createdMs !== first.createdMs) throw replacedError(first.name)
+      if (job.createdMs !== first.createdMs) throw jobReplacedError(first.name)
       // A worker may forward this request to a member that has not seen the rerun yet.
       update = { job: job.round < first.round ? first : job, outage: stale ? 'no quorum' : '' }
       if (!stale) answeredMs = monotonicMs()
@@ -86,11 +87,6 @@ const noQuorumError = (name: string): JangadaError =>
       hint: `see "jangada status", then wait again: jangada job wait ${name}`,
     },
   )
-
-const replacedError = (name: string): JangadaError =>
-  new JangadaError('JGD_NOT_FOUND', `the job ${name} was removed, and another job has its name`, {
-    hint: `jangada job status ${name}`,
-  })
 
 /** Finds out why a job makes no progress. It asks less and less often, because the requests are expensive. */
 export class StallWatch {

@@ -1,7 +1,7 @@
 /** `jangada run`. The tests play the leader and the agent. */
 import t, { type Test } from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
-import { placements, units } from '../../../../src/core/records/keyspace.ts'
+import { jobs, placements, units } from '../../../../src/core/records/keyspace.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
 import { formatUnexpanded } from '../../../../src/core/units/syntax/words.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
@@ -52,7 +52,7 @@ async function withInstance(t: Test, ...starts: readonly Exec[]) {
       ...changes,
     })
   const desired = async () => (await recordOf(node, 'once'))?.desired
-  return { run, waitOn, end, desired }
+  return { node, run, waitOn, end, desired }
 }
 
 /** A start that prints `text`, lets `after` act, and ends with `code`. Without a code, its connection breaks. */
@@ -173,6 +173,18 @@ t.test('Ctrl-C stops the job', async (t) => {
   t.equal((await run('busybox', { signal: interrupt.signal })).code, 130)
   t.equal(await desired(), 'stopped')
 })
+
+for (const options of ['busybox', '--rm busybox']) {
+  t.test(`"run ${options}" leaves a new job of the same name alone`, async (t) => {
+    const replaceJob = async (): Promise<void> => {
+      const job = (await recordOf(node, 'once'))!
+      node.store.put(jobs.put({ ...job, createdMs: job.createdMs + 1 }, 'once'))
+    }
+    const { node, run, desired } = await withInstance(t, printing('a', replaceJob, 143))
+    t.match(await run(options), { code: 1, err: 'another job has its name' })
+    t.equal(await desired(), 'running')
+  })
+}
 
 t.test('a container that no machine can run does not wait', async (t) => {
   const { run, desired } = await withInstance(t)
