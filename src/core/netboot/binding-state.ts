@@ -26,7 +26,7 @@ export type BindingState =
   | 'expired'
   /** Another machine may get the address. */
   | 'free'
-  /** The client has found that another host uses the address. */
+  /** The client has found that another host uses the address, or an operator has moved the client to another one. */
   | 'declined'
 
 const outdatedAfterLeases = 4
@@ -38,12 +38,13 @@ export function bindingState(
   { leaseSeconds, isAdmitted, nowMs }: BindingContext,
 ): BindingState {
   const isPermanent = reserved === true || isAdmitted
+  const longestSeconds = Math.max(leaseSeconds, recordedSeconds)
   if (declinedMs !== undefined) {
-    return isQuarantineOver(declinedMs, leaseSeconds, nowMs) && reserved !== true
+    return isQuarantineOver(declinedMs, longestSeconds, nowMs) && reserved !== true
       ? 'free'
       : 'declined'
   }
-  const age = ageInLeases(seenMs, Math.max(leaseSeconds, recordedSeconds), nowMs)
+  const age = ageInLeases(seenMs, longestSeconds, nowMs)
   if (age < outdatedAfterLeases) return 'current'
   if (age < expiredAfterLeases || isPermanent) return 'outdated'
   return age < freeAfterLeases ? 'expired' : 'free'

@@ -63,6 +63,19 @@ export function replaceBindings(
   return { revisions, operations, record }
 }
 
+/** Changes a write that deletes the binding `left`, so that it puts the address into quarantine instead. */
+export function withMovedAddress(
+  write: GuardedWrite,
+  { reserved: _reserved, ...left }: BindingRecord,
+  nowMs: number,
+): GuardedWrite {
+  const put = bindingsByAddress.put({ ...left, declinedMs: nowMs, moved: true }, left.address)
+  const operations = write.operations.map((operation) =>
+    operation.kind === 'delete' && operation.key === addressKeyOf(left) ? put : operation,
+  )
+  return { ...write, operations }
+}
+
 /** Every key needs one write, and one read in case the transaction is refused. */
 const operationsPerKey = 2
 const keysPerTransactionMax = Math.floor(maxOperationsPerTransaction / operationsPerKey)

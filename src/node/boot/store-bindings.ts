@@ -148,7 +148,7 @@ export class StoreBindings implements Bindings {
 
   hasDeclined(mac: Mac, address: Ipv4): boolean {
     const value = this.#copy.bindingAt(address)?.value
-    return value?.mac === mac && value.declinedMs !== undefined
+    return value?.mac === mac && value.declinedMs !== undefined && value.moved !== true
   }
 
   async bind(request: BindRequest): Promise<Binding> {
@@ -198,7 +198,10 @@ export class StoreBindings implements Bindings {
     if (stored === undefined || this.lookupAddress(address) !== mac) return
     const olderQuarantines = this.#copy
       .bindingsOf(mac)
-      .filter(({ value }) => value.declinedMs !== undefined && value.reserved !== true)
+      .filter(
+        ({ value }) =>
+          value.declinedMs !== undefined && value.reserved !== true && value.moved !== true,
+      )
       .slice(0, declinedMax)
     const declined = { ...stored.value, declinedMs: this.#options.clock.wallMs() }
     await this.#writer.write(replaceBindings([stored, ...olderQuarantines], declined))

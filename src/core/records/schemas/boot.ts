@@ -100,6 +100,11 @@ export const bindingSchema = Type.Object({
   reserved: Type.Optional(Type.Literal(true)),
   /** When the client declined the address, because another host uses it. A declined binding has no `by-machine` key. */
   declinedMs: Type.Optional(timeMs),
+  /**
+   * Only with `declinedMs`: the client did not decline the address, but an operator has reserved another one for it.
+   * The quarantine outlasts the client's last lease, which the client cannot renew.
+   */
+  moved: Type.Optional(Type.Literal(true)),
 })
 export type BindingRecord = Type.Static<typeof bindingSchema>
 

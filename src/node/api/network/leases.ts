@@ -10,10 +10,14 @@ import type { BindingRecord } from '../../../core/records/schemas/boot.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { admissionsByMac, isApproved } from '../../../core/trust/admission.ts'
 import type { StoredBinding } from '../../boot/binding-copy.ts'
-import { type GuardedWrite, replaceBindings } from '../../boot/binding-writes.ts'
+import { type GuardedWrite, replaceBindings, withMovedAddress } from '../../boot/binding-writes.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
+import {
+  commitAndAwaitApplied,
+  type Decision,
+  readLocalRecord,
+} from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import {
@@ -95,7 +99,7 @@ async function readRows(context: ApiContext): Promise<readonly LeaseRow[]> {
       address: value.address,
       mac: value.mac,
       subnet: value.subnet,
-      state: leaseStates[state],
+      state: leaseStates[state === 'declined' && value.moved === true ? 'current' : state],
       isReserved: value.reserved === true,
       isAdmitted,
       machineId: admission?.machineId ?? null,
@@ -158,28 +162,50 @@ async function decideReservation(
   const text = formatIpv4(address)
   const subnet = await requireFreeAddress(context, text)
   const holder = all.find(({ value }) => value.address === text)
-  if (holder !== undefined && holder.value.mac !== mac && holder.value.declinedMs === undefined) {
-    throw new JangadaError('JGD_CONFLICT', `${text} is leased to ${holder.value.mac}`, {
-      hint: `free it first: jangada leases free ${text}`,
-    })
-  }
+  const own = holder?.value.mac === mac ? holder.value : undefined
+  if (own === undefined) await requireNoOtherUser(context, mac, text, holder?.value)
   const currentBinding = all.find(
     ({ value }) => value.mac === mac && value.subnet === subnet && value.declinedMs === undefined,
   )
-  const isSameAddress = currentBinding?.value.address === text
   const record: BindingRecord = {
     v: 1,
     mac,
     address: text,
     subnet,
-    boundMs: isSameAddress ? currentBinding.value.boundMs : clock.wallMs(),
-    seenMs: isSameAddress ? currentBinding.value.seenMs : 0,
-    ...(isSameAddress && currentBinding.value.boots === true && { boots: true }),
+    boundMs: own?.boundMs ?? clock.wallMs(),
+    seenMs: own?.seenMs ?? 0,
+    ...(own?.leaseSeconds !== undefined && { leaseSeconds: own.leaseSeconds }),
+    ...(own?.boots === true && { boots: true }),
     reserved: true,
   }
   const replaced = [...new Set([holder, currentBinding])].filter((binding) => binding !== undefined)
-  const message = `${text} is reserved for ${mac}`
-  return toDecision(context, text, [replaceBindings(replaced, record)], message)
+  let write = replaceBindings(replaced, record)
+  // The card uses its old address until it renews its lease or restarts.
+  const old = currentBinding?.value
+  if (old !== undefined && old.address !== text && old.seenMs !== 0) {
+    write = withMovedAddress(write, old, clock.wallMs())
+  }
+  return toDecision(context, text, [write], `${text} is reserved for ${mac}`)
+}
+
+/** Rejects if another card has a lease for the address, or if a ready machine without the card `mac` uses it. */
+async function requireNoOtherUser(
+  { store }: ApiContext,
+  mac: string,
+  address: string,
+  holder: BindingRecord | undefined,
+): Promise<void> {
+  if (holder !== undefined && (holder.declinedMs === undefined || holder.moved === true)) {
+    throw new JangadaError('JGD_CONFLICT', `${address} is leased to ${holder.mac}`, {
+      hint: `free it first: jangada leases free ${address}`,
+    })
+  }
+  const user = (await listRecords(store, machines, 'local')).find(
+    ({ value }) => value.status === 'ready' && usesAddress(value, address),
+  )?.value
+  if (user === undefined) return
+  const admission = await readLocalRecord(store, admissions, user.id)
+  if (admission?.value.macs.includes(mac) !== true) throw addressInUse(user, address)
 }
 
 /** Resolves with the subnet of the address. Rejects when DHCP can never give the address to a machine. */
@@ -223,9 +249,7 @@ async function decideRelease(
     if (user === undefined) return replaceBindings([binding])
     // Only the reservation ends: the machine keeps its address as an ordinary lease.
     if (reserved === true) return replaceBindings([binding], rest)
-    throw new JangadaError('JGD_CONFLICT', `${user.name} uses ${rest.address}`, {
-      hint: 'a machine of the cluster keeps its address: switch it off first, or remove it with "jangada leave"',
-    })
+    throw addressInUse(user, rest.address)
   })
   const freed = selected.map(({ value }) => value.address)
   return toDecision(context, freed, writes, `the lease of ${freed.join(', ')} was ended`)
@@ -233,6 +257,11 @@ async function decideRelease(
 
 const usesAddress = (machine: MachineRecord, address: string): boolean =>
   machine.address === address || machine.bootAddresses?.includes(address) === true
+
+const addressInUse = ({ name }: MachineRecord, address: string): JangadaError =>
+  new JangadaError('JGD_CONFLICT', `${name} uses ${address}`, {
+    hint: 'a machine of the cluster keeps its address: switch it off first, or remove it with "jangada leave"',
+  })
 
 const toDecision = <T>(
   context: ApiContext,

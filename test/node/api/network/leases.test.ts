@@ -1,8 +1,12 @@
 import t from 'tap'
+import type { Mac } from '../../../../src/core/netboot/hardware.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import type { BindingRecord } from '../../../../src/core/records/schemas/boot.ts'
 import type { AdmissionRecord } from '../../../../src/core/records/schemas/trust.ts'
-import { makeNode, type Node } from '../fixture.ts'
+import { StoreBindings } from '../../../../src/node/boot/store-bindings.ts'
+import { ip } from '../../../core/netboot/clients.ts'
+import { makeBootLink } from '../../boot/boot-link.ts'
+import { clock, makeNode, type Node, silentLog } from '../fixture.ts'
 
 const subnet = '10.77.0.0/24'
 const phone = '52:54:00:00:00:21'
@@ -116,4 +120,50 @@ t.test('a machine that is ready keeps its address', async (t) => {
   t.match(refused, { status: 409, value: { error: { message: /rack7 uses 10\.77\.0\.9/ } } })
   const setRouter = { subnet, settings: { router: '10.77.0.9' } }
   t.match(await node.ask('PATCH', '/v1/subnets', setRouter), { status: 409 })
+
+  node.store.put(keyspace.machines.put({ ...machine, address: '10.77.0.11' }, id))
+  const reserve = (mac: string) => node.ask('PUT', `/v1/leases/${mac}`, { address: '10.77.0.11' })
+  t.match(
+    await reserve(newcomer),
+    { status: 409, value: { error: { message: /rack7 uses 10\.77\.0\.11/ } } },
+    'an address that the machine has without a lease is not reserved for another card',
+  )
+  t.match(await reserve(server), { status: 200 })
+})
+
+t.test('the old address of a card stays taken while its lease may still run', async (t) => {
+  const node = await makeNodeWithLeases()
+  const reserve = (mac: string, address: string) =>
+    node.ask('PUT', `/v1/leases/${mac}`, { address })
+  const link = makeBootLink('10.77.0.10', 24, {
+    pool: { first: ip('10.77.0.9'), last: ip('10.77.0.9') },
+  })
+  await reserve(server, '10.77.0.20')
+  t.match(await list(node), [
+    { address: '10.77.0.9', mac: server, state: 'leased', isReserved: false },
+    { address: '10.77.0.20', mac: server, isReserved: true },
+    { address: '10.77.0.150' },
+  ])
+  t.match(await reserve(newcomer, '10.77.0.9'), { status: 409 })
+
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  let aheadMs = 0
+  const dhcp = new StoreBindings({
+    store: node.store,
+    clock: { ...clock, wallMs: () => clock.wallMs() + aheadMs },
+    log: silentLog,
+    probe: { userOf: async () => undefined },
+    reserved: () => [],
+    onPoolFull: () => undefined,
+    signal: stop.signal,
+  })
+  await dhcp.listed
+  const renewal = { mac: server as Mac, subnet: link, isNetbootClient: false }
+  const { address } = await dhcp.bind({ ...renewal, address: ip('10.77.0.9') })
+  t.equal(address, ip('10.77.0.20'), 'the card cannot renew its old address')
+  const request = { mac: newcomer as Mac, subnet: link, isNetbootClient: true }
+  await t.rejects(dhcp.bind(request), { code: 'JGD_POOL_FULL' })
+  aheadMs = link.settings().leaseSeconds * 1000
+  t.equal((await dhcp.bind(request)).address, ip('10.77.0.9'))
 })
