@@ -68,6 +68,15 @@ const usesDelayMs = 10_000
 /** The longest that a known client waits while the use of its address is recorded. Firmware asks again after 1 s. */
 const renewalMsMax = 500
 
+/**
+ * A subnet keeps this many free bindings, so that clients that return get their old address. Older ones are deleted,
+ * because a large range would otherwise collect a binding for each MAC address that a phone has ever invented.
+ */
+const freeBindingsMax = 256
+const cleanupEveryMs = 60_000
+/** Only one write of a cleanup waits at a time, and it leaves room for new bindings in its transaction. */
+const deletionsPerWriteMax = 64
+
 const poolFullEveryMs = 600_000
 
 /** Reading the addresses of this machine takes as long as the rest of a new binding, so they are read less often. */
@@ -103,6 +112,8 @@ export class StoreBindings implements Bindings {
   #admittedMacs: ReadonlySet<string> | undefined
   readonly #unadmitted = new WeakMap<ServedSubnet, UnadmittedHolders>()
   readonly #poolFullAtMs = new WeakMap<ServedSubnet, number>()
+  /** Wall-clock time, by which bindings expire. */
+  readonly #cleanedAtMs = new WeakMap<ServedSubnet, number>()
   readonly #reserved = new WeakMap<ServedSubnet, ReservedAddresses>()
   /** Resolves when the bindings and the admissions have been read. Until then, every machine seems to be unknown. */
   readonly listed: Promise<unknown>
@@ -297,6 +308,28 @@ export class StoreBindings implements Bindings {
       await this.#write(request, claim, existing)
     } finally {
       this.#claims.delete(claim.address)
+    }
+    this.#deleteOldBindings(request.subnet).catch((error: unknown) => {
+      // A later new binding tries again.
+      this.#options.log.debug('cannot delete old bindings', { cause: describeError(error) })
+    })
+  }
+
+  /** Deletes the free bindings beyond `freeBindingsMax`. A write fails if one of its clients has returned meanwhile. */
+  async #deleteOldBindings(subnet: ServedSubnet): Promise<void> {
+    const { clock, signal } = this.#options
+    const nowMs = clock.wallMs()
+    if (Math.abs(nowMs - (this.#cleanedAtMs.get(subnet) ?? -Infinity)) < cleanupEveryMs) return
+    this.#cleanedAtMs.set(subnet, nowMs)
+    const { leaseSeconds } = subnet.settings()
+    const old = [...this.#copy.addresses()]
+      .filter((address) => isHostIn(subnet, address))
+      .flatMap((address) => this.#copy.bindingAt(address) ?? [])
+      .filter(({ value }) => this.#stateOf(value, leaseSeconds) === 'free')
+      .toSorted((a, b) => b.value.seenMs - a.value.seenMs)
+      .slice(freeBindingsMax)
+    for (let at = 0; at < old.length && !signal.aborted; at += deletionsPerWriteMax) {
+      await this.#writer.write(replaceBindings(old.slice(at, at + deletionsPerWriteMax)))
     }
   }
 

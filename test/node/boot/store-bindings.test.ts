@@ -325,6 +325,33 @@ t.test('the expired address of a visitor is reused', async (t) => {
   t.equal(readBindings(t, cluster).length, 3, 'only the pool limits the number of records')
 })
 
+t.test(
+  'the oldest free bindings are deleted, so that visitors do not fill the store',
+  async (t) => {
+    const cluster = localStore()
+    const { bindings, advanceClock } = makeBootNode(t, cluster.access)
+    const wideLink = makeBootLink('10.76.0.1', 16)
+    const bind = (client: Mac) =>
+      bindings.bind({ mac: client, isNetbootClient: false, subnet: wideLink })
+    await admit(cluster.access, [mac])
+    await runLoopTurns()
+    await Promise.all([mac, macOf(1)].map(bind))
+    advanceClock(hourMs)
+    await Promise.all(Array.from({ length: 300 }, (_, at) => bind(macNumber(at))))
+    advanceClock(5.5 * hourMs)
+    await bind(macOf(2))
+    advanceClock(hourMs)
+    await bind(macOf(3))
+    await runLoopTurns()
+    for (const { range } of [bindingsByAddress, bindingsByMachine]) {
+      const { items } = await cluster.access.range(range, 'local')
+      t.equal(items.length, 256 + 3, 'the newest free bindings stay, and those in use')
+    }
+    t.equal(bindings.lookup(macOf(1), wideLink), undefined)
+    for (const kept of [mac, macOf(2), macOf(3)]) t.ok(bindings.lookup(kept, wideLink))
+  },
+)
+
 t.test('a client that renews keeps its address, and most renewals write nothing', async (t) => {
   const cluster = localStore()
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
