@@ -127,7 +127,7 @@ const changeRoutes = (context: ApiContext): Route[] => [
 
 const changeQuery = Type.Object({
   createdMs: Type.Optional(
-    Type.Number({
+    Type.Integer({
       description:
         'Change the job only if it has this `createdMs`. A new job of the same name gives 404.',
     }),
