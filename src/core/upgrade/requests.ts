@@ -31,9 +31,10 @@ export function startUpgrade(
 ): UpgradeRecord {
   requireMayStart(current, image)
   if (image === undefined) requireLevel(to, featureLevel)
-  // An upgrade that stopped halfway can be replaced by an upgrade to a fixed release. A rollback then still returns
-  // to the release that ran before both upgrades.
-  const from = current === undefined || current.state === 'done' ? running : current.from
+  // An upgrade or rollback that stopped halfway can be replaced by an upgrade to a fixed release. A rollback then
+  // still returns to the release that ran before both upgrades.
+  const earlier = current?.isBack === true ? current.to : current?.from
+  const from = earlier === undefined || current?.state === 'done' ? running : earlier
   const attempt = (current?.attempt ?? 0) + 1
   const { backUntilMs = 0 } = current ?? {}
   return {
@@ -73,11 +74,15 @@ export function requireMayStart(
   throw new JangadaError(
     'JGD_CONFLICT',
     `the upgrade to ${describeTarget(current)} is not complete`,
-    {
-      hint: 'complete it with "jangada upgrade resume", or undo it with "jangada upgrade back"',
-    },
+    { hint: `complete it with ${describeNextCommands(current)}` },
   )
 }
+
+/** The commands for a stopped upgrade. After a rollback, `back` would install the rejected release again. */
+export const describeNextCommands = ({ isBack }: UpgradeRecord): string =>
+  isBack === true
+    ? '"jangada upgrade resume"'
+    : '"jangada upgrade resume", or return to the earlier release with "jangada upgrade back"'
 
 /** For example `release 0.2.0`, or `image jangada 0.2.0+6.1.0`. */
 export const describeTarget = ({ image, to }: Pick<UpgradeRecord, 'image' | 'to'>): string =>

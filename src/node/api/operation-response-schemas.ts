@@ -271,6 +271,7 @@ export const upgradeResponseSchema = namedSchema('UpgradeResponse', 'The progres
       from: withDescription(releaseSchema, 'The previous release.'),
       ...fieldsOf(upgradeSchema, {
         image: 'The name of the system image. Absent when the upgrade replaces the binary.',
+        isBack: 'The upgrade is a rollback. Reverting it installs `from` again.',
         state: '`failed`: no other machine is touched until an operator continues.',
         reason: 'Why the upgrade waits or has failed; empty while it makes progress.',
         startedMs: 'When the upgrade began. In Unix milliseconds.',

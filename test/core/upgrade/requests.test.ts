@@ -129,3 +129,10 @@ t.test('a new target keeps the turn of a machine that may be replacing its binar
   for (const state of ['failed', 'done'] as const)
     t.equal(start({ ...replacing, state }, third).machine, undefined, `not when it is ${state}`)
 })
+
+t.test('a stopped rollback does not make the bad release the way back', async (t) => {
+  const paused = pauseUpgrade(revertUpgrade(completeUpgrade(upgrade, 1), conditions, 2))
+  t.match(start(paused, third, second), { to: third, from: first })
+  const image = { image: 'jangada', to: third, running: first, ...times }
+  t.throws(() => startUpgrade(paused, image, conditions), { hint: /resume"$/ })
+})

@@ -185,6 +185,17 @@ t.test('a source without the binary does not hide why a machine cannot store it'
   t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /JGD_DISK_FULL/)
 })
 
+t.test('the alarm of a failed rollback does not advise another "upgrade back"', async (t) => {
+  const cluster = await startCluster(28)
+  await upgradeTo(cluster, next)
+  await cluster.runUntil(() => cluster.machines.some(runs(nextSha256)), limitMs)
+  for (const machine of cluster.machines)
+    programOf(machine).stageError = new JangadaError('JGD_DISK_FULL', 'no space')
+  await request(cluster, 'POST', '/v1/upgrade/back')
+  await waitFor(cluster, 'failed')
+  t.match(await eventMessages(cluster, 'upgrade.failed'), [/^the rollback .* resume"$/])
+})
+
 t.test('a stolen worker cannot read the binary many times at once', async (t) => {
   const cluster = await startCluster(24)
   const [source, other, , worker] = cluster.machines as SimulatedMachine[]

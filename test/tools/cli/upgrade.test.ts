@@ -77,6 +77,10 @@ t.test(
       code: 1,
       out: /n1 .* failed\n[^]*has failed: n1: no space\nnext: jangada upgrade resume/,
     })
+    node.store.put(upgrades.put({ ...record, state: 'failed', isBack: true }, 'current'))
+    t.match(await jangada('upgrade status'), {
+      out: /rollback from .* has failed.*\nnext: jangada upgrade resume\n$/,
+    })
     const backUntilMs = Date.now() + 3_600_000
     node.store.put(upgrades.put({ ...record, state: 'done', backUntilMs }, 'current'))
     t.match(await jangada('upgrade status'), {

@@ -16,7 +16,11 @@ import type { Operation } from '../../../core/store/types.ts'
 import { silentMsMax } from '../../../core/upgrade/image-turn.ts'
 import { findTargetImage, renamesAtCompletion } from '../../../core/upgrade/image-versions.ts'
 import { nextUpgradeStep, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
-import { completeUpgrade, describeTarget } from '../../../core/upgrade/requests.ts'
+import {
+  completeUpgrade,
+  describeNextCommands,
+  describeTarget,
+} from '../../../core/upgrade/requests.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
@@ -317,9 +321,10 @@ export class UpgradeController {
   }
 
   async #fail(upgrade: Stored<UpgradeRecord>, machine: string, reason: string): Promise<void> {
+    const what = upgrade.value.isBack === true ? 'rollback' : 'upgrade'
     const message =
-      `the upgrade to ${describeTarget(upgrade.value)} has stopped: ${reason}. Next: correct this and run ` +
-      '"jangada upgrade resume", or return to the earlier release with "jangada upgrade back"'
+      `the ${what} to ${describeTarget(upgrade.value)} has stopped: ${reason}. ` +
+      `Next: correct this and run ${describeNextCommands(upgrade.value)}`
     const event = { kind: 'upgrade.failed', severity: 'alarm', code: 'JGD_UPGRADE_FAILED' } as const
     await this.#write(upgrade, { state: 'failed', reason: cutText(reason, textMax) }, [
       putEvent(this.#options.context, { ...event, message, machine }),

@@ -3236,6 +3236,8 @@ export interface UpgradeResponse {
      * @maxLength 1024
      */
     image?: string
+    /** The upgrade is a rollback. Reverting it installs `from` again. */
+    isBack?: true
     /** `failed`: no other machine is touched until an operator continues. */
     state: 'running' | 'paused' | 'failed' | 'done'
     /**

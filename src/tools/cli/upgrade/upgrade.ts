@@ -272,8 +272,8 @@ function printStatus(args: GlobalArguments & TableArguments, response: UpgradeRe
 type Upgrade = NonNullable<UpgradeResponse['upgrade']>
 
 function describeUpgrade(upgrade: Upgrade, nowMs: number): readonly string[] {
-  const { image, from, to, state, reason } = upgrade
-  const what = `upgrade${image === undefined ? '' : ` of the image ${image}`} from ${from.version} to ${to.version}`
+  const { image, from, to, state, reason, isBack = false } = upgrade
+  const what = `${isBack ? 'rollback' : 'upgrade'}${image === undefined ? '' : ` of the image ${image}`} from ${from.version} to ${to.version}`
   switch (state) {
     case 'running':
       return [`${what} ${reason === '' ? 'is in progress' : reason}`]
@@ -282,7 +282,7 @@ function describeUpgrade(upgrade: Upgrade, nowMs: number): readonly string[] {
     case 'failed':
       return [
         `${what} has failed: ${reason}`,
-        'next: jangada upgrade resume, or jangada upgrade back',
+        `next: jangada upgrade resume${isBack ? '' : ', or jangada upgrade back'}`,
       ]
     case 'done':
       return [`${what} is complete`, ...describeWayBack(upgrade, nowMs)]
@@ -358,7 +358,8 @@ export const upgrade = defineGroup(
     defineChange(
       'back',
       'Return all machines to the earlier binary or system image',
-      'For a binary, this is possible until the cluster uses features that the earlier release does not know.',
+      'For a binary, this is possible until the cluster uses features that the earlier release does not know. ' +
+        'After a rollback, even a failed one, this command installs the newer release again.',
     ),
   ],
 )
