@@ -29,6 +29,10 @@ export interface ImageRename {
 export const versionName = (image: string, kind: VersionKind): string =>
   kind === 'current' ? image : `${image}.${kind}`
 
+/** Whether upgrades replace and delete the image with this name. A profile must not name such an image. */
+export const isVersionName = (name: string): boolean =>
+  name.endsWith('.next') || name.endsWith('.previous')
+
 export const isUpgradableName = (image: string): boolean =>
   versionKinds.every((kind) => isImageName(versionName(image, kind)))
 

@@ -20,6 +20,7 @@ import {
 } from '../../../core/records/keyspace.ts'
 import type { ProfileRecord } from '../../../core/records/schemas/boot.ts'
 import { admissionsByMac } from '../../../core/trust/admission.ts'
+import { isVersionName } from '../../../core/upgrade/image-versions.ts'
 import {
   hardwareOf,
   type MachineHardware,
@@ -214,13 +215,19 @@ const findLabelFault = ({ labels = {} }: ProfileRecord): string | undefined =>
     .map(([label, text]) => findCapacityProblem(label, text))
     .find((problem) => problem !== undefined)
 
-/** Rejects an unknown image, because machines with this profile could not boot. */
+/** Rejects an image that is unknown or that an upgrade may delete, because machines with this profile could not boot. */
 async function requireImage(
   { store }: ApiContext,
   { image }: ProfileRecord,
   before: ProfileRecord | undefined,
 ): Promise<void> {
   if (image === undefined || image === 'none' || image === before?.image) return
+  if (isVersionName(image)) {
+    throw badRequest(
+      `a profile cannot use the image ${image}, because upgrades replace and delete images with such names`,
+      'import its file with another name: jangada image import FILE --sha256 HASH --name NAME',
+    )
+  }
   if ((await readLocalRecord(store, systemImages, image)) !== undefined) return
   throw badRequest(`there is no image ${image}`, '"jangada image ls" lists the images')
 }

@@ -90,6 +90,8 @@ t.test('invalid profiles are refused with the reason, and change nothing', async
   const before = (await node.ask('GET', '/v1/profiles')).value
   for (const [name, settings, message] of [
     ['one', { image: 'debian' }, /there is no image debian/],
+    ['one', { image: 'jangada.previous' }, /upgrades replace and delete/],
+    ['one', { image: 'jangada.next' }, /upgrades replace and delete/],
     ['one', { 'match-mac': '' }, /selects no machines/],
     ['two', { 'match-mac': mac }, /one already selects/],
     ['one', { consoles: 'tty0' }, /no setting consoles/],
