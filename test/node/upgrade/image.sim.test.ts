@@ -389,6 +389,31 @@ t.test('a file that changes only the initramfs is refused, and is not stored', a
   t.same(await listImages(cluster), ['jangada version-1'])
 })
 
+t.test(
+  'an upgrade that is refused after its upload keeps the image of the running one',
+  async (t) => {
+    const prepare = ({ machines: all }: SimulatedCluster): void => {
+      all[1]!.bootBinary = filled(9)
+    }
+    const cluster = await startCluster({ seed: 42, size: 4, netbooted: [3], prepare })
+    const { archive, sha256 } = imageWith(3)
+    const otherHasStarted = Promise.withResolvers<void>()
+    async function* body(): AsyncGenerator<Uint8Array> {
+      await otherHasStarted.promise
+      yield archive
+    }
+    const url = `/v1/upgrade/image?name=jangada&sha256=${sha256}`
+    const { api } = cluster.machines[1]!.process!.server!
+    const slowUpload = callApi(api, { method: 'POST', url, body: body() })
+    await cluster.runFor(300)
+    await startUpgrade(cluster)
+    otherHasStarted.resolve()
+    t.match(await cluster.time.runUntilSettled(slowUpload, timeoutMs), { status: 409 })
+    await cluster.runFor(300)
+    t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-2'])
+  },
+)
+
 t.test('units stop before the reboot, and start again if the reboot fails', async (t) => {
   const cluster = await startCluster({ seed: 41, size: 4, netbooted: [3] })
   const worker = cluster.machines[3]!

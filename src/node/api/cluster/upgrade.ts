@@ -260,8 +260,14 @@ async function importAndStart(
   if (importImage === undefined)
     throw new JangadaError('JGD_NOT_FOUND', 'this node stores no images')
   const booted = await requireUpgradableImage(context, image)
-  const running = toRelease(booted)
-  const { manifest } = await importImage(archive, sha256, versionName(image, 'next'), (each) =>
+  let running = toRelease(booted)
+  // Another upgrade may begin during the upload. An error of the stream ends the import before it replaces the image
+  // of that upgrade.
+  async function* checked(): AsyncGenerator<Uint8Array> {
+    yield* archive
+    running = toRelease(await requireUpgradableImage(context, image))
+  }
+  const { manifest } = await importImage(checked(), sha256, versionName(image, 'next'), (each) =>
     requireUpgradeTarget(each, booted),
   )
   const start = { image, to: toRelease(manifest), running, source, intervalMs }
