@@ -2,6 +2,7 @@ import path from 'node:path'
 import t from 'tap'
 import type { Test } from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { Assets } from '../../../src/node/assets/assets.ts'
 import { chunkBytesMax } from '../../../src/node/assets/stream-file.ts'
@@ -111,6 +112,12 @@ t.test('a refused import leaves nothing behind', async (t) => {
     throw new Error('the connection was lost')
   }
   await t.rejects(assets.importImage(broken(), good.sha256), { message: /connection was lost/ })
+  // An upgrade relies on this, to refuse an image after its upload.
+  async function* refusedAtEnd(): AsyncIterable<Uint8Array> {
+    yield* good.read()
+    throw new JangadaError('JGD_CONFLICT', 'another upgrade has begun')
+  }
+  await t.rejects(assets.importImage(refusedAtEnd(), good.sha256), { code: 'JGD_CONFLICT' })
   t.ok(await assets.importImage(good.read(), good.sha256), 'the right image can still be imported')
 })
 
