@@ -182,3 +182,22 @@ t.test('the plan for a system image names the machines that an operator must reb
     err: /--name is only for system images/,
   })
 })
+
+t.test('an upgrade warns of the machines that the upgrade before it has missed', async (t) => {
+  const { jangada, node } = await makeTestCluster(t, { program })
+  const to = { sha256: next, size: 1, version: 'version-2', featureLevel: 0 }
+  const progress = { state: 'done' as const, reason: '', attempt: 1, absent: [ids.n2] }
+  const times = { intervalMs: 0, startedMs: 1 }
+  const record = { v: 1 as const, to, from: to, source: ids.n1, ...progress, ...times }
+  const command = `upgrade jangada --sha256 ${next}`
+  node.store.put(upgrades.put(record, 'current'), ...netbooted(ids.n2, 'n2', { sticky: true }))
+  const rootImage = rootImageOf(imageWith(1).manifest) ?? ''
+  node.store.put(machine(ids.n2, 'n2', { status: 'lost', rootImage }))
+  t.equal((await jangada(command, files)).err, '', 'an upgrade of the same kind reaches them')
+
+  node.store.put(upgrades.put({ ...record, image: 'jangada' }, 'current'))
+  const warning = /warning: .* the image jangada version-2 has not reached n2/
+  t.match(await jangada(command, files), { code: 0, err: warning })
+  t.match(await jangada(`${command} --yes --no-block`, files), { code: 0, err: warning })
+  t.match(await jangada('events'), { out: /image jangada version-2 no longer .* n2/ })
+})

@@ -16,6 +16,7 @@ import {
 } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
+import type { Operation } from '../../../core/store/types.ts'
 import {
   isUpgradableName,
   renamesForRollback,
@@ -353,9 +354,30 @@ async function changeUpgrade(
         // Each machine is asked again, because its binary may have been replaced by hand meanwhile.
         ...(isNew ? [{ kind: 'delete', ...upgradedMachines.range } as const] : []),
         putEvent(context, { kind: 'upgrade.changed', severity: 'info', message }),
+        ...(await reportMissedMachines(context, stored?.value, value)),
       ],
     }
   })
+}
+
+/**
+ * The cluster records only one upgrade. So an upgrade of something else ends the wait of a completed upgrade for its
+ * absent machines.
+ */
+async function reportMissedMachines(
+  context: ApiContext,
+  replaced: UpgradeRecord | undefined,
+  { image }: UpgradeRecord,
+): Promise<readonly Operation[]> {
+  if (replaced === undefined || replaced.image === image) return []
+  const names = (await readRows(context, replaced)).flatMap(({ id, name, isUpgraded }) =>
+    !isUpgraded && replaced.absent.includes(id) ? [name] : [],
+  )
+  if (names.length === 0) return []
+  const message =
+    `the upgrade to ${describeTarget(replaced)} no longer waits for machines that were lost or off. ` +
+    `Next: repeat it with its file when they are back: ${names.join(', ')}`
+  return [putEvent(context, { kind: 'upgrade.incomplete', severity: 'warning', message })]
 }
 
 async function readConditions({ store }: ApiContext): Promise<UpgradeConditions> {

@@ -82,6 +82,7 @@ const start = defineCommand({
     if (image === undefined && args.name !== undefined) {
       throw usageError(`--name is only for system images, and ${file} is not one`)
     }
+    environment.stderr(describeMissedMachines(await node.getUpgrade(), image?.name))
     if (!isConfirmed) {
       if (image === undefined) await showBinaryPlan(args, node, file, sha256)
       else await showImagePlan(args, node, image, sha256)
@@ -95,6 +96,23 @@ const start = defineCommand({
     await follow(args, node, response, args.block)
   },
 })
+
+/** Warns if the last upgrade still waits for machines, and an upgrade of `image` (or the binary) would end this wait. */
+function describeMissedMachines(
+  { upgrade, machines }: UpgradeResponse,
+  image: string | undefined,
+): readonly string[] {
+  if (upgrade?.state !== 'done' || upgrade.image === image) return []
+  const names = machines.flatMap(({ name, status, isUpgraded }) =>
+    status === 'ready' || isUpgraded ? [] : [name],
+  )
+  if (names.length === 0) return []
+  const what = upgrade.image === undefined ? 'release' : `the image ${upgrade.image}`
+  return [
+    `warning: the upgrade to ${what} ${upgrade.to.version} has not reached ${names.join(', ')}, and this upgrade ends it`,
+    'next: bring these machines back first, or repeat that upgrade when they are back',
+  ]
+}
 
 interface NewImage {
   /** The name of the image that it replaces. */
