@@ -225,6 +225,34 @@ t.test('"up --force-recreate" restarts a service that has not changed', async (t
   t.match(await compose('up --force-recreate'), { code: 0, err: /db-1: stopped\ndb-1: started/ })
 })
 
+const withLabel = (value: string): string => `\nnetworks: {default: {labels: {a: ${value}}}}`
+
+t.test('"up" and "rollback" stop all replicas if the settings of a network change', async (t) => {
+  const { write, compose } = await shop(t)
+  const rolling = 'db: {image: "db:1", deploy: {replicas: 2, update_config: {parallelism: 1}}}'
+  write(rolling, withLabel('one'))
+  await compose('up --no-spread')
+  write(rolling, withLabel('two'))
+  const restarted = { code: 0, err: /db-1: stopped\ndb-2: stopped/ }
+  t.match(await compose('up'), restarted)
+  t.match(await compose('rollback'), restarted)
+  write(rolling.replace('db:1', 'db:2'), withLabel('one'))
+  await compose('up')
+  t.notMatch((await compose('rollback')).err, 'stopped', 'other rollbacks are rolling updates')
+})
+
+t.test('"up SERVICE" refuses to change a network that another service uses', async (t) => {
+  const { write, compose, jangada } = await shop(t)
+  write(web, db, withLabel('one'))
+  await compose('up')
+  write(web, db, withLabel('two'))
+  t.match(await compose('up web'), { code: 2, err: /db is not part .* settings change/ })
+  t.match((await jangada('cat shop-web@1')).out, 'a=one')
+  write(web, withLabel('two'))
+  t.match(await compose('up'), { code: 2, err: /next: .*--remove-orphans/ })
+  t.equal((await compose('up --remove-orphans')).code, 0)
+})
+
 t.test('a large path is not uploaded until the user chooses --upload or --volume', async (t) => {
   const { write, compose, directory } = await shop(t)
   write('db: {image: "db:1", volumes: ["./dump:/dump:ro"]}')

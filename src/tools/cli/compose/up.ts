@@ -1,22 +1,30 @@
 import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError } from '../../../base/errors.ts'
-import { requireUnitCount } from '../../../base/units/projects.ts'
+import { requireUnitCount, unitsOfService } from '../../../base/units/projects.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
-import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
+import {
+  blockedUpdates,
+  changesNetwork,
+  isSpreadFile,
+  recreationOf,
+  withRecreation,
+} from '../../../core/compose/unit-file.ts'
 import type { RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { completes, repeatableText, wholeNumber } from '../options.ts'
-import { withCanaries } from './canary.ts'
+import { requireFinishedUpdates, runsEarlierVersion, withCanaries } from './canary.ts'
+import { checkPlacement } from './placement-check.ts'
 import { draftService, type PrepareOptions, prepareServices } from './prepare.ts'
 import {
   deploy,
   type ProjectArguments,
   readProject,
   readRevision,
+  readState,
   requireValid,
   servicesPositional,
   withProjectOptions,
@@ -63,7 +71,7 @@ export const up = defineCommand({
         },
         'force-recreate': {
           type: 'boolean',
-          describe: 'Also restart the services that have not changed',
+          describe: 'Also replace the containers of services that have not changed',
         },
         deps: {
           type: 'boolean',
@@ -93,21 +101,31 @@ export const up = defineCommand({
       ...whole,
       services: whole.services.filter(({ name }) => takesAll || args.services.includes(name)),
     }
-    const others = keptServices(args, { plan, loaded, current })
     // Check the options with placeholders first, so that a mistake uploads, builds and stores nothing.
     const drafts = plan.services.map((service) => draftService(whole, service))
+    const others = keptServices(args, { plan, loaded, current }, drafts)
     servicesToDeploy(args, [...drafts, ...others], current)
-    const prepared = await prepareServices(whole, prepare, plan.services)
+    const prepared = withRecreations(
+      args,
+      await prepareServices(whole, prepare, plan.services),
+      current,
+    )
     const start = prepared.map(({ name }) => name)
     const services = servicesToDeploy(args, [...prepared, ...others], current)
-    const deployment = { services, start, basedOn: current.number, ...rollbackRule(plan) }
+    const mustKeepRunning = await checkUpdate(args, node, plan, current, services)
+    const deployment = {
+      services,
+      start,
+      basedOn: current.number,
+      ...rollbackRule(plan, mustKeepRunning),
+    }
     const response = await deploy(node, plan.name, deployment)
-    const restarted = args['force-recreate'] ? start : blockedUpdates(plan, current, prepared)
+    const restarted = blockedUpdates(current.services, prepared)
     const replaced = plan.services.filter(({ name }) =>
       response.units.some(({ service, change }) => service === name && change === 'replaced'),
     )
     const monitorMs = monitorMsOf(replaced)
-    const result = { project: plan.name, response, services, start, monitorMs }
+    const result = { project: plan.name, response, services, start, monitorMs, mustKeepRunning }
     if (restarted.length > 0)
       await restartServices({ ...args, services: restarted }, plan.name, { start, monitorMs })
     else await finishDeployment(args, node, result)
@@ -116,6 +134,46 @@ export const up = defineCommand({
     if (warning !== undefined) args.environment.stderr(warning)
   },
 })
+
+/** Without `--force-recreate`, a file keeps the mark of the last recreation, and so stays the same. */
+const withRecreations = (
+  args: { readonly 'force-recreate': boolean | undefined },
+  services: RevisionResponse['services'],
+  current: RevisionResponse,
+): RevisionResponse['services'] =>
+  services.map((service) => {
+    const earlier = current.services.find(({ name }) => name === service.name)
+    if (earlier === undefined) return service
+    const revision = args['force-recreate'] ? current.number + 1 : recreationOf(earlier.file)
+    return { ...service, file: withRecreation(service.file, revision) }
+  })
+
+/**
+ * Refuses an update that would stop healthy containers out of turn, and prints warnings. Resolves with the running
+ * units of the services that have a rolling update. Rejects with JGD_USAGE and JGD_CONFLICT.
+ */
+async function checkUpdate(
+  { environment }: ProjectArguments,
+  node: NodeClient,
+  plan: ProjectPlan,
+  { number, services: before }: RevisionResponse,
+  after: RevisionResponse['services'],
+): Promise<ReadonlySet<string>> {
+  if (number === 0) return new Set()
+  const { units: rows } = await readState(node, plan.name)
+  requireFinishedUpdates(plan.name, { before, after }, rows)
+  const running = new Set(
+    rows
+      .filter((row) => row.active === 'active' || runsEarlierVersion(row))
+      .map(({ name }) => name),
+  )
+  const warnings = await checkPlacement(node, plan, { before, after, running })
+  environment.stderr([...warnings])
+  const rolling = after.filter(
+    ({ name }) => plan.services.find((each) => each.name === name)?.update,
+  )
+  return running.intersection(new Set(rolling.flatMap((each) => unitsOfService(plan.name, each))))
+}
 
 /** Applies the autoscalers, `--scale` and `--canary`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */
 function servicesToDeploy(
@@ -139,6 +197,7 @@ function servicesToDeploy(
 function keptServices(
   args: ProjectArguments & { readonly 'remove-orphans': boolean | undefined },
   { plan, loaded, current }: Omit<Awaited<ReturnType<typeof planForCluster>>, 'prepare'>,
+  drafts: RevisionResponse['services'],
 ): RevisionResponse['services'] {
   const declared = loaded.root.entries.get('services')
   const isOrphan = (name: string): boolean =>
@@ -149,6 +208,13 @@ function keptServices(
   for (const { name } of kept.filter((each) => isOrphan(each.name))) {
     args.environment.stderr(
       `warning: the service ${name} is no longer in the file, and keeps running. To remove it: --remove-orphans\n`,
+    )
+  }
+  const blocking = kept.find(({ file }) => drafts.some((each) => changesNetwork(file, each.file)))
+  if (blocking !== undefined) {
+    throw usageError(
+      `${blocking.name} is not part of this deployment, and uses a network whose settings change`,
+      'deploy all services and profiles of the project, and add --remove-orphans',
     )
   }
   const apart = kept.find(({ file }) => isSpreadFile(file) !== plan.isSpread)
@@ -195,25 +261,16 @@ export async function planForCluster(
   return { plan, loaded, current, prepare }
 }
 
-/** The services whose rolling update would never end, because their old containers block a network change. */
-function blockedUpdates(
-  plan: ProjectPlan,
-  current: RevisionResponse,
-  prepared: RevisionResponse['services'],
-): string[] {
-  const fileOf = (all: typeof prepared, name: string): string =>
-    all.find((each) => each.name === name)?.file ?? ''
-  return plan.services.flatMap(({ name, update }) =>
-    update && changesNetwork(fileOf(current.services, name), fileOf(prepared, name)) ? name : [],
-  )
-}
-
 /** The services with `failure_action: rollback`. */
-function rollbackRule({ services }: ProjectPlan) {
+function rollbackRule({ services }: ProjectPlan, runningUnits: ReadonlySet<string>) {
   const watched = services.filter(({ update }) => update?.rollsBack)
   if (watched.length === 0) return {}
   return {
-    rollsBack: { services: watched.map(({ name }) => name), monitorMs: monitorMsOf(watched) },
+    rollsBack: {
+      services: watched.map(({ name }) => name),
+      monitorMs: monitorMsOf(watched),
+      runningUnits: [...runningUnits],
+    },
   }
 }
 
