@@ -90,7 +90,11 @@ t.test('a user who may not open the socket is told to use sudo', async (t) => {
   const socket = path.join(directory, 'api.sock')
   const request = () =>
     openHttpClient({ kind: 'socket', path: socket }).request({ method: 'GET', path: '/' })
-  await t.rejects(request(), { hint: /^start the node/ }, 'sudo does not help without a node')
+  await t.rejects(
+    request(),
+    { code: 'JGD_UNREACHABLE', hint: /^start the node/ },
+    'sudo does not help without a node',
+  )
   const server = createServer()
   await new Promise<void>((resolve) => server.listen(socket, resolve))
   t.teardown(() => server.close())

@@ -217,12 +217,12 @@ t.test('"up" fails when a service fails, and says what to do next', async (t) =>
   t.match(await compose('up'), { code: 1, err: /db-1 has failed.*\nnext: jangada compose logs db/ })
 })
 
-t.test('"up --force-recreate" restarts a service that has not changed', async (t) => {
+t.test('"up --force-recreate" replaces a service that has not changed', async (t) => {
   const { write, compose } = await shop(t)
   write(db)
   await compose('up')
-  t.notMatch((await compose('up')).err, 'stopped')
-  t.match(await compose('up --force-recreate'), { code: 0, err: /db-1: stopped\ndb-1: started/ })
+  t.notMatch((await compose('up')).err, 'replaced')
+  t.match(await compose('up --force-recreate'), { code: 0, err: /db-1: replaced/ })
 })
 
 const withLabel = (value: string): string => `\nnetworks: {default: {labels: {a: ${value}}}}`
@@ -467,17 +467,17 @@ t.test('"restart" starts the services again although the node is away for a mome
   t.match((await jangada('unit-files --fields dstate')).out, 'launched')
 })
 
-/** Runs `other` once, just before the command's first request to `method` and `path`. */
+/** Runs `other` once, just before the command's first request to `method` and `url`. */
 function before(
   method: string,
-  path: string,
+  url: string,
   other: () => Promise<unknown>,
 ): Partial<CliEnvironment> {
   let running: Promise<unknown> | undefined
   return {
     openNode: (target) => ({
       request: async (request) => {
-        if (request.method === method && request.path === path) await (running ??= other())
+        if (request.method === method && request.path === url) await (running ??= other())
         return openHttpClient(target).request(request)
       },
     }),
