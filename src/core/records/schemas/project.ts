@@ -29,6 +29,10 @@ export const serviceSchema = Type.Object({
 })
 export type ServiceRecord = Type.Static<typeof serviceSchema>
 
+/** Returns a record for each unit file of the service. A service with canaries has two files. */
+export const versionsOf = ({ canary, ...service }: ServiceRecord): readonly ServiceRecord[] =>
+  canary === undefined ? [service] : [service, { ...service, file: canary.otherFile }]
+
 /**
  * `/jangada/project-revisions/PROJECT/NUMBER`: the services of one deployment. Only the current revision changes, and
  * only in `paused` and in the `replicas` that an autoscaler sets.

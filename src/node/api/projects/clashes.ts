@@ -3,7 +3,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import { portKey } from '../../../base/network/overlay.ts'
 import { unitsOfService } from '../../../base/units/projects.ts'
 import { projectRevisions, projects } from '../../../core/records/keyspace.ts'
-import type { ServiceRecord } from '../../../core/records/schemas/project.ts'
+import { type ServiceRecord, versionsOf } from '../../../core/records/schemas/project.ts'
 import { createdNetworks } from '../../../core/units/docker/network-create.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -48,7 +48,7 @@ export async function requireNoClash(
   project: string,
   services: readonly ServiceRecord[],
 ): Promise<void> {
-  const claims = services.map((service) => claimsOf(project, service))
+  const claims = services.flatMap(versionsOf).map((service) => claimsOf(project, service))
   const own = (key: keyof Claims): ReadonlySet<string> =>
     new Set(claims.flatMap((each) => each[key]))
   const [ports, overlayNetworks, bridges] = [
@@ -63,7 +63,7 @@ export async function requireNoClash(
     if (other.name === project) continue
     const number = String(other.revisions.at(-1)?.number)
     const revision = await readLocalRecord(store, projectRevisions, other.name, number)
-    for (const service of revision?.value.services ?? []) {
+    for (const service of revision?.value.services.flatMap(versionsOf) ?? []) {
       const theirs = claimsOf(other.name, service)
       const port =
         theirs.ports.find((each) => ports.has(each) || machinePorts.has(each)) ??

@@ -24,6 +24,7 @@ import {
   type ProjectRevisionRecord,
   revisionsKept,
   type ServiceRecord,
+  versionsOf,
 } from '../../../core/records/schemas/project.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { SecretRecord } from '../../../core/records/schemas/trust.ts'
@@ -104,10 +105,6 @@ export function usesOf(
     secrets: [...new Set(specs.flatMap((spec) => spec.secrets))],
   }
 }
-
-/** Returns a record for each unit file of the service. A service with canaries has two files. */
-const versionsOf = ({ canary, ...service }: ServiceRecord): readonly ServiceRecord[] =>
-  canary === undefined ? [service] : [service, { ...service, file: canary.otherFile }]
 
 /** The units of the services, each with the version of its service that it runs. */
 const unitsOf = (

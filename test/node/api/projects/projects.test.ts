@@ -134,6 +134,20 @@ t.test('a project does not touch a foreign unit that reuses one of its unit name
   t.equal((await readRecord(node.store, units, name))?.value.file, file)
 })
 
+t.test('the port of the replicas beside a canary belongs to their project too', async (t) => {
+  const node = await makeNode()
+  const withPort = (port: number): string =>
+    unitFile('busybox', `[X-Fleet]\nOverlayNetwork=net\nServicePort=${port}:80\n`)
+  const withCanary = (port: number): ServiceRecord => ({
+    ...service('web', withPort(port), 2),
+    canary: { replicas: 1, otherFile: withPort(8080) },
+  })
+  t.equal((await deploy(node, 0, [withCanary(9090)])).status, 200)
+  t.equal(codeOf(await deploy(node, 0, [service('web', withPort(8080))], 'blog')), 'JGD_CONFLICT')
+  await deploy(node, 1, [service('web', withPort(8080))])
+  t.equal(codeOf(await deploy(node, 0, [withCanary(9091)], 'wiki')), 'JGD_CONFLICT')
+})
+
 t.test('an unprivileged token has no way to deploy a privileged file', async (t) => {
   const node = await makeNode()
   const client = await clientWith(node, 'deploy')
