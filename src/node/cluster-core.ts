@@ -46,6 +46,7 @@ import { Jobs } from './jobs/jobs.ts'
 import { ScheduleController } from './schedules/controller.ts'
 import type { ControllerContext, LeaderTerm } from './leader/context.ts'
 import { type QuorumReport, quorumReportSchema } from './leader/voters/quorum-report.ts'
+import type { MemberClocks } from './leader/member-clocks.ts'
 import { LeaderControllers } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
 import { Autoscaling, type AutoscalingOptions } from './api/autoscalers/autoscaling.ts'
@@ -716,11 +717,11 @@ export class ClusterCore {
     })
   }
 
-  #startJobs(context: ControllerContext, leaderTerm: LeaderTerm): void {
+  #startJobs(context: ControllerContext, leaderTerm: LeaderTerm, memberClocks: MemberClocks): void {
     const isReady = (machine?: MachineRecord): boolean => machine?.status === 'ready'
     const { blobs, crypto, machineId: ownMachineId } = this.#options
     this.jobs.lead({
-      ...{ ...context, leaderTerm, blobs, crypto, machineId: ownMachineId },
+      ...{ ...context, leaderTerm, memberClocks, blobs, crypto, machineId: ownMachineId },
       machine: (id) => this.machine(id),
       machines: () => this.machineRecords,
       schedulableCpuCount: () =>

@@ -6,12 +6,15 @@ import type { Crypto } from '../../ports/crypto.ts'
 import type { Blobs } from '../blobs/blobs.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
+import type { MemberClocks } from '../leader/member-clocks.ts'
 
 export type JobBlobs = Pick<Blobs, 'receive' | 'replicate' | 'copyToOneOf' | 'read'>
 
 export interface JobsContext extends Omit<ControllerContext, 'store'> {
   readonly store: Pick<StoreAccess, 'range' | 'watch' | 'transact'>
   readonly leaderTerm: LeaderTerm
+  /** Deadlines and retention times use this time, because the leader's own clock may be wrong. */
+  readonly memberClocks: Pick<MemberClocks, 'wallMs'>
   readonly blobs: JobBlobs
   readonly crypto: Pick<Crypto, 'hmacSha256' | 'aes256Ctr'>
   /** The machine of the leader. */

@@ -223,10 +223,12 @@ class JobRunner {
 
   /** Marks the job for removal once its retention time is over. A leader whose clock is wrong removes nothing. */
   async #expire(job: Stored<JobRecord>, { endedMs = Infinity }: JobStatusRecord): Promise<number> {
-    const { store, clock, leaderTerm, machine, machineId } = this.#context
+    const { store, clock, memberClocks, leaderTerm, machine, machineId } = this.#context
     const { name, spec } = job.value
+    const wallMs = memberClocks.wallMs()
+    if (wallMs === undefined) return clock.monotonicMs() + retryMs
     const dueMs = Math.max(
-      clock.monotonicMs() + endedMs + spec.retentionMs - clock.wallMs(),
+      clock.monotonicMs() + endedMs + spec.retentionMs - wallMs,
       leaderTerm.electedMs + clockCheckMs,
     )
     if (clock.monotonicMs() < dueMs) return dueMs

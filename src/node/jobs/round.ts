@@ -15,6 +15,7 @@ import {
 } from '../../base/units/jobs.ts'
 import { sumOf } from '../../base/collections/sum.ts'
 import { cutText } from '../../base/text/text.ts'
+import { clockErrorMsMax } from '../../core/conditions/clock-in-sync.ts'
 import { newInstancesAllowed, hasRoomForUnit, mayResume, StartRate } from '../../core/jobs/pace.ts'
 import { emptyHistory, type Ending, endingOf, withSample } from '../../core/jobs/progress.ts'
 import {
@@ -64,6 +65,8 @@ const sampleDelayMsMax = 500
 /** How often the instances in memory are compared with the store, from which somebody may have deleted one. */
 const verifyEveryMs = 10_000
 const tableRetryMs = 5000
+/** The pause while a new leader waits for the clocks of the members. */
+const clocksRetryMs = 50
 /** Within this time, the agents repeat the reports that a previous leader had only in its memory. */
 const repeatedReportsMs = 3000
 /** Within this time after an instance has ended, its state is in the store. */
@@ -313,29 +316,42 @@ export class JobRound {
    * `onChange` may bring forward. Rejects if the store has refused a write, or has changed unexpectedly.
    */
   async step(job: JobRecord): Promise<number> {
-    const { clock } = this.#context
+    const { clock, memberClocks } = this.#context
+    const [wallMs, stepMs] = [memberClocks.wallMs(), clock.monotonicMs()]
+    if (wallMs === undefined) return stepMs + clocksRetryMs
+    this.#correctStartTime(wallMs)
     const transaction = new Transaction()
     this.#nextStepMs = Infinity
     await this.#verifyInstances()
     const batch = this.#writer.take()
     if (batch !== undefined) this.#record(batch, transaction)
     this.#followPlacements(transaction)
-    const ending = endingOf(job, this.#status, clock.wallMs())
+    const ending = endingOf(job, this.#status, wallMs)
     if (ending === undefined) {
       this.#resumePaused(transaction)
       await this.#startRows(transaction)
-    } else if (batch === undefined) await this.#windDown(ending, job, transaction)
+    } else if (batch === undefined) await this.#windDown(ending, job, transaction, wallMs)
     else this.#stepAt(0)
     if (ending?.stopsInstances !== true) await this.#restartLostResults(transaction)
     this.#recordEnds(transaction)
     if (transaction.isFull) this.#stepAt(0)
-    await this.#commit(transaction)
+    await this.#commit(transaction, wallMs)
     this.#ends.committed()
     if (this.#status.state === 'running') this.#stepAt(this.#writer.writeIfDue(this.#packDelayMs))
     const { deadlineMs = Infinity } = job.spec
-    const leftMs = this.#status.startedMs + deadlineMs - clock.wallMs()
-    if (leftMs > 0) this.#stepAt(clock.monotonicMs() + leftMs)
+    const leftMs = this.#status.startedMs + deadlineMs - wallMs
+    if (leftMs > 0) this.#stepAt(stepMs + leftMs)
     return this.#nextStepMs
+  }
+
+  /**
+   * `startedMs` comes from the node that began the round, whose clock may be wrong. Only the round's first step corrects
+   * it. That step always commits a sample.
+   */
+  #correctStartTime(wallMs: number): void {
+    if (this.#history.samples.length > 0) return
+    if (Math.abs(this.#status.startedMs - wallMs) <= clockErrorMsMax) return
+    this.#status = { ...this.#status, startedMs: wallMs }
   }
 
   #stepAt(monotonicMs: number): void {
@@ -647,7 +663,12 @@ export class JobRound {
    * Deletes the instances that must not continue, and ends the job when none is left. An instance that has reported stays
    * until its result is stored, however long that takes, unless the job is being removed.
    */
-  async #windDown(ending: Ending, { desired }: JobRecord, transaction: Transaction): Promise<void> {
+  async #windDown(
+    ending: Ending,
+    { desired }: JobRecord,
+    transaction: Transaction,
+    wallMs: number,
+  ): Promise<void> {
     const { clock } = this.#context
     const keepsResults = desired !== 'removed'
     const slices = new TimeSlices(clock)
@@ -670,7 +691,7 @@ export class JobRound {
     }
     if (this.#instances.size > 0 || (keepsResults && this.#writer.length > 0)) return
     const { state, message } = ending
-    this.#status = { ...this.#status, state, message, endedMs: clock.wallMs() }
+    this.#status = { ...this.#status, state, message, endedMs: wallMs }
   }
 
   /**
@@ -697,7 +718,7 @@ export class JobRound {
   }
 
   /** Adds the status, the history and the events, and commits. */
-  async #commit(transaction: Transaction): Promise<void> {
+  async #commit(transaction: Transaction, wallMs: number): Promise<void> {
     const { store, clock, leaderTerm } = this.#context
     const [before, status, nowMs] = [this.status, this.#currentStatus(), clock.monotonicMs()]
     const { operations: then, compare } = transaction
@@ -705,7 +726,7 @@ export class JobRound {
     const waitMs = then.length > 0 ? 0 : sampleDelayMsMax
     if (nowMs >= this.#sampledMs + this.#history.stepMs + waitMs || status.state !== 'running') {
       this.#sampledMs = nowMs
-      this.#history = withSample(this.#history, status, { atMs: clock.wallMs(), samplesMax })
+      this.#history = withSample(this.#history, status, { atMs: wallMs, samplesMax })
       then.push(keyspace.jobHistories.put(this.#history, status.name))
     }
     this.#stepAt(this.#sampledMs + this.#history.stepMs + sampleDelayMsMax)

@@ -62,7 +62,11 @@ export interface LeaderControllersOptions {
     sources: AlertSources,
   ) => void
   /** Starts the controller of `node/jobs`, which imports this folder. */
-  readonly startJobs: (context: ControllerContext, leaderTerm: LeaderTerm) => void
+  readonly startJobs: (
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+    clocks: MemberClocks,
+  ) => void
   readonly mayMoveInstance: MayMoveInstance
   /** Creates the controller of `node/power`, which imports this folder. Returns the function to call after each plan. */
   readonly createPowerController: (
@@ -197,7 +201,7 @@ export class LeaderControllers {
     this.#options.startRollbacks(context, leaderTerm)
     this.#options.startAutoscalers(context, leaderTerm)
     this.#options.startAlerts(context, leaderTerm, { placement, quorum })
-    this.#options.startJobs(context, leaderTerm)
+    this.#options.startJobs(context, leaderTerm, clocks)
     this.#options.startSchedules(context, leaderTerm, clocks)
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()

@@ -129,6 +129,7 @@ export class Farm {
     const controller = new JobController({
       ...{ ...this.context, log: logTo(() => undefined), metrics: noMetrics, machineId: 'leader' },
       leaderTerm: { term: this.store.leadership.term, electedMs, signal: abort.signal },
+      memberClocks: this.clock,
       machine: (id) => {
         const status = this.#lost.has(id) ? 'lost' : 'ready'
         return { name: `m${Number(id)}`, status, conditions: this.conditions } as MachineRecord

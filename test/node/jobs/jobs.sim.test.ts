@@ -341,3 +341,21 @@ t.test('every row has one result while machines come and go', async (t) => {
   t.has(status, { state: 'succeeded', done: 150, retries: 2 })
   t.ok(status.interruptions > 0)
 })
+
+t.test('a leader with a wrong clock neither fails a job nor shortens its retention', async (t) => {
+  const cluster = await startCluster(3)
+  const hourMs = 3_600_000
+  const { machine } = cluster.leader!
+  const spec = { file: jobFile('sleep 2'), deadlineMs: hourMs }
+  await startJob(cluster, 'ahead', spec)
+  await waitForJob(cluster, 'ahead', ({ running }) => running === 1)
+  machine.stepWallClock(2 * hourMs)
+  t.has(await waitForJob(cluster, 'ahead'), { state: 'succeeded' })
+
+  machine.stepWallClock(-50 * hourMs)
+  await startJob(cluster, 'behind', spec)
+  const { state, startedMs, endedMs } = await waitForJob(cluster, 'behind')
+  t.equal(state, 'succeeded')
+  const nowMs = nonLeaders(cluster)[0]!.wallMs
+  t.ok([startedMs, endedMs!].every((atMs) => Math.abs(nowMs - atMs) < 10_000))
+})
