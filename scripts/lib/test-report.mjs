@@ -82,7 +82,7 @@ export class TestReport {
       ({ name, counts, fileCount }) => `${name}: ${counts.files} of ${filesText(fileCount)}`,
     )
     // `clearLine` cannot clear a line that has wrapped.
-    const line = `...    ${texts.reverse().join('; ')}`.slice(0, (this.#output.columns || 80) - 1)
+    const line = `...    ${texts.join('; ')}`.slice(0, (this.#output.columns || 80) - 1)
     this.#output.write(`${clearLine}${line}`)
   }
 
