@@ -75,6 +75,17 @@ export const blockedUpdates = (before: ServiceFiles, after: ServiceFiles): strin
     return file.includes('\nUpdateParallelism=') && changesNetwork(earlier, file) ? name : []
   })
 
+/**
+ * `up --force-recreate` changes the file of a service, as `kubectl rollout restart` does, so that the containers are
+ * replaced as in any update. The line continues the last section of the file.
+ */
+export const withRecreation = (file: string, revision: number): string =>
+  revision === 0 ? file : `${file}RecreatedInRevision=${revision}\n`
+
+/** The `revision` of `withRecreation`, or 0. */
+export const recreationOf = (file: string): number =>
+  Number(/\nRecreatedInRevision=(\d{1,15})\n$/.exec(file)?.[1] ?? 0)
+
 /** `down` finds the containers of `compose run` by this `Description=`. */
 export const oneOffDescription = (project: string): string =>
   `One-off container of the project ${project}`

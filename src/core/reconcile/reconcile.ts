@@ -38,7 +38,7 @@ import {
 import { missingPermit, unmetCondition } from './start-conditions.ts'
 import { addressesOf, earlierContainer } from './start-first.ts'
 import { finalStateDelayMs, remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
-import { awaitsTurn, steadySinceMs, waitForTurn } from './rolling-update.ts'
+import { awaitsTurn, pausesUpdate, steadySinceMs, waitForTurn } from './rolling-update.ts'
 import type {
   Action,
   ContainerToRemove,
@@ -292,10 +292,17 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
       unitStates.ofCurrentContainer(view) ?? unitStates.stopping(view, 'replaced'),
     )
   }
-  return view.current === undefined
-    ? decideWhileNotRunning(view, desired, localUnits, nowMs)
-    : decideWhileRunning(view, desired, localUnits)
+  if (view.current !== undefined) return decideWhileRunning(view, desired, localUnits)
+  const decision = decideWhileNotRunning(view, desired, localUnits, nowMs)
+  const { unitState } = decision
+  return unitState?.crashLoop !== undefined && pausesUpdate(view, localUnits)
+    ? { ...decision, unitState: withoutCrashLoop(unitState) }
+    : decision
 }
+
+/** Keeps a failing unit on this machine: the leader takes a unit away when its agent reports a crash loop. */
+const withoutCrashLoop = ({ crashLoop: _crashLoop, ...unitState }: UnitState): UnitState =>
+  unitState
 
 /** Keeps the container of a changed unit running until it is the unit's turn in a rolling update. */
 function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision | undefined {
@@ -331,9 +338,8 @@ function startBesideOldContainer(
     return takeOverAtMs === Infinity ? { unitState } : { unitState, reconcileAtMs: takeOverAtMs }
   }
   const { unitState, ...decision } = decideWhileNotRunning(alone, desired, localUnits, nowMs)
-  // Do not report a crash loop: the leader would move the unit, and so stop the old container too.
-  const { crashLoop: _crashLoop, ...withoutCrashLoop } = unitState ?? unitStates.preparing(view)
-  return { ...decision, unitState: withoutCrashLoop }
+  // A move would stop the old container too.
+  return { ...decision, unitState: withoutCrashLoop(unitState ?? unitStates.preparing(view)) }
 }
 
 /** Keeps the container of a changed unit running until the new image has been pulled. */

@@ -14,6 +14,17 @@ export interface UpdateWait {
   readonly reconcileAtMs: number | undefined
 }
 
+/** The launched instances of the unit's template, including the unit itself. */
+const instancesBeside = ({ name }: UnitView, localUnits: LocalUnits): readonly UnitView[] =>
+  launchedUnits(name.replace(/@.*/s, '@.service'), localUnits)
+
+/** Whether the update of other instances on this machine would continue if the unit left the machine. */
+export function pausesUpdate(view: UnitView, localUnits: LocalUnits): boolean {
+  const { update, orderScope } = localUnits.rules.get(view.name) ?? {}
+  if (update === undefined || orderScope === 'cluster') return false
+  return instancesBeside(view, localUnits).some(awaitsTurn)
+}
+
 /** Call only if `awaitsTurn` is true for the unit. Returns undefined when its update may begin now. */
 export function waitForTurn(
   view: UnitView,
@@ -21,7 +32,7 @@ export function waitForTurn(
   localUnits: LocalUnits,
   nowMs: number,
 ): UpdateWait | undefined {
-  const instances = launchedUnits(view.name.replace(/@.*/s, '@.service'), localUnits)
+  const instances = instancesBeside(view, localUnits)
   const earlier = instances.filter(awaitsTurn)
   const unavailable = instances
     .filter((each) => !earlier.includes(each))
@@ -49,11 +60,8 @@ export const awaitsTurn = ({ current, containers, history, work }: UnitView): bo
       history?.stoppedOnPurpose.includes(each.id) !== true,
   )
 
-/**
- * The start time of the instance's healthy container. Infinity if there is none; -Infinity if the unit has completed.
- */
-export function steadySinceMs({ current, history, desired }: UnitView): number {
-  if (desired?.ended?.active === 'inactive') return -Infinity
+/** The start time of the instance's healthy container. Infinity if there is none, even if the unit has completed. */
+export function steadySinceMs({ current, history }: UnitView): number {
   const isHealthy = current !== undefined && (current.health?.status ?? 'healthy') === 'healthy'
   return isHealthy ? (history?.running?.sinceMs ?? Infinity) : Infinity
 }

@@ -75,11 +75,14 @@ export function decidePermits(
         return { unit, instance, wait, needsTurn }
       })
     })
+  const unplaced = service.filter(({ instances }) => instances.length === 0)
   // Canaries use a different unit file from the other instances, and do not wait for them.
-  for (const sameFile of Map.groupBy(candidates, ({ unit }) => unit.hash).values()) {
+  for (const [hash, sameFile] of Map.groupBy(candidates, ({ unit }) => unit.hash)) {
     const unavailable = sameFile
       .filter(({ unit, instance, needsTurn }) => !needsTurn && !isAvailable(unit, instance))
-      .map(({ unit }) => unit.name)
+      .map(({ unit }) => unit)
+      .concat(unplaced.filter((unit) => hasHadTurn(unit, hash)))
+      .map(({ name }) => name)
     for (const candidate of sameFile.filter(({ needsTurn }) => needsTurn)) {
       const { name, update } = candidate.unit
       if (unavailable.length < (update?.parallelism ?? Infinity)) unavailable.push(name)
@@ -90,9 +93,12 @@ export function decidePermits(
     return { v: 1 as const, unit: name, machine, hash, ...(wait && { wait }) }
   })
   // A unit that is moving and has no machine keeps its permit, so that it does not wait for its dependencies again.
-  const unplaced = service.filter(({ instances }) => instances.length === 0)
   return [...decided, ...unplaced.flatMap(({ permits }) => permits)]
 }
+
+/** An instance that has lost its machine since its turn, such as after a crash loop, pauses the update. */
+const hasHadTurn = ({ permits }: OrderedUnit, hash: string): boolean =>
+  permits.some((permit) => permit.hash === hash && permit.wait === undefined)
 
 /** `other` is undefined for a global unit, whose instances have the same name. */
 const turnAfter = (other: string | undefined): Wait => ({
@@ -100,10 +106,12 @@ const turnAfter = (other: string | undefined): Wait => ({
   message: `waits until ${other ?? 'its update on another machine'} is ready`,
 })
 
-/** With start-first, the agent has watched the new container for `delayMs` before it reports it as active. */
-const isAvailable = ({ update }: OrderedUnit, { readyForMs, hasCompleted }: Instance): boolean =>
-  hasCompleted ||
-  (readyForMs !== undefined && readyForMs >= (update?.startsFirst === false ? update.delayMs : 0))
+/**
+ * With start-first, the agent has watched the new container for `delayMs` before it reports it as active. An instance that
+ * has completed is not available: the instances that wait for it still run, so the new version should keep running too.
+ */
+const isAvailable = ({ update }: OrderedUnit, { readyForMs }: Instance): boolean =>
+  readyForMs !== undefined && readyForMs >= (update?.startsFirst === false ? update.delayMs : 0)
 
 /** Checks conditions against one state of the cluster, and caches each result. */
 export class Dependencies {

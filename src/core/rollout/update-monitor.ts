@@ -10,6 +10,8 @@ export interface UpdatedUnit {
   readonly hash: string
   /** The unit's states on the machines where it is placed, except lost ones. */
   readonly states: readonly UnitStateRecord[]
+  /** The unit was running before the update. So the update fails even if its new container exits with 0. */
+  readonly wasRunning?: boolean
 }
 
 export type UpdateOutcome =
@@ -40,10 +42,10 @@ export class UpdateMonitor {
   /** `units`: the launched units that the update has replaced. */
   observe(units: readonly UpdatedUnit[], nowMs: number): UpdateOutcome {
     const open = units.filter(({ name }) => !this.#finishedUnits.has(name))
-    for (const { name, hash, states } of open) {
+    for (const { name, hash, states, wasRunning = false } of open) {
       const keyOf = ({ machine }: UnitStateRecord): string => `${machine}/${name}`
       for (const state of states.filter((each) => each.hash === hash)) {
-        const reason = this.#observeOne(keyOf(state), state, nowMs)
+        const reason = this.#observeOne(keyOf(state), state, wasRunning, nowMs)
         if (reason !== undefined) return { kind: 'failed', unit: name, reason }
       }
       if (states.length > 0 && states.every((state) => this.#passed.has(keyOf(state))))
@@ -56,7 +58,12 @@ export class UpdateMonitor {
   }
 
   /** Returns the reason if the container has failed. */
-  #observeOne(key: string, state: UnitStateRecord, nowMs: number): string | undefined {
+  #observeOne(
+    key: string,
+    state: UnitStateRecord,
+    wasRunning: boolean,
+    nowMs: number,
+  ): string | undefined {
     if (this.#passed.has(key)) return undefined
     const { active, sub, load, health, message, final } = state
     const { restarts, readySinceMs = nowMs } = this.#seen.get(key) ?? { restarts: state.restarts }
@@ -72,6 +79,8 @@ export class UpdateMonitor {
       return `its container has ended and was started again (jangada logs --previous ${state.unit})`
     const isUp = isReady(state, state.hash)
     const hasCompleted = active === 'inactive' && (final === true || state.containerId !== '')
+    if (hasCompleted && wasRunning)
+      return `its container has exited with 0 (jangada logs ${state.unit})`
     if (hasCompleted || (isUp && nowMs - readySinceMs >= this.#monitorMs)) this.#passed.add(key)
     this.#seen.set(key, { restarts, ...(isUp && { readySinceMs }) })
     return undefined

@@ -1,5 +1,5 @@
 /** `jangada compose` against a node whose agents are simulated. `scenarios/compose` has real engines. */
-import { writeFileSync } from 'node:fs'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
@@ -12,6 +12,7 @@ import type { ApiContext } from '../../../src/node/api/context.ts'
 import { readScaleTarget } from '../../../src/node/api/autoscalers/target.ts'
 import { permissionsOf } from '../../../src/node/api/permissions.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
+import { createToken } from '../../../src/node/enrol/tokens.ts'
 import { openFile } from '../../../src/platform/files/file-tree.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import { openHttpClient } from '../../../src/platform/http/client.ts'
@@ -251,6 +252,46 @@ t.test('"up SERVICE" refuses to change a network that another service uses', asy
   write(web, withLabel('two'))
   t.match(await compose('up'), { code: 2, err: /next: .*--remove-orphans/ })
   t.equal((await compose('up --remove-orphans')).code, 0)
+})
+
+t.test('a privileged service reuses no image that an unprivileged token recorded', async (t) => {
+  const [built, foreign] = ['a'.repeat(64), 'b'.repeat(64)]
+  const { node, write, compose, jangada, directory } = await shop(t, undefined, {
+    blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
+    builds: { run: async () => built },
+  })
+  const { text: bearer } = await createToken(node.context, node.init.files.caCertificatePem, {
+    scope: 'deploy',
+    roleCeiling: 'worker',
+    uses: 1,
+    lifetimeMs: 60_000,
+  })
+  const changeRevision = async (change: (services: string) => string): Promise<void> => {
+    const { number, services } = (await node.ask('GET', '/v1/projects/shop/revision')).value
+    const changed = JSON.parse(change(JSON.stringify(services)))
+    const body = { services: changed, start: [], basedOn: number }
+    const response = await node.ask('PUT', '/v1/projects/shop', body, { listener: 'tls', bearer })
+    t.equal(response.status, 200)
+  }
+  const upBuilds = async () => (await compose('up --no-wait')).err.includes('Building')
+  mkdirSync(path.join(directory, 'app'))
+  writeFileSync(path.join(directory, 'app/Dockerfile'), 'FROM busybox')
+  write('app: {build: ./app, cap_add: [NET_ADMIN]}')
+  await upBuilds()
+  await changeRevision((text) => text)
+  t.notOk(await upBuilds(), 'the record is still that of the administrator')
+
+  await changeRevision((text) => text.replace(`${built}"}`, `${foreign}"}`))
+  await compose('scale app=2 --no-wait')
+  t.ok(await upBuilds(), 'although an administrator has sent the record back')
+  t.match((await jangada('cat shop-app@1')).out, built)
+
+  await changeRevision((text) => text.replace('NET_ADMIN', 'CHOWN').replaceAll(built, foreign))
+  write('app: {build: ./app}')
+  t.notOk(await upBuilds(), 'the token may deploy an unprivileged service anyway')
+  write('app: {build: ./app, cap_add: [NET_ADMIN]}')
+  t.ok(await upBuilds())
+  t.match((await jangada('cat shop-app@1')).out, built)
 })
 
 t.test('a large path is not uploaded until the user chooses --upload or --volume', async (t) => {

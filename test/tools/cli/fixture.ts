@@ -107,7 +107,7 @@ const notAvailable = (): never => {
   throw new Error('the test environment does not provide this')
 }
 
-const testEnvironment = (
+export const testEnvironment = (
   socketPath: string,
   files: ReadonlyMap<string, string>,
 ): Omit<CliEnvironment, 'stdout' | 'stderr' | 'stdoutBytes' | 'stderrBytes'> => ({

@@ -25,7 +25,14 @@ export const serviceSchema = Type.Object({
   /** The published ports as the client shows them, such as `8080->80/tcp`. */
   ports: Type.Array(text, { maxItems: 256 }),
   /** Only for an image that the cluster has built. The image is not rebuilt while `inputs` is unchanged. */
-  build: Type.Optional(Type.Object({ inputs: text, image: text })),
+  build: Type.Optional(
+    Type.Object({
+      inputs: text,
+      image: text,
+      /** An unprivileged caller has recorded this build. Nothing proves that `image` was built from `inputs`. */
+      isUnprivileged: Type.Optional(Type.Boolean()),
+    }),
+  ),
 })
 export type ServiceRecord = Type.Static<typeof serviceSchema>
 
@@ -72,6 +79,8 @@ export const projectSchema = Type.Object({
   update: Type.Optional(
     Type.Object({
       units: Type.Array(text, { maxItems: projectUnitsMax }),
+      /** Those of `units` that were running before the update. */
+      runningUnits: Type.Optional(Type.Array(text, { maxItems: projectUnitsMax })),
       /** A unit's update has succeeded when the new container has been ready for this long. */
       monitorMs: count,
       /** Whether the user who deployed the update may submit privileged units. */

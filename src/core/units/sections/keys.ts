@@ -55,7 +55,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
     ...overlayKeys,
     'RunAs',
   ],
-  'X-Compose': ['Project', 'Service'],
+  'X-Compose': ['Project', 'Service', 'RecreatedInRevision'],
 }
 
 /** Keys for failures and for machines that are cut off. */

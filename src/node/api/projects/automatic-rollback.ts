@@ -112,7 +112,9 @@ async function readUnits(
   const found: UpdatedUnit[] = []
   for (const name of update.units) {
     const { desired, hash = '' } = (await readLocalRecord(store, units, name))?.value ?? {}
-    if (desired === 'launched') found.push({ name, hash, states: byUnit.get(name) ?? [] })
+    const wasRunning = update.runningUnits?.includes(name) === true
+    if (desired === 'launched')
+      found.push({ name, hash, wasRunning, states: byUnit.get(name) ?? [] })
   }
   return found
 }

@@ -68,7 +68,11 @@ export interface Deployment {
   /** The number of the revision that the client has seen; 0 for a new project. */
   readonly basedOn: number
   /** The leader rolls the deployment back if the update of one of these services fails. */
-  readonly rollsBack?: { readonly services: readonly string[]; readonly monitorMs: number }
+  readonly rollsBack?: {
+    readonly services: readonly string[]
+    readonly monitorMs: number
+    readonly runningUnits?: readonly string[]
+  }
   /** Set for an automatic rollback: the failure that caused it. */
   readonly rollbackCause?: string
 }
@@ -175,6 +179,22 @@ function findUnprivilegedFiles(
   )
 }
 
+/**
+ * Marks the builds that an unprivileged caller adds or changes, so that `up` gives their images to no privileged
+ * service. The mark stays when a client sends the stored services back.
+ */
+const markUnprivilegedBuilds = (
+  { isPrivileged }: Permissions,
+  services: readonly ServiceRecord[],
+  before: readonly ServiceRecord[],
+): readonly ServiceRecord[] =>
+  services.map((service) => {
+    const { build } = service
+    if (isPrivileged || build === undefined) return service
+    const isStored = before.some((each) => sameJson(each.build, build))
+    return isStored ? service : { ...service, build: { ...build, isUnprivileged: true } }
+  })
+
 /** The project's record, the services of its current revision, and the conditions that neither has changed. */
 async function readProject({ store }: StoreContext, name: string) {
   const stored = await readRecord(store, projects, name)
@@ -216,7 +236,8 @@ export async function decideDeployment(
     throw new JangadaError('JGD_CONFLICT', message, { hint: 'run the command again' })
   }
   const autoscaled = await findAutoscaled(context, project, current.services)
-  const services = keepAutoscaledReplicas(requested.services, { ...current, autoscaled })
+  const marked = markUnprivilegedBuilds(context.permissions, requested.services, current.services)
+  const services = keepAutoscaledReplicas(marked, { ...current, autoscaled })
   const unprivilegedFiles = findUnprivilegedFiles(context.permissions, services, current)
   const deployment = { ...requested, services, unprivilegedFiles }
   requireMaySubmitUnusedFiles(context.permissions, deployment, current.services)
@@ -341,7 +362,8 @@ function updateToWatch(
     change === 'replaced' && rollsBack?.services.includes(service) === true ? name : [],
   )
   if (rollsBack === undefined || names.length === 0) return {}
-  return { update: { units: names, monitorMs: rollsBack.monitorMs, isPrivileged } }
+  const runningUnits = names.filter((name) => rollsBack.runningUnits?.includes(name))
+  return { update: { units: names, runningUnits, monitorMs: rollsBack.monitorMs, isPrivileged } }
 }
 
 /** Destroys the units of a project, and deletes its revisions. Volumes stay. Call `decideSecretRemoval` afterwards. */

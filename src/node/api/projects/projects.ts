@@ -61,6 +61,12 @@ const deploymentSchema = Type.Object({
       {
         services: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
         monitorMs: Type.Integer({ minimum: 0, maximum: 3_600_000 }),
+        runningUnits: Type.Optional(
+          Type.Array(Type.String({ maxLength: 256 }), {
+            maxItems: projectUnitsMax,
+            description: 'The units that run now. Such a unit also fails if it exits with 0.',
+          }),
+        ),
       },
       { description: 'Roll back if a unit of these services fails within `monitorMs`.' },
     ),

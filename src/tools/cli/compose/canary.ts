@@ -1,6 +1,8 @@
 /** `up --canary N`: only the first N containers of each changed service get the new file. */
+import { unitsOfService } from '../../../base/units/projects.ts'
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type { ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { usageError } from '../command.ts'
 
 /**
@@ -26,6 +28,32 @@ export function withCanaries(
       )
     return { ...service, canary: { replicas: count, otherFile } }
   })
+}
+
+/** Whether the unit's old container still runs, while its update waits. */
+export const runsEarlierVersion = ({ sub, containerId }: UnitRow): boolean =>
+  containerId !== undefined && (sub === 'waiting' || sub === 'pulling')
+
+/**
+ * Throws JGD_USAGE if new canaries follow an update that has not finished. The other containers would continue that
+ * update, whose version may be broken. `rows` are the project's units.
+ */
+export function requireFinishedUpdates(
+  project: string,
+  { before, after }: Readonly<Record<'before' | 'after', readonly ServiceRecord[]>>,
+  rows: readonly UnitRow[],
+): void {
+  const outdated = rows.filter(runsEarlierVersion)
+  for (const service of after) {
+    const { name, canary } = service
+    if (canary === undefined || before.find((each) => each.name === name)?.canary) continue
+    const others = unitsOfService(project, service).slice(canary.replicas)
+    if (!outdated.some((row) => others.includes(row.name))) continue
+    throw usageError(
+      `the last update of ${name} has not finished, so the containers beside the canaries would still get its version`,
+      'wait for that update, undo it with "jangada compose rollback", or leave out --canary',
+    )
+  }
 }
 
 export const canaryLines = (services: readonly ServiceRecord[]): readonly string[] =>

@@ -1,22 +1,30 @@
 import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError } from '../../../base/errors.ts'
-import { requireUnitCount } from '../../../base/units/projects.ts'
+import { requireUnitCount, unitsOfService } from '../../../base/units/projects.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
-import { blockedUpdates, changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
+import {
+  blockedUpdates,
+  changesNetwork,
+  isSpreadFile,
+  recreationOf,
+  withRecreation,
+} from '../../../core/compose/unit-file.ts'
 import type { RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { completes, repeatableText, wholeNumber } from '../options.ts'
-import { withCanaries } from './canary.ts'
+import { requireFinishedUpdates, runsEarlierVersion, withCanaries } from './canary.ts'
+import { checkPlacement } from './placement-check.ts'
 import { draftService, type PrepareOptions, prepareServices } from './prepare.ts'
 import {
   deploy,
   type ProjectArguments,
   readProject,
   readRevision,
+  readState,
   requireValid,
   servicesPositional,
   withProjectOptions,
@@ -63,7 +71,7 @@ export const up = defineCommand({
         },
         'force-recreate': {
           type: 'boolean',
-          describe: 'Also restart the services that have not changed',
+          describe: 'Also replace the containers of services that have not changed',
         },
         deps: {
           type: 'boolean',
@@ -97,17 +105,27 @@ export const up = defineCommand({
     const drafts = plan.services.map((service) => draftService(whole, service))
     const others = keptServices(args, { plan, loaded, current }, drafts)
     servicesToDeploy(args, [...drafts, ...others], current)
-    const prepared = await prepareServices(whole, prepare, plan.services)
+    const prepared = withRecreations(
+      args,
+      await prepareServices(whole, prepare, plan.services),
+      current,
+    )
     const start = prepared.map(({ name }) => name)
     const services = servicesToDeploy(args, [...prepared, ...others], current)
-    const deployment = { services, start, basedOn: current.number, ...rollbackRule(plan) }
+    const mustKeepRunning = await checkUpdate(args, node, plan, current, services)
+    const deployment = {
+      services,
+      start,
+      basedOn: current.number,
+      ...rollbackRule(plan, mustKeepRunning),
+    }
     const response = await deploy(node, plan.name, deployment)
-    const restarted = args['force-recreate'] ? start : blockedUpdates(current.services, prepared)
+    const restarted = blockedUpdates(current.services, prepared)
     const replaced = plan.services.filter(({ name }) =>
       response.units.some(({ service, change }) => service === name && change === 'replaced'),
     )
     const monitorMs = monitorMsOf(replaced)
-    const result = { project: plan.name, response, services, start, monitorMs }
+    const result = { project: plan.name, response, services, start, monitorMs, mustKeepRunning }
     if (restarted.length > 0)
       await restartServices({ ...args, services: restarted }, plan.name, { start, monitorMs })
     else await finishDeployment(args, node, result)
@@ -116,6 +134,46 @@ export const up = defineCommand({
     if (warning !== undefined) args.environment.stderr(warning)
   },
 })
+
+/** Without `--force-recreate`, a file keeps the mark of the last recreation, and so stays the same. */
+const withRecreations = (
+  args: { readonly 'force-recreate': boolean | undefined },
+  services: RevisionResponse['services'],
+  current: RevisionResponse,
+): RevisionResponse['services'] =>
+  services.map((service) => {
+    const earlier = current.services.find(({ name }) => name === service.name)
+    if (earlier === undefined) return service
+    const revision = args['force-recreate'] ? current.number + 1 : recreationOf(earlier.file)
+    return { ...service, file: withRecreation(service.file, revision) }
+  })
+
+/**
+ * Refuses an update that would stop healthy containers out of turn, and prints warnings. Resolves with the running
+ * units of the services that have a rolling update. Rejects with JGD_USAGE and JGD_CONFLICT.
+ */
+async function checkUpdate(
+  { environment }: ProjectArguments,
+  node: NodeClient,
+  plan: ProjectPlan,
+  { number, services: before }: RevisionResponse,
+  after: RevisionResponse['services'],
+): Promise<ReadonlySet<string>> {
+  if (number === 0) return new Set()
+  const { units: rows } = await readState(node, plan.name)
+  requireFinishedUpdates(plan.name, { before, after }, rows)
+  const running = new Set(
+    rows
+      .filter((row) => row.active === 'active' || runsEarlierVersion(row))
+      .map(({ name }) => name),
+  )
+  const warnings = await checkPlacement(node, plan, { before, after, running })
+  environment.stderr([...warnings])
+  const rolling = after.filter(
+    ({ name }) => plan.services.find((each) => each.name === name)?.update,
+  )
+  return running.intersection(new Set(rolling.flatMap((each) => unitsOfService(plan.name, each))))
+}
 
 /** Applies the autoscalers, `--scale` and `--canary`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */
 function servicesToDeploy(
@@ -204,11 +262,15 @@ export async function planForCluster(
 }
 
 /** The services with `failure_action: rollback`. */
-function rollbackRule({ services }: ProjectPlan) {
+function rollbackRule({ services }: ProjectPlan, runningUnits: ReadonlySet<string>) {
   const watched = services.filter(({ update }) => update?.rollsBack)
   if (watched.length === 0) return {}
   return {
-    rollsBack: { services: watched.map(({ name }) => name), monitorMs: monitorMsOf(watched) },
+    rollsBack: {
+      services: watched.map(({ name }) => name),
+      monitorMs: monitorMsOf(watched),
+      runningUnits: [...runningUnits],
+    },
   }
 }
 

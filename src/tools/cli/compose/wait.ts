@@ -58,6 +58,8 @@ export interface Rollout {
   readonly start: readonly string[]
   /** The containers count as ready when nothing has changed for this long. */
   readonly monitorMs?: number
+  /** The units that have failed even if they exit with 0. */
+  readonly mustKeepRunning?: ReadonlySet<string>
 }
 
 /** Waits as the options say, prints the containers, and sets the exit code. */
@@ -77,7 +79,7 @@ export async function finishDeployment(
     ({ change, service }) => change !== 'removed' && start.includes(service),
   )
   if (args.wait) {
-    const wait = new RolloutWait(args, node, project, units)
+    const wait = new RolloutWait(args, node, rollout, units)
     const { code, failed, rollbackCause } = await wait.run(response.number, monitorMs)
     if (rollbackCause !== undefined) await followRollback(args, node, rollout, rollbackCause)
     // A restart may have failed to stop a container before.
@@ -114,6 +116,7 @@ class RolloutWait {
   readonly #args: WaitArguments
   readonly #node: NodeClient
   readonly #project: string
+  readonly #mustKeepRunning: ReadonlySet<string>
   #units: readonly DeployedUnit[]
   /** Keyed by unit: its last status, and its number of restarts when the wait began. */
   readonly #seen = new Map<string, { readonly text: string; readonly restarts: number }>()
@@ -126,12 +129,13 @@ class RolloutWait {
   constructor(
     args: WaitArguments,
     node: NodeClient,
-    project: string,
+    { project, mustKeepRunning = new Set() }: Rollout,
     units: readonly DeployedUnit[],
   ) {
     this.#args = args
     this.#node = node
     this.#project = project
+    this.#mustKeepRunning = mustKeepRunning
     this.#units = units
     this.#changedMs = args.environment.monotonicMs()
   }
@@ -207,6 +211,14 @@ class RolloutWait {
       if (seen !== undefined || unit.change !== 'none') this.#print(unit, text)
     }
     if (restarts - (seen?.restarts ?? restarts) >= restartsMax) return 'failed'
+    const mayEnd = unit.change !== 'replaced' || !this.#mustKeepRunning.has(unit.name)
+    if (!mayEnd && current.some(({ ended, active }) => ended === true && active === 'inactive')) {
+      this.#problems.set(
+        unit.name,
+        'it has exited with 0, although its earlier version kept running',
+      )
+      return 'failed'
+    }
     const outcomes = current.map(outcomeOf)
     if (outcomes.includes('failed')) return 'failed'
     return current.length > 0 && current.length === rows.length && !outcomes.includes('waiting')

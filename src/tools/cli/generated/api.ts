@@ -581,6 +581,11 @@ export interface DeployProjectRequest {
      * @max 3600000
      */
     monitorMs: number
+    /**
+     * The units that run now. Such a unit also fails if it exits with 0.
+     * @maxItems 200
+     */
+    runningUnits?: readonly string[]
   }
 }
 
@@ -2741,12 +2746,13 @@ export interface Service {
    * @maxItems 256
    */
   ports: readonly string[]
-  /** Only if the cluster builds the image. The image is not rebuilt while `inputs` is unchanged. */
+  /** Only if the cluster builds the image. The image is not rebuilt while `inputs` is unchanged. The node sets `isUnprivileged` if an unprivileged caller records the build; do not reuse that image for a privileged service. */
   build?: {
     /** @maxLength 1024 */
     inputs: string
     /** @maxLength 1024 */
     image: string
+    isUnprivileged?: boolean
   }
 }
 

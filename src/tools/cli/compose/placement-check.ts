@@ -1,0 +1,83 @@
+/**
+ * The scheduler stops a container immediately if its new file does not let it stay on its machine, without waiting for its
+ * turn in a rolling update. So `up` asks for a plan first, and refuses a deployment that would take a service down.
+ */
+import { JangadaError } from '../../../base/errors.ts'
+import { unitsOfService } from '../../../base/units/projects.ts'
+import type { ProjectPlan } from '../../../core/compose/plan.ts'
+import type { ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
+import type { PlanRow } from '../../../node/api/response-schemas.ts'
+import type { NodeClient } from '../node-client.ts'
+import { containerName } from './ps.ts'
+
+interface Change {
+  readonly before: readonly ServiceRecord[]
+  readonly after: readonly ServiceRecord[]
+  /** The units that run now. */
+  readonly running: ReadonlySet<string>
+}
+
+/** Resolves with warnings. Rejects with JGD_CONFLICT. */
+export async function checkPlacement(
+  node: NodeClient,
+  { name: project, services }: ProjectPlan,
+  { before, after, running }: Change,
+): Promise<readonly string[]> {
+  const [oldFiles, newFiles] = [filesByUnit(project, before), filesByUnit(project, after)]
+  // A plan cannot remove units, so it would miss the ports and the memory that they leave to others.
+  if (!running.isSubsetOf(newFiles)) return []
+  const units = [...newFiles]
+    .filter(([name, file]) => running.has(name) && file !== oldFiles.get(name))
+    .map(([name, file]) => ({ name, file }))
+  if (units.length === 0) return []
+  const { rows } = await node.planUnits({ units, replace: true })
+  return services.flatMap(({ name, update }) => {
+    const replicas = before.find((each) => each.name === name)?.replicas ?? 0
+    const own = unitsOfService(project, { name, replicas }).filter((unit) => running.has(unit))
+    const rowsWith = (change: PlanRow['change']): readonly PlanRow[] =>
+      rows.filter((row) => row.change === change && own.includes(row.unit))
+    const [waiting] = rowsWith('wait')
+    if (waiting !== undefined) throw noMachineError(project, name, waiting)
+    const moves = update === undefined ? [] : rowsWith('move')
+    if (moves.length > 1 && moves.length === own.length) throw allMoveError(name)
+    return moves.map(
+      ({ unit, reason }) =>
+        `warning: ${containerName(project, unit)} must move to another machine, so it stops before its replacement runs: ${reason}`,
+    )
+  })
+}
+
+const filesByUnit = (
+  project: string,
+  services: readonly ServiceRecord[],
+): ReadonlyMap<string, string> =>
+  new Map(
+    services.flatMap(({ canary, file, ...service }) =>
+      unitsOfService(project, service).map((unit, at) => [
+        unit,
+        canary === undefined || at < canary.replicas ? file : canary.otherFile,
+      ]),
+    ),
+  )
+
+const noMachineError = (
+  project: string,
+  service: string,
+  { unit, reason }: PlanRow,
+): JangadaError =>
+  new JangadaError(
+    'JGD_CONFLICT',
+    `no machine could run ${containerName(project, unit)} after the update: ${reason}`,
+    {
+      hint: `correct the file; or to deploy it anyway, first run: jangada compose stop ${service}`,
+    },
+  )
+
+const allMoveError = (service: string): JangadaError =>
+  new JangadaError(
+    'JGD_CONFLICT',
+    `all containers of ${service} must move to other machines, and would stop at the same time`,
+    {
+      hint: `move some of them first with --canary; or first run: jangada compose stop ${service}`,
+    },
+  )

@@ -1,0 +1,152 @@
+/** Updates that go wrong, with the real commands against a simulated cluster. None may stop a healthy service. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import t, { type Test } from 'tap'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import { projectFiles } from '../../../src/platform/files/project-files.ts'
+import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
+import { runCli } from '../../../src/tools/cli/main.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { requestFrom } from '../../sim/helpers/unit-helpers.ts'
+import { clusterInvariants } from '../../sim/invariants/all.ts'
+import { testEnvironment } from './fixture.ts'
+
+t.setTimeout(300_000)
+
+const timing = { monitor: '2s' }
+const rollsBack = { update_config: { ...timing, order: 'start-first', failure_action: 'rollback' } }
+const pauses = { update_config: timing }
+
+/** The version `unhealthy` fails its health check. All others become healthy after a second. */
+const web = (version: string, deploy: object, more: object = {}) => ({
+  image: 'busybox:jangada',
+  labels: { version },
+  stop_grace_period: '1s',
+  healthcheck: { test: ['CMD-SHELL', `sleep 1; ${version !== 'unhealthy'}`] },
+  deploy: { replicas: 3, ...deploy },
+  ...more,
+})
+
+/** Commands talk to the first machine, and their time is that of the simulation. */
+const simulatedEnvironment = (cluster: SimulatedCluster): Partial<CliEnvironment> => ({
+  monotonicMs: () => cluster.time.nowMs,
+  sleep: (ms) => cluster.runFor(Math.max(ms, 250)),
+  timeout: () => new AbortController().signal,
+  openNode: () => ({
+    request: async ({ method, path: url, body }) => {
+      const json = body?.kind === 'json' ? JSON.parse(JSON.stringify(body.value)) : undefined
+      const { status, value } = await requestFrom(cluster, cluster.machines[0]!, method, url, json)
+      async function* chunks() {
+        yield utf8(JSON.stringify(value ?? {}))
+      }
+      return { status, chunks: chunks() }
+    },
+  }),
+})
+
+/** Three replicas of `v1` run. The machines m1 and m3 have the label `disk=ssd`, and m2 has `disk=hdd`. */
+async function startShop(t: Test, deploy: object, options = '') {
+  const healthyVersions = (): string[] =>
+    cluster.machines
+      .flatMap(({ engine }) => engine.running)
+      .flatMap(({ health, labels }) => (health?.status === 'healthy' ? labels['version']! : []))
+      .toSorted()
+  let fewestHealthy = Infinity
+  const count = () => void (fewestHealthy = Math.min(fewestHealthy, healthyVersions().length))
+  const invariants = [...clusterInvariants, () => ({ name: 'count', always: count })]
+  const cluster: SimulatedCluster = new SimulatedCluster({
+    seed: 3,
+    shape: { machines: 3, voters: 3 },
+    invariants,
+  })
+  const directory = mkdtempSync(path.join(tmpdir(), 'jangada-updates-'))
+  t.teardown(() => rmSync(directory, { recursive: true }))
+  const up = async (service: object, words = '') => {
+    const file = { name: 'shop', services: { web: service } }
+    writeFileSync(path.join(directory, 'compose.yaml'), JSON.stringify(file))
+    let text = ''
+    const print = (more: string) => void (text += more)
+    const code = await runCli(`compose up ${words}`.trim().split(' '), {
+      ...testEnvironment(path.join(directory, 'socket'), new Map()),
+      ...simulatedEnvironment(cluster),
+      ...{ stdout: print, stderr: print },
+      projectFiles: async () => ({ ...projectFiles(directory), variables: {} }),
+    } as CliEnvironment)
+    return { code, text }
+  }
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  t.has(await up(web('v1', deploy), options), { code: 0 })
+  fewestHealthy = Infinity
+  return { cluster, up, healthyVersions, fewestHealthy: () => fewestHealthy }
+}
+
+for (const spread of ['--spread', '--no-spread']) {
+  t.test(`an update pauses at a replica that uses up its attempts (${spread})`, async (t) => {
+    const deploy = { ...pauses, restart_policy: { condition: 'on-failure', max_attempts: 3 } }
+    const { cluster, up, fewestHealthy } = await startShop(t, deploy, spread)
+    await up(web('v2', deploy, { command: ['false'] }), '--no-wait')
+    await cluster.runFor(20_000)
+    t.equal(fewestHealthy(), 2)
+  })
+
+  t.test(`an update pauses at a replica that exits with 0 (${spread})`, async (t) => {
+    const deploy = { ...pauses, restart_policy: { condition: 'on-failure' } }
+    const { cluster, up, fewestHealthy } = await startShop(t, deploy, spread)
+    const result = await up(web('v2', deploy, { command: ['echo', 'usage'] }))
+    t.match(result, { code: 1, text: /web-1 has failed: it has exited with 0/ })
+    await cluster.runFor(5000)
+    t.equal(fewestHealthy(), 2)
+  })
+}
+
+t.test('a service that exits with 0 is rolled back, unless it had ended before', async (t) => {
+  const deploy = { ...rollsBack, restart_policy: { condition: 'on-failure' } }
+  const { up, fewestHealthy } = await startShop(t, deploy)
+  const once = (version: string, more = deploy as object) =>
+    web(version, more, { command: ['true'] })
+  t.match(await up(once('v2')), { code: 1, text: /goes back from revision 2/ })
+  t.equal(fewestHealthy(), 3)
+  await up(web('v1', { ...deploy, replicas: 0 }))
+  t.has(await up(once('v3')), { code: 0 })
+  t.has(await up(once('v4')), { code: 0 }, 'a migration may run again')
+})
+
+t.test('an update that would take all replicas off their machines changes nothing', async (t) => {
+  const on = (disk: string) => ({
+    ...rollsBack,
+    placement: { constraints: [`node.labels.disk == ${disk}`] },
+  })
+  const { up, healthyVersions, fewestHealthy } = await startShop(t, on('ssd'))
+  t.match(await up(web('v2', on('sdd'))), { code: 1, text: /no machine could run web-1.*sdd/s })
+  const tooLarge = { ...on('ssd'), resources: { reservations: { memory: '512G' } } }
+  t.match(await up(web('v2', tooLarge)), { code: 1, text: /no machine could run web-1/ })
+  t.match(await up(web('v2', on('hdd'))), { code: 1, text: /all containers of web.*--canary/s })
+  t.equal(fewestHealthy(), 3)
+
+  t.match(await up(web('v2', on('hdd')), '--canary 1'), {
+    code: 0,
+    text: /warning: web-1 must move/,
+  })
+  t.has(await up(web('v2', on('hdd'))), { code: 0 })
+  t.same(healthyVersions(), ['v2', 'v2', 'v2'])
+})
+
+t.test('"--force-recreate" follows the rules of an update', async (t) => {
+  const { cluster, up, healthyVersions, fewestHealthy } = await startShop(t, rollsBack)
+  const ids = () =>
+    new Set(cluster.machines.flatMap(({ engine }) => engine.running.map(({ id }) => id)))
+  const before = ids()
+  t.has(await up(web('v1', rollsBack), '--force-recreate'), { code: 0 })
+  t.ok(await cluster.runUntil(() => ids().isDisjointFrom(before), 5000))
+  t.notMatch((await up(web('v1', rollsBack))).text, 'replaced', 'the next "up" changes nothing')
+  t.match(await up(web('unhealthy', rollsBack), '--force-recreate'), { code: 1, text: /goes back/ })
+  t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])
+})
+
+t.test('canaries cannot follow a paused update, whose version the others would get', async (t) => {
+  const { up, healthyVersions } = await startShop(t, pauses)
+  t.has(await up(web('unhealthy', pauses)), { code: 1 })
+  t.match(await up(web('v3', pauses), '--canary 1'), { code: 2, text: /compose rollback/ })
+  t.same(healthyVersions(), ['v1', 'v1'])
+})
