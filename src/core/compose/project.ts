@@ -6,6 +6,7 @@
  */
 import { unitsOfService } from '../../base/units/projects.ts'
 import { parseContainerUnit } from '../units/container-unit.ts'
+import { isPrivilegedUnit } from '../units/privileged-settings.ts'
 import { readImage } from './build.ts'
 import { checkExclusions, readDeploy, readPullPolicy } from './deploy.ts'
 import type { LoadedProject } from './load.ts'
@@ -312,11 +313,19 @@ function groupOf(project: string, services: readonly ServicePlan[], root: Field)
   return first?.name ?? project
 }
 
-function checkUnitFile(project: ProjectPlan, service: ServicePlan, field: Field): void {
+function parseDraft(project: ProjectPlan, service: ServicePlan) {
   const replicas = service.replicas === 'global' ? 'global' : 1
   const [unit = ''] = unitsOfService(project.name, { name: service.name, replicas })
-  const parsed = parseContainerUnit(unit, unitFileOf(project, service, placeholders), {
-    isNew: true,
-  })
+  return parseContainerUnit(unit, unitFileOf(project, service, placeholders), { isNew: true })
+}
+
+/** Whether only a privileged user may deploy the service. */
+export function isPrivilegedService(project: ProjectPlan, service: ServicePlan): boolean {
+  const parsed = parseDraft(project, service)
+  return !parsed.ok || isPrivilegedUnit(parsed.spec)
+}
+
+function checkUnitFile(project: ProjectPlan, service: ServicePlan, field: Field): void {
+  const parsed = parseDraft(project, service)
   if (!parsed.ok) for (const { reason } of parsed.problems) field.error(reason)
 }

@@ -290,6 +290,10 @@ export function privilegedSettings({ spec, options }: ParsedFile): readonly Priv
   return [{ line: spec.container.line, setting: 'the container', ...unknownEffect }]
 }
 
+/** Whether `privilegedSettings` would find a setting. Not for templates. */
+export const isPrivilegedUnit = (spec: ContainerUnitSpec): boolean =>
+  spec.environmentFiles.length > 0 || privilegedSettings({ spec, options: [] }).length > 0
+
 /**
  * The names of the volumes that a unit uses, including names that depend on the machine. Units that name the
  * same volume share its data. Empty for a unit that cannot be checked, which already counts as privileged.

@@ -20,7 +20,7 @@ export const serviceSchema = namedSchema(
     canary: 'Only the first `replicas` instances have `file`. The others keep `otherFile`.',
     ports: 'The published ports as the client shows them, such as `8080->80/tcp`.',
     build:
-      'Only if the cluster builds the image. The image is not rebuilt while `inputs` is unchanged.',
+      'Only if the cluster builds the image. The image is not rebuilt while `inputs` is unchanged. The node sets `isUnprivileged` if an unprivileged caller records the build; do not reuse that image for a privileged service.',
   }),
 )
 export type ServiceRecord = Shape<typeof serviceSchema>

@@ -11,6 +11,7 @@ import type {
   SecretPlan,
   ServicePlan,
 } from '../../../core/compose/plan.ts'
+import { isPrivilegedService } from '../../../core/compose/project.ts'
 import { placeholders, type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
 import type { BuildLine, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import type { PackedBlob, ProjectFiles } from '../../../ports/files/blobs.ts'
@@ -60,8 +61,9 @@ export async function prepareServices(
     digests.set(mount, await upload(blob, await blob.digest(), mount.label, options))
   const builds = new Map<string, Built>()
   for (const { image } of services) {
-    if (typeof image !== 'string' && !builds.has(image.service))
-      builds.set(image.service, await build(plan.name, image, options))
+    if (typeof image === 'string' || builds.has(image.service)) continue
+    const reusable = reusableBuilds(plan, services, image, options)
+    builds.set(image.service, await build(plan.name, image, reusable, options))
   }
   const secretNames = new Map<SecretPlan, string>()
   for (const secret of secrets)
@@ -157,17 +159,35 @@ async function storeSecret(
   return (await node.addProjectSecret(project, body)).name
 }
 
-async function build(project: string, plan: BuildPlan, options: PrepareOptions): Promise<Built> {
-  const { node, files, current, rebuilds, progress } = options
+/** An unprivileged user can record any image as the result of a build, so no privileged service may get that image. */
+function reusableBuilds(
+  plan: ProjectPlan,
+  services: readonly ServicePlan[],
+  { service }: BuildPlan,
+  { current, rebuilds }: PrepareOptions,
+): readonly Built[] {
+  if (rebuilds) return []
+  const isPrivileged = services
+    .filter(({ image }) => typeof image !== 'string' && image.service === service)
+    .some((each) => isPrivilegedService(plan, each))
+  const recorded = current.flatMap((each) => each.build ?? [])
+  return isPrivileged ? recorded.filter((each) => each.isUnprivileged !== true) : recorded
+}
+
+async function build(
+  project: string,
+  plan: BuildPlan,
+  reusable: readonly Built[],
+  options: PrepareOptions,
+): Promise<Built> {
+  const { node, files, progress } = options
   const { service, context: source, ...settings } = plan
   const blob = await files.pack(source satisfies BlobSource)
   const context = await blob.digest()
   const inputs = toHex(
     sha1(utf8(JSON.stringify([context, settings.args, settings.labels, settings.target]))),
   )
-  const earlier = rebuilds
-    ? undefined
-    : current.find((each) => each.build?.inputs === inputs)?.build
+  const earlier = reusable.find((each) => each.inputs === inputs)
   if (earlier !== undefined && (await hasBlob(node, blobOfImage(earlier.image) ?? '')))
     return earlier
   await upload(blob, context, `the build context of ${service}`, options)
