@@ -36,6 +36,8 @@ export const mayResume = (parallel: number, { placed, unplaced }: InstanceCounts
 
 /** A start that is late by up to this much does not delay the following ones. */
 const catchUpMs = 100
+/** The scheduler places an instance within this time, unless the instance has to wait for a machine. */
+const placementMsMax = 1000
 
 /** Spaces starts evenly. All times are monotonic. */
 export class StartRate {
@@ -51,6 +53,17 @@ export class StartRate {
   /** The earliest time of the next start. */
   get nextMs(): number {
     return this.#nextMs
+  }
+
+  /** Waiting instances all start at once when a machine has room. So only the starts of `placementMsMax` may wait. */
+  allowsMore({ unplaced }: Pick<InstanceCounts, 'unplaced'>): boolean {
+    return unplaced * this.#intervalMs < placementMsMax
+  }
+
+  /** Call this when an instance gets a machine. If it had to wait, the interval to the next start begins now. */
+  placed(unplacedSinceMs: number, nowMs: number): void {
+    if (nowMs - unplacedSinceMs <= placementMsMax) return
+    this.#nextMs = Math.max(this.#nextMs, nowMs + this.#intervalMs)
   }
 
   /** Counts a start and returns true, or returns false if it is too early. */

@@ -470,6 +470,8 @@ export class JobRound {
       if (before !== undefined && before.generation !== oldest?.generation) {
         this.#recordInterruption(instance, before.machine, transaction)
       }
+      if (instance.phase === 'unplaced' && oldest !== undefined)
+        this.#rate.placed(instance.sinceMs, nowMs)
       instance.placement = oldest
       this.#instances.setPhase(instance, oldest === undefined ? 'unplaced' : 'placed', nowMs)
     }
@@ -576,8 +578,9 @@ export class JobRound {
         nextMs = Math.min(nextMs, resumeMsOf(instance))
         continue
       }
-      // The end of an instance causes the next step.
-      if (!mayResume(parallel, this.#instances.counts)) return
+      // The end or the placement of an instance causes the next step.
+      const { counts } = this.#instances
+      if (!mayResume(parallel, counts) || !this.#rate.allowsMore(counts)) return
       if (!this.#rate.take(nowMs)) return this.#stepAt(this.#rate.nextMs)
       transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
       this.#instances.setPhase(instance, 'unplaced', nowMs)
@@ -604,6 +607,7 @@ export class JobRound {
       if (!hasRoomForUnit({ job: this.unitBytes, all: bytesOfOthers + this.unitBytes })) return
       const counts = { ...this.#instances.counts, ended: this.#writer.length }
       if (newInstancesAllowed(parallel, counts) === 0 || this.#nextRow === undefined) return
+      if (!this.#rate.allowsMore(counts)) return
       if (!this.#rate.take(clock.monotonicMs())) return this.#stepAt(this.#rate.nextMs)
       const rows = await this.#readNextRows()
       if (rows === undefined) return this.#stepAt(this.#tableProblem?.retryAtMs ?? 0)

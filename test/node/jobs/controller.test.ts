@@ -359,6 +359,20 @@ t.test('the rate spaces the starts, also across a change of the leader', async (
   t.ok(farm.starts[40]! < 10_500, 'no drift')
 })
 
+t.test('the rate spaces first and further attempts after a wait for machines', async (t) => {
+  const farm = new Farm(3)
+  farm.runMs = () => 5000
+  farm.exitCodeOf = () => 1
+  farm.fillMachines(10_000)
+  await farm.start(4, { parallel: 4, ratePerSecond: 1, attempts: 2 })
+  await farm.time.runFor(14_000)
+  farm.fillMachines(20_000)
+  await farm.finish()
+  const gaps = farm.starts.slice(1).map((atMs, at) => atMs - farm.starts[at]!)
+  t.equal(farm.starts.length, 8)
+  t.ok(Math.min(...gaps) > 890, 'no burst')
+})
+
 t.test('a job tolerates the allowed failures, and starts no new rows beyond them', async (t) => {
   for (const [failuresAllowed, state] of [
     [10, 'succeeded'],

@@ -55,6 +55,8 @@ export class Farm {
   readonly #ended = new Set<string>()
   /** Keyed by unit. */
   readonly #runs = new Map<string, Run>()
+  /** Defined while the machines have no room: the units that wait for it. */
+  #unplaced: UnitRecord[] | undefined
   #leader: { readonly controller: JobController; readonly abort: AbortController }
 
   constructor(machineCount: number, seed = 1) {
@@ -123,6 +125,16 @@ export class Farm {
     this.time.after(forMs, () => this.#lost.delete(machine))
   }
 
+  /** No new unit gets a machine for `forMs`. */
+  fillMachines(forMs: number): void {
+    const unplaced: UnitRecord[] = []
+    this.#unplaced = unplaced
+    this.time.after(forMs, () => {
+      this.#unplaced = undefined
+      for (const unit of unplaced) this.#place(unit)
+    })
+  }
+
   #elect() {
     const abort = new AbortController()
     const electedMs = this.clock.monotonicMs()
@@ -170,6 +182,7 @@ export class Farm {
   }
 
   #place(unit: UnitRecord): void {
+    if (this.#unplaced !== undefined) return void this.#unplaced.push(unit)
     let machine = this.random.pick(this.machines)
     while (this.#lost.has(machine)) machine = this.random.pick(this.machines)
     const [run, { hash }] = [{ unit, machine }, unit]
