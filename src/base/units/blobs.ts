@@ -12,6 +12,18 @@ export interface BlobMount {
   readonly isReadOnly: boolean
 }
 
+const privilegedSuffix = '.privileged'
+
+/**
+ * The name of an unpacked copy of a blob. Containers can write to their copy, and every `deploy` token may mount any
+ * blob. So privileged units share one copy, and all other units share another.
+ */
+export const copyName = (digest: string, isPrivileged: boolean): string =>
+  isPrivileged ? `${digest}${privilegedSuffix}` : digest
+
+export const digestOfCopy = (copy: string): string =>
+  copy.endsWith(privilegedSuffix) ? copy.slice(0, -privilegedSuffix.length) : copy
+
 /** No registry has a name that ends in `.invalid` (RFC 6761), so no engine can pull another image in its place. */
 const blobRegistry = 'blob.jangada.invalid'
 

@@ -56,8 +56,9 @@ export function planProject(
   checkPorts(services, fieldOf)
   checkNestedPaths(services, fieldOf)
   const plan = { name: project.name, isSpread, services }
-  if (report.errors.length === 0)
-    for (const service of services) checkUnitFile(plan, service, fieldOf(service))
+  if (report.errors.length > 0) return plan
+  for (const service of services) checkUnitFile(plan, service, fieldOf(service))
+  checkSharedUploads(plan, fieldOf)
   return plan
 }
 
@@ -323,6 +324,24 @@ function parseDraft(project: ProjectPlan, service: ServicePlan) {
 export function isPrivilegedService(project: ProjectPlan, service: ServicePlan): boolean {
   const parsed = parseDraft(project, service)
   return !parsed.ok || isPrivilegedUnit(parsed.spec)
+}
+
+/** Privileged and other services get separate copies of uploaded files (`copyName`). */
+function checkSharedUploads(project: ProjectPlan, fieldOf: (service: ServicePlan) => Field): void {
+  const mounts = project.services.flatMap((service) =>
+    service.blobMounts.map((mount) => ({ ...mount, service })),
+  )
+  for (const [label, uses] of Map.groupBy(mounts, (each) => each.label)) {
+    const writer = uses.find(({ isReadOnly }) => !isReadOnly)?.service
+    if (writer === undefined || uses.length === 1) continue
+    const isPrivileged = isPrivilegedService(project, writer)
+    for (const { service } of uses) {
+      if (isPrivilegedService(project, service) === isPrivileged) continue
+      fieldOf(service).warn(
+        `the service does not see what ${writer.name} writes to ${label}, because only one of the two is privileged. To share data, use a volume`,
+      )
+    }
+  }
 }
 
 function checkUnitFile(project: ProjectPlan, service: ServicePlan, field: Field): void {

@@ -1,4 +1,4 @@
-/** Implements `ports/BlobDirectories` with one directory for each blob. */
+/** Implements `ports/BlobDirectories` with one directory for each copy of a blob. */
 import {
   chmod,
   chown,
@@ -15,7 +15,7 @@ import path from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract, type Header } from 'tar-stream'
-import { blobEntriesMax, mountEntries } from '../../base/units/blobs.ts'
+import { blobEntriesMax, digestOfCopy, mountEntries } from '../../base/units/blobs.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { isSha256 } from '../../base/machines/image-manifest.ts'
 import { makeDurablePath, syncDirectory } from './disk.ts'
@@ -40,20 +40,19 @@ export function blobDirectories(
   directory: string,
   reservedBytes = defaultReservedBytes,
 ): BlobDirectories {
-  const temporaryOf = (digest: string): string =>
-    path.join(directory, `${digest}${temporarySuffix}`)
+  const temporaryOf = (copy: string): string => path.join(directory, `${copy}${temporarySuffix}`)
   // This runs once, before this process creates a temporary directory of its own.
   let cleanup: Promise<void> | undefined
   const cleanUp = (): Promise<void> => (cleanup ??= removeTemporaries(directory))
   return {
     list: async () => {
       await cleanUp()
-      return (await namesIn(directory)).filter(isSha256)
+      return (await namesIn(directory)).filter((name) => isSha256(digestOfCopy(name)))
     },
-    pathOf: (digest) => path.join(directory, digest, mountEntries.content),
-    unpack: async (digest, archive) => {
+    pathOf: (copy) => path.join(directory, copy, mountEntries.content),
+    unpack: async (copy, archive) => {
       await cleanUp()
-      const temporary = temporaryOf(digest)
+      const temporary = temporaryOf(copy)
       await rm(temporary, { recursive: true, force: true })
       await makeDurablePath(directory)
       await mkdir(temporary, { recursive: true, mode: 0o700 })
@@ -61,20 +60,20 @@ export function blobDirectories(
         await unpackInto(temporary, archive, reservedBytes)
         await writeDurably(path.join(temporary, marker), [])
         await syncDirectory(temporary)
-        await rename(temporary, path.join(directory, digest))
+        await rename(temporary, path.join(directory, copy))
         await syncDirectory(directory)
       } finally {
         await rm(temporary, { recursive: true, force: true })
       }
     },
-    removeUnchanged: async (digest) => {
+    removeUnchanged: async (copy) => {
       await cleanUp()
-      const root = path.join(directory, digest)
+      const root = path.join(directory, copy)
       const { ctimeMs } = await lstat(path.join(root, marker))
       if (await hasChangedAfter(path.join(root, mountEntries.content), ctimeMs)) return false
       // Rename it first, so that a directory that is half removed is never mounted.
-      await rename(root, temporaryOf(digest))
-      await rm(temporaryOf(digest), { recursive: true, force: true })
+      await rename(root, temporaryOf(copy))
+      await rm(temporaryOf(copy), { recursive: true, force: true })
       return true
     },
   }

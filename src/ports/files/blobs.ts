@@ -4,17 +4,17 @@ import type { LocalComputer } from '../../base/units/projects.ts'
 
 /** The unpacked blobs that the containers of this machine mount. They survive a reboot. */
 export interface BlobDirectories {
-  /** The digests of all unpacked blobs. */
+  /** The names of all unpacked copies (`copyName`). */
   list(): Promise<readonly string[]>
   /** The path of the blob's file or directory, as the container engine sees it. */
-  pathOf(digest: string): string
+  pathOf(copy: string): string
   /**
    * Unpacks the archive. The blob is listed only when it is complete and durable. Rejects with JGD_BAD_REQUEST if the
    * archive contains devices, or paths outside its directory. Also rejects with the errors of `archive`.
    */
-  unpack(digest: string, archive: AsyncIterable<Uint8Array>): Promise<void>
+  unpack(copy: string, archive: AsyncIterable<Uint8Array>): Promise<void>
   /** Removes the blob, unless a container has written a file there. Resolves with true when it was removed. */
-  removeUnchanged(digest: string): Promise<boolean>
+  removeUnchanged(copy: string): Promise<boolean>
 }
 
 /** Builds images on a container engine, and moves them into and out of archives. */

@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import { copyName } from '../../../src/base/units/blobs.ts'
 import { blobDirectories } from '../../../src/platform/files/blob-directories.ts'
 import { type TarEntry, tarOf } from './tar-archives.ts'
 
@@ -22,6 +23,16 @@ t.test('a blob is unpacked without special permissions, and removed again', asyn
   t.same([readFileSync(fileAt, 'utf8'), statSync(fileAt).mode & 0o7777], ['hello', 0o750])
   t.ok(await directories.removeUnchanged(digest))
   t.same(names(), ['files'])
+})
+
+t.test('the copy for privileged units has its own files', async (t) => {
+  const { directories, fileAt } = setUp(t)
+  const privileged = copyName(digest, true)
+  for (const copy of [digest, privileged]) await directories.unpack(copy, tarOf(top, file))
+  t.same((await directories.list()).toSorted(), [digest, privileged])
+  writeFileSync(fileAt, 'changed')
+  t.equal(readFileSync(path.join(directories.pathOf(privileged), 'a.txt'), 'utf8'), 'hello')
+  t.ok(await directories.removeUnchanged(privileged))
 })
 
 t.test('the next process removes a blob that a crash left half unpacked', async (t) => {

@@ -1,8 +1,9 @@
 /** Gives containers the blobs of their units: unpacks the blobs that they mount, and loads their images. */
-import { type BlobMount, blobOfImage } from '../../../base/units/blobs.ts'
+import { type BlobMount, blobOfImage, copyName, digestOfCopy } from '../../../base/units/blobs.ts'
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { KeyedQueues } from '../../../base/concurrency/keyed-queues.ts'
+import { isPrivilegedUnit } from '../../../core/units/privileged-settings.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { BlobDirectories, ImageArchives } from '../../../ports/files/blobs.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
@@ -32,14 +33,19 @@ export interface UnitBlobsOptions {
   readonly signal: AbortSignal
 }
 
+interface UnitMounts {
+  readonly spec: ContainerUnitSpec
+  readonly blobMounts: readonly BlobMount[]
+}
+
 export class UnitBlobs {
   readonly #options: UnitBlobsOptions
-  /** Serializes the changes to each blob, because several units may mount the same blob. */
+  /** Serializes the changes to each copy of a blob, because several units may mount the same copy. */
   readonly #changes = new KeyedQueues()
   /** Downloads run one after the other, because a member sends only two files to a machine at once. Never rejects. */
   #lastDownload: Promise<unknown> = Promise.resolve()
-  /** Unused blobs that stay, because a container has written to them. */
-  readonly #changedBlobs = new Set<string>()
+  /** Unused copies that stay, because a container has written to them. */
+  readonly #changedCopies = new Set<string>()
 
   constructor(options: UnitBlobsOptions) {
     this.#options = options
@@ -51,23 +57,24 @@ export class UnitBlobs {
    */
   async addToContainer(
     container: ContainerSpec,
-    blobMounts: readonly BlobMount[],
+    { spec, blobMounts }: UnitMounts,
     report: (message: string) => void,
     signal: AbortSignal,
   ): Promise<ContainerSpec> {
     if (blobMounts.length === 0) return container
     const { blobs, clock } = this.#options
     for (let pauseMs = firstRetryMs; ; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
-      const problem = await this.unpack(blobMounts)
+      const problem = await this.unpack({ spec, blobMounts })
       if (problem === undefined) break
       report(`waits for its files: ${problem}`)
       await sleep(clock, pauseMs, signal)
       signal.throwIfAborted()
     }
+    const isPrivileged = isPrivilegedUnit(spec)
     const mounts = blobMounts.map(({ digest, target, isReadOnly }): Mount => {
       return {
         Type: 'bind',
-        Source: blobs.directories.pathOf(digest),
+        Source: blobs.directories.pathOf(copyName(digest, isPrivileged)),
         Target: target,
         ReadOnly: isReadOnly,
       }
@@ -80,15 +87,18 @@ export class UnitBlobs {
   }
 
   /** Resolves with the reason when one of the blobs cannot be unpacked now. */
-  async unpack(blobMounts: readonly BlobMount[]): Promise<string | undefined> {
+  async unpack({ spec, blobMounts }: UnitMounts): Promise<string | undefined> {
+    if (blobMounts.length === 0) return undefined
     const { blobs, signal } = this.#options
+    const isPrivileged = isPrivilegedUnit(spec)
     try {
       for (const { digest } of blobMounts) {
-        this.#changedBlobs.delete(digest)
-        await this.#changes.run(digest, async () => {
-          if ((await blobs.directories.list()).includes(digest)) return
+        const copy = copyName(digest, isPrivileged)
+        this.#changedCopies.delete(copy)
+        await this.#changes.run(copy, async () => {
+          if ((await blobs.directories.list()).includes(copy)) return
           const download = this.#lastDownload.then(() =>
-            blobs.read(digest, (archive) => blobs.directories.unpack(digest, archive), signal),
+            blobs.read(digest, (archive) => blobs.directories.unpack(copy, archive), signal),
           )
           this.#lastDownload = download.catch(() => undefined)
           await download
@@ -110,23 +120,24 @@ export class UnitBlobs {
 
   async #removeUnused(): Promise<boolean> {
     let isComplete = true
-    for (const digest of await this.#options.blobs.directories.list()) {
-      if (!(await this.#changes.run(digest, () => this.#removeIfUnused(digest)))) isComplete = false
+    for (const copy of await this.#options.blobs.directories.list()) {
+      if (!(await this.#changes.run(copy, () => this.#removeIfUnused(copy)))) isComplete = false
     }
     return isComplete
   }
 
-  /** Resolves with false when the blob has to be checked again later. */
-  async #removeIfUnused(digest: string): Promise<boolean> {
+  /** Resolves with false when the copy has to be checked again later. */
+  async #removeIfUnused(copy: string): Promise<boolean> {
     const { blobs, specs, lastContainerList, log } = this.#options
     const [placed, containers] = [specs(), lastContainerList()]
     if (placed === undefined || containers === undefined) return false
-    if (this.#changedBlobs.has(digest) || placed.some((spec) => spec.blobs.includes(digest)))
+    const digest = digestOfCopy(copy)
+    if (this.#changedCopies.has(copy) || placed.some((spec) => spec.blobs.includes(digest)))
       return true
-    const path = blobs.directories.pathOf(digest)
+    const path = blobs.directories.pathOf(copy)
     if (containers.some(({ hostPaths = [] }) => hostPaths.includes(path))) return false
-    if (await blobs.directories.removeUnchanged(digest)) return true
-    this.#changedBlobs.add(digest)
+    if (await blobs.directories.removeUnchanged(copy)) return true
+    this.#changedCopies.add(copy)
     log.info('keeping files that no unit mounts any more, because a container has written there', {
       path,
     })

@@ -176,7 +176,7 @@ export class Starts {
       const { secrets, blobs } = this.#options
       const problem =
         (await rejectOnAbort(secrets.findProblem(spec.name, ready.secrets), signal)) ??
-        (await rejectOnAbort(blobs.unpack(ready.blobMounts), signal))
+        (await rejectOnAbort(blobs.unpack({ spec, blobMounts: ready.blobMounts }), signal))
       if (problem !== undefined) return { kind: 'failed', message: problem }
       await this.#pullBeforeStart({ container, ...ready }, context)
       const image = container.Image
@@ -340,9 +340,10 @@ export class Starts {
     timeout.pause()
     const reportPreparing = (message: string): void => report('preparing', message)
     const unitSecrets = { unit, uses: secrets }
+    const mounts = { spec, blobMounts }
     const adding = this.#options.secrets
       .addToContainer(container, unitSecrets, reportPreparing, signal)
-      .then((each) => this.#options.blobs.addToContainer(each, blobMounts, reportPreparing, signal))
+      .then((each) => this.#options.blobs.addToContainer(each, mounts, reportPreparing, signal))
       .then((each) => this.#options.jobInstances.addToContainer(each, spec, hash))
     const complete = await rejectOnAbort(adding, signal)
     timeout.resume()

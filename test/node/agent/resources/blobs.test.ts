@@ -1,13 +1,18 @@
 import t from 'tap'
 import { SeededRandom } from '../../../../src/base/random.ts'
+import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
 import type { ContainerUnitSpec } from '../../../../src/core/units/types.ts'
 import { UnitBlobs } from '../../../../src/node/agent/resources/blobs.ts'
 import type { ContainerFacts } from '../../../../src/ports/engine/containers.ts'
 import { settlePromises, SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { noBlobs } from '../../../sim/ports/engine/networks.ts'
-import { silentLog } from '../../api/fixture.ts'
+import { silentLog, unitFile } from '../../api/fixture.ts'
 
-const mountOf = (digest: string) => [{ digest, target: '/data', isReadOnly: true }]
+function mountOf(digest: string, file = unitFile()) {
+  const parsed = parseContainerUnit('web.service', file)
+  if (!parsed.ok) throw new Error('the unit file is invalid')
+  return { spec: parsed.spec, blobMounts: [{ digest, target: '/data', isReadOnly: true }] }
+}
 const { signal } = new AbortController()
 
 function setUp(...unpacked: string[]) {
@@ -55,6 +60,24 @@ t.test('a starting unit reports that it waits for its files, and then mounts the
   t.same((await time.runUntilSettled(adding, 5000)).HostConfig?.Mounts, [
     { Type: 'bind', Source: '/files/a', Target: '/data', ReadOnly: true },
   ])
+})
+
+t.test('privileged units mount a copy that no unprivileged unit can change', async (t) => {
+  const { blobs, machine } = setUp()
+  const sourceFor = async (file: string) => {
+    const added = await blobs.addToContainer({ Image: 'a' }, mountOf('a', file), t.fail, signal)
+    return added.HostConfig?.Mounts?.[0]?.Source
+  }
+  t.equal(await sourceFor(unitFile()), '/files/a')
+  t.equal(await sourceFor(unitFile('--cap-add NET_ADMIN busybox')), '/files/a.privileged')
+  t.equal(await sourceFor(unitFile('busybox', 'EnvironmentFile=/a\n')), '/files/a.privileged')
+  machine.specs = [{ blobs: ['a'] } as unknown as ContainerUnitSpec]
+  machine.containers = []
+  await blobs.removeUnused()
+  t.same([...machine.unpacked], ['a', 'a.privileged'])
+  machine.specs = []
+  await blobs.removeUnused()
+  t.same([...machine.unpacked], [])
 })
 
 t.test('downloads run one at a time, and do not delay units that have their files', async (t) => {
