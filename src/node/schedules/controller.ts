@@ -2,20 +2,20 @@
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
-import { jobs, jobStatuses, schedules } from '../../core/records/keyspace.ts'
+import { jobs, jobStatuses, schedules, scheduleStatuses } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { ScheduleRecord } from '../../core/records/schemas/schedule.ts'
+import type { ScheduleRecord, ScheduleStatusRecord } from '../../core/records/schemas/schedule.ts'
 import { findDue } from '../../core/schedules/due.ts'
-import { type EarlierJob, outdatedJobs } from '../../core/schedules/earlier-jobs.ts'
+import type { EarlierJob } from '../../core/schedules/earlier-jobs.ts'
 import type { Timer } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
-import { type Decision, readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
+import { type Decision, readLocalRecord } from '../cluster-state/record-access.ts'
 import type { RecordView } from '../cluster-state/record-view.ts'
 import { decideRemove, decideStop, type FoundJob } from '../jobs/decisions.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../leader/context.ts'
 import type { MemberClocks } from '../leader/member-clocks.ts'
 import { parseCalendar } from './calendar.ts'
-import { readSchedule } from './decisions.ts'
+import { type FoundSchedule, guardsOf, readSchedule } from './decisions.ts'
 import { decideDue } from './runs.ts'
 
 /** The longest sleep, because the wall clock may be changed meanwhile. It is also the pause after an error. */
@@ -100,9 +100,12 @@ export class ScheduleController {
   async #step(name: string, nowMs: number): Promise<number> {
     const found = await readSchedule(this.#context.store, name)
     if (found === undefined || found.schedule.value.isPaused) return Infinity
+    const status = found.status?.value
+    if (status?.outdated !== undefined) {
+      return (await this.#clearOutdated(found, status)) ? nowMs : nowMs + retryMs
+    }
     const { settings, activeSinceMs } = found.schedule.value
     const calendar = await parseCalendar(settings)
-    let status = found.status?.value
     const due = findDue(
       { ...settings, activeSinceMs },
       status ?? { handledRanges: [] },
@@ -117,18 +120,31 @@ export class ScheduleController {
         await this.#readJobs(name, status?.jobs),
       )
       if (!(await this.#commit(decision))) return nowMs + retryMs
-      status = decision.value
+      if (decision.value.outdated !== undefined) return nowMs
     }
-    const { toStop, toRemove } = outdatedJobs(settings, await this.#readJobs(name, status?.jobs))
+    return calendar.next(nowMs) ?? Infinity
+  }
+
+  /** Stops and removes the jobs that the last run has made outdated. False if a record has changed meanwhile. */
+  async #clearOutdated(
+    found: FoundSchedule,
+    { outdated, ...status }: ScheduleStatusRecord,
+  ): Promise<boolean> {
+    const { name } = found.schedule.value
+    const toStop = await this.#readJobs(name, outdated?.toStop)
+    const toRemove = await this.#readJobs(name, outdated?.toRemove)
+    // A user may have rerun a job since.
+    const ended = toRemove.filter(({ state }) => state !== 'running')
     // The record of a job can be large, so each job gets its own transaction.
     for (const { compare, then } of [
       ...toStop.map(decideStop),
-      ...toRemove.map((job) => decideRemove(this.#context, job)),
+      ...ended.map((job) => decideRemove(this.#context, job)),
+      { compare: [], then: [scheduleStatuses.put(status, name)] },
     ]) {
-      const guards = [...compare, unchanged(found.schedule.key, found.schedule)]
-      if (!(await this.#commit({ compare: guards, then }))) return nowMs + retryMs
+      if (!(await this.#commit({ compare: [...compare, ...guardsOf(name, found)], then })))
+        return false
     }
-    return calendar.next(nowMs) ?? Infinity
+    return true
   }
 
   /** Leaves out the jobs that are removed, and jobs of the same name that a user has started since. */

@@ -11,7 +11,7 @@ import type {
   ScheduleStatusRecord,
 } from '../../core/records/schemas/schedule.ts'
 import type { Due } from '../../core/schedules/due.ts'
-import { type EarlierJob, findOverlap } from '../../core/schedules/earlier-jobs.ts'
+import { type EarlierJob, findOverlap, outdatedJobs } from '../../core/schedules/earlier-jobs.ts'
 import type { Operation } from '../../core/store/types.ts'
 import type { Decision } from '../cluster-state/record-access.ts'
 import { type DecisionContext, decideStart } from '../jobs/decisions.ts'
@@ -24,7 +24,7 @@ export async function decideDue(
   due: Due,
   earlier: readonly EarlierJob[],
 ): Promise<Decision<ScheduleStatusRecord>> {
-  const { name } = found.schedule.value
+  const { name, settings } = found.schedule.value
   const before = found.status?.value
   const run =
     due.runMs === undefined
@@ -34,14 +34,18 @@ export async function decideDue(
     due.missed &&
     ({ scheduledMs: due.missed.lastMs, outcome: 'missed', reason: missedReason } as const)
   const lastRun = run?.value ?? missed ?? before?.lastRun
-  const jobs = earlier.map((job) => job.name)
-  if (run?.value.outcome === 'started') jobs.push(scheduledJobName(name, run.value.scheduledMs))
   const outcome = run?.value.outcome
+  const jobs = [...earlier]
+  if (run?.value.outcome === 'started') {
+    jobs.push({ name: scheduledJobName(name, run.value.scheduledMs), state: 'running' })
+  }
+  const outdated = run && outdatedBy(run.value, settings, jobs)
   const skips = outcome === 'started' ? 0 : (before?.skips ?? 0) + (outcome === 'skipped' ? 1 : 0)
   const status: ScheduleStatusRecord = {
     v: 1,
     ...due.progress,
-    jobs,
+    jobs: namesOf(jobs),
+    ...(outdated && { outdated }),
     ...(skips > 0 && { skips }),
     ...(lastRun && { lastRun }),
   }
@@ -54,6 +58,22 @@ export async function decideDue(
       ...(run?.then ?? []),
     ],
   }
+}
+
+const namesOf = (jobs: readonly EarlierJob[]): string[] => jobs.map(({ name }) => name)
+
+/** A run without a job stops none. It does remove old jobs, because that may make room for the next run. */
+function outdatedBy(
+  { outcome }: ScheduledRun,
+  settings: ScheduleRecord['settings'],
+  jobs: readonly EarlierJob[],
+): ScheduleStatusRecord['outdated'] {
+  const all = outdatedJobs(settings, jobs)
+  const [toStop, toRemove] = [
+    outcome === 'started' ? namesOf(all.toStop) : [],
+    namesOf(all.toRemove),
+  ]
+  return toStop.length + toRemove.length === 0 ? undefined : { toStop, toRemove }
 }
 
 const missedReason = 'the cluster had no leader, or the clock has jumped'

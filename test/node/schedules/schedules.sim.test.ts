@@ -2,6 +2,7 @@
 import t from 'tap'
 import { scheduledJobName } from '../../../src/base/units/schedules.ts'
 import { jobs, scheduleStatuses } from '../../../src/core/records/keyspace.ts'
+import type { JobsResponse } from '../../../src/node/api/jobs/response-schemas.ts'
 import type {
   NewSchedule,
   ScheduleRow,
@@ -152,4 +153,22 @@ t.test('an overlap skips the run or stops the old job, and a pause misses no run
     { state: 'running' },
     'a job outlives its schedule',
   )
+})
+
+t.test('only a run stops and removes earlier jobs', async (t) => {
+  const cluster = await startCluster(3)
+  const job = { file: jobFile('sleep 1000') }
+  const { created, timeOf } = await schedule(cluster, 'tick', 1, { job, overlap: 'replace' })
+  await runTo(cluster, timeOf(3) + 500)
+  const states = async () =>
+    (await request<JobsResponse>(cluster, 'GET', '/v1/jobs')).jobs.map(({ state }) => state)
+  const yearly = { cron: '0 0 1 7 *', job, overlap: 'replace', replace: true }
+  await request(cluster, 'PUT', '/v1/schedules/tick', { ...yearly, keep: 1 })
+  await cluster.runFor(200)
+  t.same(await states(), ['running', 'stopped', 'stopped', 'stopped'], 'a lower "keep"')
+
+  await request(cluster, 'POST', `/v1/jobs/${created[2]}/rerun`)
+  await request(cluster, 'POST', '/v1/leader/transfer', { machine: nonLeaders(cluster)[0]!.id })
+  await cluster.runFor(4000)
+  t.same(await states(), ['running', 'running', 'stopped', 'stopped'], 'a rerun and a new leader')
 })

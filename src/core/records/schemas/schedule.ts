@@ -52,6 +52,10 @@ export const scheduleStatusSchema = Type.Object({
   handledRanges: Type.Array(Type.Tuple([timeMs, timeMs])),
   /** The jobs that the schedule has created, oldest first. Some may have been removed since. */
   jobs: Type.Array(jobNameSchema),
+  /** The jobs that the last run has made outdated. The leader stops or removes them, and then removes this field. */
+  outdated: Type.Optional(
+    Type.Object({ toStop: Type.Array(jobNameSchema), toRemove: Type.Array(jobNameSchema) }),
+  ),
   /** The number of runs that were skipped since a job was last started. Absent means none. */
   skips: Type.Optional(count),
   lastRun: Type.Optional(
