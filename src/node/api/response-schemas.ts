@@ -644,6 +644,9 @@ export const secretRowSchema = namedSchema(
     changedMs: time('When the value was last set.'),
     allowed: nullable(strings('Patterns of the units that may use the secret; null: every unit.')),
     units: strings('The names of the units whose files name the secret.'),
+    keptFor: strings(
+      '`project/NAME`, `job/NAME` or `schedule/NAME` for each that may need the secret for new units, as in a rollback.',
+    ),
   },
 )
 export type SecretRow = Shape<typeof secretRowSchema>

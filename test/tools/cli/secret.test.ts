@@ -4,6 +4,7 @@ import { secrets, systemPrefix } from '../../../src/core/records/keyspace.ts'
 import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
 import { openSecret } from '../../../src/node/secrets/secrets.ts'
 import { crypto, ids, type Node, placement, unitFile } from '../../node/api/fixture.ts'
+import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
 /** Decrypts a secret as a voter does for the machine `machineId`. */
@@ -56,6 +57,23 @@ t.test('a machine can read a secret only if a unit placed there uses it', async 
   await t.rejects(readSecret(node, 'password', { unit: 'web.service' }), refused)
   t.match(await jangada('secret allow password web*'), { out: /password: web\*\n/ })
   await t.rejects(readSecret(node, 'password'), refused, 'the unit may no longer use it')
+})
+
+t.test('a secret is in use while a kept revision or a schedule needs it', async (t) => {
+  const { node, jangada } = await makeTestCluster(t, {
+    blobs: { ...memoryBlobs(), exists: async () => true },
+  })
+  for (const name of ['old', 'nightly']) await jangada(`secret set ${name}`, piped())
+  for (const [basedOn, file] of [unitFile('--secret old busybox'), unitFile()].entries()) {
+    const services = [{ name: 'web', file, replicas: 1, ports: [] }]
+    await node.ask('PUT', '/v1/projects/shop', { services, start: [], basedOn })
+  }
+  const job = { file: unitFile('--secret nightly busybox') }
+  await node.ask('PUT', '/v1/schedules/backup', { cron: '@daily', job })
+  t.match((await jangada('secret ls')).out, /nightly .*schedule\/backup\nold .*project\/shop/)
+  t.match(await jangada('secret rm old'), { code: 1, err: /project\/shop may need[^]*--force/ })
+  t.match(await jangada('secret rm nightly'), { code: 1, err: /schedule\/backup/ })
+  t.equal((await jangada('secret rm old --force')).code, 0)
 })
 
 t.test('a record copied to the name of another secret cannot be opened', async (t) => {

@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { fromBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { secrets } from '../../../core/records/keyspace.ts'
+import { jobs, projects, schedules, secrets } from '../../../core/records/keyspace.ts'
 import { secretBytesMax, type SecretRecord } from '../../../core/records/schemas/trust.ts'
 import { parseUnitPattern } from '../../../core/trust/token-limits.ts'
 import { isSecretName } from '../../../core/units/secret-uses.ts'
@@ -53,8 +53,8 @@ export const secretRoutes = (context: ApiContext): Route[] => [
     },
     handler: async () => {
       const found = await listRecords(context.store, secrets, 'linearizable')
-      const unitsBySecret = await readUnitsBySecret(context)
-      return { secrets: found.map(({ value }) => rowOf(value, unitsBySecret)) }
+      const usersOf = await readUsers(context)
+      return { secrets: found.map(({ value }) => rowOf(value, usersOf)) }
     },
   }),
   route({
@@ -72,7 +72,7 @@ export const secretRoutes = (context: ApiContext): Route[] => [
       await readAndRequireFeature(context.store, 'secrets')
       const change = { value: valueOf(body), units: body.allowed?.map(patternOf) }
       const record = await saveSecret(context, name, change)
-      return rowOf(record, await readUnitsBySecret(context))
+      return rowOf(record, await readUsers(context))
     },
   }),
   route({
@@ -81,23 +81,18 @@ export const secretRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'deleteSecret',
-      summary: 'Removes a secret that no unit uses',
+      summary: 'Removes a secret that no unit, project, job or schedule needs',
       querystring: Type.Object({
         force: Type.Boolean({
           default: false,
-          description: 'Remove the secret even if a unit uses it.',
+          description: 'Remove the secret even if it is needed.',
         }),
       }),
       responses: { 200: removedSchema },
     },
     handler: async ({ params: { name }, query: { force } }) => {
       requireSecretName(name)
-      const [unit] = force ? [] : ((await readUnitsBySecret(context)).get(name) ?? [])
-      if (unit !== undefined && (await readRecord(context.store, secrets, name)) !== undefined) {
-        throw new JangadaError('JGD_CONFLICT', `${unit} uses the secret ${name}`, {
-          hint: 'destroy the unit, or submit a file without the secret; --force removes the secret anyway',
-        })
-      }
+      if (!force) await requireUnused(context, name)
       await deleteSecret(context, name)
       return { name }
     },
@@ -128,21 +123,57 @@ function valueOf({ value, encoding }: SecretBody): Uint8Array | undefined {
   throw new JangadaError('JGD_TOO_LARGE', `a secret has at most ${secretBytesMax} bytes`)
 }
 
-/** The units whose files use a secret, by the name of the secret. */
-async function readUnitsBySecret(
-  context: ApiContext,
-): Promise<ReadonlyMap<string, readonly string[]>> {
-  const { units } = await readClusterWithFiles(context, 'linearizable')
-  const uses = [...units.values()].flatMap((unit) =>
-    unitFileOf(unit).secrets.map((secret) => ({ secret, unit: unit.name })),
-  )
-  const bySecret = Map.groupBy(uses, ({ secret }) => secret)
-  return new Map(
-    [...bySecret].map(([secret, secretUses]) => [secret, secretUses.map(({ unit }) => unit)]),
-  )
+async function requireUnused(context: ApiContext, name: string): Promise<void> {
+  const { units, keptFor } = (await readUsers(context))(name)
+  if ((await readRecord(context.store, secrets, name)) === undefined) return
+  if (units[0] !== undefined) {
+    throw new JangadaError('JGD_CONFLICT', `${units[0]} uses the secret ${name}`, {
+      hint: 'destroy the unit, or submit a file without the secret; --force removes the secret anyway',
+    })
+  }
+  if (keptFor[0] !== undefined) {
+    throw new JangadaError('JGD_CONFLICT', `${keptFor[0]} may need the secret ${name} again`, {
+      hint: '--force removes the secret anyway. A rollback or a job that needs it then waits for it',
+    })
+  }
 }
 
-const rowOf = (
-  { name, changedMs, units }: SecretRecord,
-  unitsBySecret: ReadonlyMap<string, readonly string[]>,
-): SecretRow => ({ name, changedMs, allowed: units ?? null, units: unitsBySecret.get(name) ?? [] })
+type UsersOf = (secret: string) => Pick<SecretRow, 'units' | 'keptFor'>
+
+async function readUsers(context: ApiContext): Promise<UsersOf> {
+  const { store } = context
+  const { units } = await readClusterWithFiles(context, 'linearizable')
+  const unitsOf = usersBySecret(
+    [...units.values()].map((unit) => [unit.name, unitFileOf(unit).secrets]),
+  )
+  const keptFor = usersBySecret([
+    ...(await listRecords(store, projects, 'local')).map(({ value }): Use => [
+      `project/${value.name}`,
+      value.revisions.flatMap((each) => each.secrets),
+    ]),
+    ...(await listRecords(store, jobs, 'local')).map(({ value }): Use => [
+      `job/${value.name}`,
+      value.permissions.secrets ?? [],
+    ]),
+    ...(await listRecords(store, schedules, 'local')).map(({ value }): Use => [
+      `schedule/${value.name}`,
+      value.permissions.secrets ?? [],
+    ]),
+  ])
+  return (secret) => ({ units: unitsOf(secret), keptFor: keptFor(secret) })
+}
+
+type Use = readonly [user: string, secrets: readonly string[]]
+
+function usersBySecret(uses: readonly Use[]): (secret: string) => readonly string[] {
+  const pairs = uses.flatMap(([user, names]) => [...new Set(names)].map((name) => ({ name, user })))
+  const byName = Map.groupBy(pairs, ({ name }) => name)
+  return (secret) => byName.get(secret)?.map(({ user }) => user) ?? []
+}
+
+const rowOf = ({ name, changedMs, units }: SecretRecord, usersOf: UsersOf): SecretRow => ({
+  name,
+  changedMs,
+  allowed: units ?? null,
+  ...usersOf(name),
+})

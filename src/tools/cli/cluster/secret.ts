@@ -134,7 +134,7 @@ const rm = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('name', secretPositional)
-      .options({ force: { type: 'boolean', describe: 'Delete it although units use it' } })
+      .options({ force: { type: 'boolean', describe: 'Delete it although it is in use' } })
       .epilogue('With --force, running units continue, and cannot start again without the secret.'),
   handler: async (args) => {
     const { environment, name, force, json } = args
@@ -151,6 +151,7 @@ const columns = (nowMs: number): readonly Column<SecretRow>[] => [
   { name: 'changed', cell: ({ changedMs }) => agoText(changedMs, nowMs) },
   { name: 'allowed', cell: allowedText },
   { name: 'units', cell: ({ units }) => units.join(' ') },
+  { name: 'kept', cell: ({ keptFor }) => keptFor.join(' ') },
 ]
 
 const ls = defineCommand({

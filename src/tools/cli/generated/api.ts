@@ -2710,6 +2710,8 @@ export interface SecretRow {
   allowed: readonly string[] | null
   /** The names of the units whose files name the secret. */
   units: readonly string[]
+  /** `project/NAME`, `job/NAME` or `schedule/NAME` for each that may need the secret for new units, as in a rollback. */
+  keptFor: readonly string[]
 }
 
 /** All secrets. */
@@ -4727,12 +4729,12 @@ export abstract class Operations {
     })
   }
 
-  /** Removes a secret that no unit uses. */
+  /** Removes a secret that no unit, project, job or schedule needs. */
   deleteSecret(
     name: string,
     query?: Loose<{
       /**
-       * Remove the secret even if a unit uses it.
+       * Remove the secret even if it is needed.
        * @default false
        */
       force?: boolean
