@@ -15,11 +15,16 @@ import { type EarlierJob, findOverlap, outdatedJobs } from '../../core/schedules
 import type { Operation } from '../../core/store/types.ts'
 import type { Decision } from '../cluster-state/record-access.ts'
 import { type DecisionContext, decideStart } from '../jobs/decisions.ts'
+import type { MemberStore } from '../replica/store/member-store.ts'
 import { type FoundSchedule, guardsOf, putScheduleEvent } from './decisions.ts'
+
+interface RunContext extends DecisionContext {
+  readonly store: DecisionContext['store'] & Pick<MemberStore, 'gate'>
+}
 
 /** `earlier`: the schedule's existing jobs, oldest first. The decision's value is the new status. */
 export async function decideDue(
-  context: DecisionContext,
+  context: RunContext,
   found: FoundSchedule,
   due: Due,
   earlier: readonly EarlierJob[],
@@ -78,8 +83,10 @@ function outdatedBy(
 
 const missedReason = 'the cluster had no leader, or the clock has jumped'
 
+const refusalCodes = new Set(['JGD_CONFLICT', 'JGD_TOO_MANY', 'JGD_STORE_FULL'])
+
 async function decideRun(
-  context: DecisionContext,
+  context: RunContext,
   { name, settings, spec, permissions }: ScheduleRecord,
   scheduledMs: number,
   earlier: readonly EarlierJob[],
@@ -99,10 +106,13 @@ async function decideRun(
   try {
     const job = { name: scheduledJobName(name, scheduledMs), spec, permissions, schedule: name }
     const start = await decideStart(context, job)
+    // The quota does not apply to the leader's writes, so the job is checked as if a user had started it.
+    const transaction = { compare: start.compare, then: start.then, otherwise: [] }
+    context.store.gate.check({ kind: 'transaction', transaction })
     return { ...start, value: { scheduledMs, outcome: 'started', reason: '' } }
   } catch (error) {
-    const isRefusal = isJangadaError(error) && ['JGD_CONFLICT', 'JGD_TOO_MANY'].includes(error.code)
-    if (isRefusal) return withoutJob('failed', error.message)
+    if (isJangadaError(error) && refusalCodes.has(error.code))
+      return withoutJob('failed', error.message)
     throw error
   }
 }

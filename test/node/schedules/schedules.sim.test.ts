@@ -8,7 +8,13 @@ import type {
   ScheduleRow,
 } from '../../../src/node/api/jobs/schedule-response-schemas.ts'
 import { parseCalendar } from '../../../src/node/schedules/calendar.ts'
-import { eventMessages, startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import {
+  eventMessages,
+  putKey,
+  startCluster,
+  timeoutMs,
+  write,
+} from '../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { jobFile, statusOf } from '../../sim/helpers/job-helpers.ts'
 import { nonLeaders, request } from '../../sim/helpers/unit-helpers.ts'
@@ -171,4 +177,17 @@ t.test('only a run stops and removes earlier jobs', async (t) => {
   await request(cluster, 'POST', '/v1/leader/transfer', { machine: nonLeaders(cluster)[0]!.id })
   await cluster.runFor(4000)
   t.same(await states(), ['running', 'running', 'stopped', 'stopped'], 'a rerun and a new leader')
+})
+
+t.test('a run fails while the store has no room for its job', async (t) => {
+  const cluster = await startCluster(3)
+  const job = { file: jobFile('true') + `#${'x'.repeat(999)}\n`.repeat(16) }
+  await write(cluster, putKey('filler', 'x'.repeat(2 ** 20)))
+  const { created, timeOf, namesOf } = await schedule(cluster, 'tick', 2, { job })
+  await request(cluster, 'PUT', '/v1/kv/quota', { quotaBytes: 2 ** 20 })
+  await runTo(cluster, timeOf(0) + 500)
+  t.match(await rowsOf(cluster), [{ lastRun: { outcome: 'failed', reason: /store is full/ } }])
+  await request(cluster, 'PUT', '/v1/kv/quota', { quotaBytes: 2 ** 21 })
+  await runTo(cluster, timeOf(1) + 500)
+  t.same(created, namesOf(1))
 })
