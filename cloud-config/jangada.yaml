@@ -17,7 +17,7 @@ write_files:
   - path: /etc/docker/daemon.json
     permissions: '0644'
     content: |
-      { "live-restore": true }
+      { "live-restore": true, "builder": { "gc": { "enabled": true } } }
   - path: /etc/systemd/system/jangada.service
     permissions: '0644'
     content: |

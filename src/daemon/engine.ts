@@ -21,6 +21,7 @@ import { KernelOverlay } from '../platform/overlay/device.ts'
 import { resultDirectories } from '../platform/files/result-directories.ts'
 import type { SocketServer } from '../ports/engine/cluster-socket.ts'
 import type { Containers } from '../ports/engine/containers.ts'
+import type { Images } from '../ports/engine/images.ts'
 import type { HostUnits } from '../ports/host/host-units.ts'
 import type { Networks } from '../ports/engine/networks.ts'
 import type { Volumes } from '../ports/engine/volumes.ts'
@@ -64,12 +65,14 @@ interface EngineOptions extends Pick<
   readonly blobs: Blobs
   /** The cluster's registry credentials. They take precedence over those of the machine's Docker client. */
   readonly registryCredentials: RegistryCredentials
+  /** Pulls through the agent, which removes only the images that it has pulled. */
+  readonly pullImage: Images['pull']
   readonly signal: AbortSignal
 }
 
 export function openEngine(
   { dockerSocket, socketPath, stateDirectory }: UpConfig,
-  { blobs, registryCredentials, signal, ...node }: EngineOptions,
+  { blobs, registryCredentials, pullImage, signal, ...node }: EngineOptions,
 ): EngineAccess {
   const ownCredentials = dockerConfigCredentials()
   const containers = dockerContainers({
@@ -98,7 +101,15 @@ export function openEngine(
       directories: blobDirectories(path.join(stateDirectory, 'files')),
       loadImage: (...args) => archives.load(...args),
     },
-    builds: new Builds({ blobs, archives, images: containers }),
+    builds: new Builds({
+      blobs,
+      archives,
+      images: {
+        imageId: (reference) => containers.imageId(reference),
+        removeImage: (id, names) => containers.removeImage(id, names),
+        pull: pullImage,
+      },
+    }),
     peerImages: new PeerImages({
       ...node,
       architecture: process.arch,

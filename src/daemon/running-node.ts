@@ -281,7 +281,11 @@ export class RunningNode {
     }
     const blobs = openBlobs(node.core, { ...node, disk })
     const options = { ...node, entropy: this.#entropy, blobs, registryCredentials }
-    return { blobs, engine: openEngine(this.#config, options) }
+    const engine = openEngine(this.#config, {
+      ...options,
+      pullImage: (...args) => this.#startedAgent().pullImage(...args),
+    })
+    return { blobs, engine }
   }
 
   #createNodeMetrics(disk: Disk, { render }: MetricsRegistry): NodeMetrics {

@@ -22,6 +22,7 @@ import type { Operation } from '../../core/store/types.ts'
 import { hostPortsOf } from '../../core/units/data-paths.ts'
 import { sleep, type Timer } from '../../ports/clock.ts'
 import type { ContainerFacts, EngineInfo } from '../../ports/engine/containers.ts'
+import type { Images } from '../../ports/engine/images.ts'
 import type { HostFacts } from '../../ports/host/host.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { silentForMsMax } from '../replica/heartbeat-messages.ts'
@@ -204,6 +205,10 @@ export class Agent {
       void this.#machineConditions.run(signal)
     })
   }
+
+  /** Pulls the base image of a build. The agent may remove it again, like the image of a unit. */
+  readonly pullImage: Images['pull'] = (reference, options) =>
+    this.#imageGc.pull(reference, options)
 
   /** Writes this machine's record again, because facts about the machine have changed. */
   factsChanged(): void {

@@ -70,6 +70,8 @@ function wordsOf(script: string): readonly string[] {
   return [...code.matchAll(/(?<![\w/.$-])[a-z][\w-]*/g)].map(([word]) => word)
 }
 
+const boundedBuildCache = { builder: { gc: { enabled: true } } }
+
 t.test(
   'the system image starts Jangada and the engine, and masks no service that it starts',
   (t) => {
@@ -84,6 +86,7 @@ t.test(
     t.match(at('etc/machine-id'), { content: '' })
     const daemon = at('etc/docker/daemon.json')
     t.equal(daemon?.kind === 'file' && JSON.parse(daemon.content)['live-restore'], true)
+    t.match(daemon?.kind === 'file' && JSON.parse(daemon.content), boundedBuildCache)
     t.same(
       enabledUnits.filter(({ unit }) => maskedUnits.includes(unit)),
       [],
@@ -127,6 +130,9 @@ t.test('the cloud-config has the same unit file as the image', (t) => {
   const config = parse(text) as { write_files: { path: string; content: string }[] }
   const contentOf = (path: string) => config.write_files.find((file) => file.path === path)?.content
   t.equal(contentOf('/etc/systemd/system/jangada.service'), readAsset('systemd/jangada.service'))
-  t.same(JSON.parse(contentOf('/etc/docker/daemon.json') ?? ''), { 'live-restore': true })
+  t.same(JSON.parse(contentOf('/etc/docker/daemon.json') ?? ''), {
+    'live-restore': true,
+    ...boundedBuildCache,
+  })
   t.end()
 })

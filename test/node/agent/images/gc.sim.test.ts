@@ -107,6 +107,19 @@ t.test('old images are removed while a machine runs many versions of a unit', as
   t.same(await eventMessages(cluster, 'images.no-space'), [])
 })
 
+t.test('the base images of builds are removed like those of units', async (t) => {
+  const cluster = await startCluster(3)
+  const machine = cluster.machines[0]!
+  machine.engine.imageStore.totalBytes = 1000 * mebibyte
+  machine.engine.publish('registry:5000/app:1', 900 * mebibyte)
+  const limits = { totalMs: 1e6, registryResponseMs: 1e6, downloadQueueMs: 1e6, stallMs: 1e6 }
+  const options = { limits, signal: new AbortController().signal, onProgress: () => undefined }
+  const pull = machine.process!.agent!.pullImage('registry:5000/app:1', options)
+  await cluster.time.runUntilSettled(pull, timeoutMs)
+  t.same(versionsOn(machine), [1])
+  t.ok(await cluster.runUntil(() => versionsOn(machine).length === 0, collectionMs))
+})
+
 t.test('image removal can be switched off, and its limits apply to all machines', async (t) => {
   const cluster = await startCluster(3)
   const [machine] = cluster.machines
