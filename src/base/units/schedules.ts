@@ -28,5 +28,11 @@ export const utcText = (atMs: number): string => `${new Date(atMs).toISOString()
 export const scheduledJobName = (schedule: string, atMs: number): string =>
   `${schedule}-${utcText(atMs).replaceAll(/[-:]/g, '')}`
 
+const timeSuffix = /-\d{8}T\d{6}Z$/
+
 /** Whether a schedule could give this name to a job. */
-export const isScheduledJobName = (name: string): boolean => /-\d{8}T\d{6}Z$/.test(name)
+export const isScheduledJobName = (name: string): boolean => timeSuffix.test(name)
+
+/** Whether this schedule could give this name to a job. */
+export const isJobOfSchedule = (name: string, schedule: string): boolean =>
+  isScheduledJobName(name) && name.replace(timeSuffix, '') === schedule

@@ -1,10 +1,11 @@
 /** Turns a run that is due into the one transaction that creates its job and records its time. */
 import { isJangadaError } from '../../base/errors.ts'
-import { scheduledJobName, utcText } from '../../base/units/schedules.ts'
+import { isJobOfSchedule, scheduledJobName, utcText } from '../../base/units/schedules.ts'
 import { cutText } from '../../base/text/text.ts'
 import { clockErrorMsMax } from '../../core/conditions/clock-in-sync.ts'
 import { textMax } from '../../core/records/fields.ts'
-import { scheduleStatuses } from '../../core/records/keyspace.ts'
+import { jobStatuses, scheduleStatuses } from '../../core/records/keyspace.ts'
+import { prefixEnd } from '../../core/records/record.ts'
 import type {
   ScheduledRun,
   ScheduleRecord,
@@ -13,7 +14,8 @@ import type {
 import type { Due } from '../../core/schedules/due.ts'
 import { type EarlierJob, findOverlap, outdatedJobs } from '../../core/schedules/earlier-jobs.ts'
 import type { Operation } from '../../core/store/types.ts'
-import type { Decision } from '../cluster-state/record-access.ts'
+import { listAll } from '../cluster-state/follow.ts'
+import type { Decision, RecordReader } from '../cluster-state/record-access.ts'
 import { type DecisionContext, decideStart } from '../jobs/decisions.ts'
 import type { MemberStore } from '../replica/store/member-store.ts'
 import { type FoundSchedule, guardsOf, putScheduleEvent } from './decisions.ts'
@@ -32,9 +34,7 @@ export async function decideDue(
   const { name, settings } = found.schedule.value
   const before = found.status?.value
   const run =
-    due.runMs === undefined
-      ? undefined
-      : await decideRun(context, found.schedule.value, due.runMs, earlier)
+    due.runMs === undefined ? undefined : await decideRun(context, found.schedule.value, due.runMs)
   const missed =
     due.missed &&
     ({ scheduledMs: due.missed.lastMs, outcome: 'missed', reason: missedReason } as const)
@@ -89,7 +89,6 @@ async function decideRun(
   context: RunContext,
   { name, settings, spec, permissions }: ScheduleRecord,
   scheduledMs: number,
-  earlier: readonly EarlierJob[],
 ): Promise<Decision<ScheduledRun>> {
   const withoutJob = (outcome: 'skipped' | 'failed', reason: string): Decision<ScheduledRun> => {
     const verb = outcome === 'skipped' ? 'has skipped' : 'could not start'
@@ -101,7 +100,7 @@ async function decideRun(
       then: [putScheduleEvent(context, { name, atMs: scheduledMs }, event)],
     }
   }
-  const overlap = findOverlap(settings, earlier)
+  const overlap = findOverlap(settings, await readJobStates(context.store, name))
   if (overlap !== undefined) return withoutJob('skipped', overlap)
   try {
     const job = { name: scheduledJobName(name, scheduledMs), spec, permissions, schedule: name }
@@ -115,6 +114,15 @@ async function decideRun(
       return withoutJob('failed', error.message)
     throw error
   }
+}
+
+/** Oldest first. It includes the jobs of a removed schedule of the same name, which the status does not list. */
+async function readJobStates(store: RecordReader, schedule: string): Promise<EarlierJob[]> {
+  const key = jobStatuses.key(`${schedule}-`)
+  const { items } = await listAll(store, { key, rangeEnd: prefixEnd(key) }, 'local')
+  return items
+    .filter((item) => isJobOfSchedule(jobStatuses.partsOf(item.key)[0], schedule))
+    .flatMap((item) => jobStatuses.read(item)?.value ?? [])
 }
 
 /** The events about missed runs, and about a clock that has gone back. */

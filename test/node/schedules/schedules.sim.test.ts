@@ -191,3 +191,17 @@ t.test('a run fails while the store has no room for its job', async (t) => {
   await runTo(cluster, timeOf(1) + 500)
   t.same(created, namesOf(1))
 })
+
+t.test('a schedule that was removed and created again waits for its earlier job', async (t) => {
+  const cluster = await startCluster(3)
+  const job = { file: jobFile('sleep 1000') }
+  const first = await schedule(cluster, 'tick', 1, { job })
+  await runTo(cluster, first.timeOf(0) + 100)
+  await request(cluster, 'DELETE', '/v1/schedules/tick')
+  const { created, timeOf, namesOf } = await schedule(cluster, 'tick', 1, { job })
+  await runTo(cluster, timeOf(0) + 100)
+  t.same(created, [])
+  await request(cluster, 'POST', `/v1/jobs/${first.created[0]}/stop`)
+  await runTo(cluster, timeOf(1) + 100)
+  t.same(created, namesOf(1))
+})
