@@ -134,5 +134,8 @@ t.test('a stopped rollback does not make the bad release the way back', async (t
   const paused = pauseUpgrade(revertUpgrade(completeUpgrade(upgrade, 1), conditions, 2))
   t.match(start(paused, third, second), { to: third, from: first })
   const image = { image: 'jangada', to: third, running: first, ...times }
-  t.throws(() => startUpgrade(paused, image, conditions), { hint: /resume"$/ })
+  t.throws(() => startUpgrade(paused, image, conditions), {
+    code: 'JGD_CONFLICT',
+    hint: /resume"$/,
+  })
 })

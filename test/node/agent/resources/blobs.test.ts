@@ -65,7 +65,12 @@ t.test('a starting unit reports that it waits for its files, and then mounts the
 t.test('privileged units mount a copy that no unprivileged unit can change', async (t) => {
   const { blobs, machine } = setUp()
   const sourceFor = async (file: string) => {
-    const added = await blobs.addToContainer({ Image: 'a' }, mountOf('a', file), t.fail, signal)
+    const added = await blobs.addToContainer(
+      { Image: 'a' },
+      mountOf('a', file),
+      () => t.fail(),
+      signal,
+    )
     return added.HostConfig?.Mounts?.[0]?.Source
   }
   t.equal(await sourceFor(unitFile()), '/files/a')
