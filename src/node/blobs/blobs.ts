@@ -89,7 +89,7 @@ export class Blobs {
   readonly #transfers = new TransferLimit(transfersMax)
   /** Serializes the copying and removal of each blob on this node. */
   readonly #changes = new KeyedQueues()
-  /** The blobs of projects that this member could not copy at its last attempt. */
+  /** The blobs that this node could not copy or hand over at its last attempt. */
   readonly #failedCopies = new Map<string, { readonly pauseMs: number; readonly retryMs: number }>()
   /** For each digest, the monotonic time since which the blob has been neither used nor requested on this node. */
   readonly #unusedSinceMs = new Map<string, number>()
@@ -290,8 +290,11 @@ export class Blobs {
   /** Members copy blobs only from each other. So a new member would never get a blob that only a former member has. */
   async #handOver(): Promise<void> {
     const digests = await this.findOnlyOn(this.#options.machineId, this.#otherMembers)
-    for (const digest of digests) await this.replicate(digest)
-    this.#isHandedOver = true
+    this.#isHandedOver = digests.size === 0
+    await this.#copyWithBackoff(
+      digests,
+      async (digest) => (await this.replicate(digest).catch(() => 0)) > 0,
+    )
   }
 
   async #removeUnused(stored: readonly string[], used: ReadonlySet<string>): Promise<void> {
@@ -351,17 +354,27 @@ export class Blobs {
     missing: ReadonlySet<string>,
     jobOfPack: ReadonlyMap<string, string>,
   ): Promise<void> {
-    const { clock, store } = this.#options
+    await this.#copyWithBackoff(missing, async (digest) => {
+      if (await this.#ensureLocalCopy(digest, [])) return true
+      const job = jobOfPack.get(digest)
+      const pack = job && (await readLocalRecord(this.#options.store(), jobPacks, job, digest))
+      return pack ? this.#copyFromHolder(pack.value) : false
+    })
+  }
+
+  /** Skips the blobs whose last attempt has failed recently. `copy` resolves with false after a failure. */
+  async #copyWithBackoff(
+    digests: ReadonlySet<string>,
+    copy: (digest: string) => Promise<boolean>,
+  ): Promise<void> {
+    const { clock } = this.#options
     for (const digest of this.#failedCopies.keys()) {
-      if (!missing.has(digest)) this.#failedCopies.delete(digest)
+      if (!digests.has(digest)) this.#failedCopies.delete(digest)
     }
-    for (const digest of missing) {
+    for (const digest of digests) {
       const failed = this.#failedCopies.get(digest)
       if (failed !== undefined && clock.monotonicMs() < failed.retryMs) continue
-      if (await this.#ensureLocalCopy(digest, [])) continue
-      const job = jobOfPack.get(digest)
-      const pack = job && (await readLocalRecord(store(), jobPacks, job, digest))
-      if (pack && (await this.#copyFromHolder(pack.value))) continue
+      if (await copy(digest)) continue
       const pauseMs = Math.min(copyPauseMsMax, failed ? 2 * failed.pauseMs : checkEveryMs)
       this.#failedCopies.set(digest, { pauseMs, retryMs: clock.monotonicMs() + pauseMs })
     }

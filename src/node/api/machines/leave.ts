@@ -191,9 +191,11 @@ function requireDrained(records: ClusterRecords, machine: MachineRecord): void {
 async function countUncopiedBlobs(
   { blobs }: ApiContext,
   records: ClusterRecords,
-  { id }: MachineRecord,
+  { id, status }: MachineRecord,
   rows: readonly MemberRow[],
 ): Promise<number> {
+  // Nobody can copy from a machine that the cluster has switched off.
+  if (status !== 'ready') return 0
   const stayingMembers = rows
     .map(({ machineId }) => machineId)
     .filter((each) => each !== id && records.machines.get(each)?.status === 'ready')

@@ -170,7 +170,7 @@ const interruptionLines = (response: LeaveResponse): string[] =>
 
 function progressText({ blobs, units, isMember }: LeaveResponse): string {
   if (blobs !== undefined) {
-    return `waiting until another member has copied ${countText(blobs, 'file')} of jobs and projects`
+    return `waiting until another member has copied ${countText(blobs, 'file')} of jobs and projects; --force would not wait`
   }
   if (units > 0) return `${countText(units, 'unit')} to stop`
   return isMember ? 'another machine replaces it as voter' : 'its key is removed'
