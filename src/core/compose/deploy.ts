@@ -25,12 +25,14 @@ export function readDeploy(context: ServiceContext): void {
   readPlacement(context, deploy.get('placement'))
   readRestart(context, deploy.get('restart_policy'))
   if (mode === 'replicated-job') plan.isReplicatedJob = true
+  const isJob = mode?.endsWith('-job') === true
   // Swarm never restarts a task of a job that has succeeded.
-  if (mode?.endsWith('-job') === true && plan.restart.policy === 'always')
+  if (isJob && plan.restart.policy === 'always')
     plan.restart = { ...plan.restart, policy: 'on-failure' }
   // A service name always resolves to the addresses of its containers, as with `dnsrr`.
   deploy.get('endpoint_mode').choice(['vip', 'dnsrr'])
-  readUpdate(context, deploy.get('update_config'))
+  if (isJob) deploy.get('update_config').hasNoEffect('all containers of a job are replaced at once')
+  else readUpdate(context, deploy.get('update_config'))
   deploy
     .get('rollback_config')
     .hasNoEffect('a rollback follows the update_config of the revision that it deploys')

@@ -28,6 +28,8 @@ export interface Instance {
 export interface OrderedUnit extends LaunchedUnit {
   readonly startConditions: readonly StartCondition[]
   readonly update: UpdateRule | undefined
+  /** The unit is placed on some machine, even on a lost one. */
+  readonly isPlaced: boolean
   /** The unit's existing permits, including permits for machines that it has left. */
   readonly permits: readonly PermitRecord[]
 }
@@ -81,7 +83,7 @@ export function decidePermits(
     const unavailable = sameFile
       .filter(({ unit, instance, needsTurn }) => !needsTurn && !isAvailable(unit, instance))
       .map(({ unit }) => unit)
-      .concat(unplaced.filter((unit) => hasHadTurn(unit, hash)))
+      .concat(unplaced.filter((unit) => wasRemovedAfterTurn(unit, hash)))
       .map(({ name }) => name)
     for (const candidate of sameFile.filter(({ needsTurn }) => needsTurn)) {
       const { name, update } = candidate.unit
@@ -93,12 +95,16 @@ export function decidePermits(
     return { v: 1 as const, unit: name, machine, hash, ...(wait && { wait }) }
   })
   // A unit that is moving and has no machine keeps its permit, so that it does not wait for its dependencies again.
-  return [...decided, ...unplaced.flatMap(({ permits }) => permits)]
+  const kept = unplaced.flatMap(({ hash, permits }) => permits.filter((each) => each.hash === hash))
+  return [...decided, ...kept]
 }
 
-/** An instance that has lost its machine since its turn, such as after a crash loop, pauses the update. */
-const hasHadTurn = ({ permits }: OrderedUnit, hash: string): boolean =>
-  permits.some((permit) => permit.hash === hash && permit.wait === undefined)
+/**
+ * Whether the scheduler has taken the instance off its machine since its turn, as it does after a crash loop. Such an
+ * instance pauses the update. An instance that waits on a lost machine does not.
+ */
+const wasRemovedAfterTurn = ({ isPlaced, permits }: OrderedUnit, hash: string): boolean =>
+  !isPlaced && permits.some((permit) => permit.hash === hash && permit.wait === undefined)
 
 /** `other` is undefined for a global unit, whose instances have the same name. */
 const turnAfter = (other: string | undefined): Wait => ({

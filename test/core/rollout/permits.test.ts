@@ -30,6 +30,7 @@ const unit = (name: string, more: Partial<OrderedUnit> = {}): OrderedUnit => ({
   ended: undefined,
   startConditions: [],
   update: undefined,
+  isPlaced: true,
   permits: [],
   ...more,
 })
@@ -81,6 +82,15 @@ t.test('instances take turns in the order of their numbers, each after the delay
     'waits until web@2 is ready',
   ])
   t.same(outcomesOf([updated('web@2', 5000), old('web@10')]), ['starts', 'starts'])
+})
+
+t.test('an instance pauses the update after a crash loop, but not on a lost machine', async (t) => {
+  const onLostMachine = { ...updated('web@1', 0), instances: [] }
+  t.same(outcomesOf([onLostMachine, old('web@2')]), ['starts', 'starts'])
+  const crashed = { ...onLostMachine, isPlaced: false }
+  t.same(outcomesOf([crashed, old('web@2')]), ['waits until web@1 is ready', 'starts'])
+  const notUpdated = { ...crashed, permits: [permit('web@1', 'old')] }
+  t.same(outcomesOf([notUpdated, old('web@2')]), ['starts'], 'a rollback finds no old permit')
 })
 
 t.test('an unhealthy instance is updated first, and the healthy ones wait for it', async (t) => {

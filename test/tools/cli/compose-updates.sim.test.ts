@@ -8,7 +8,7 @@ import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
-import { requestFrom } from '../../sim/helpers/unit-helpers.ts'
+import { request, requestFrom } from '../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { testEnvironment } from './fixture.ts'
 
@@ -130,6 +130,13 @@ t.test('an update that would take all replicas off their machines changes nothin
   })
   t.has(await up(web('v2', on('hdd'))), { code: 0 })
   t.same(healthyVersions(), ['v2', 'v2', 'v2'])
+})
+
+t.test('a replica that cannot leave a draining machine does not prevent an update', async (t) => {
+  const onM2 = { ...pauses, replicas: 1, placement: { constraints: ['node.labels.disk == hdd'] } }
+  const { cluster, up } = await startShop(t, onM2)
+  await request(cluster, 'POST', '/v1/machines/m2/drain', {})
+  t.has(await up(web('v2', onM2)), { code: 0 })
 })
 
 t.test('"--force-recreate" follows the rules of an update', async (t) => {

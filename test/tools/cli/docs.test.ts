@@ -41,11 +41,11 @@ t.test('every error has a next step', async (t) => {
     t.match(await documentedRemedy({ readDocumentation }, code), /^[^|`]{4,}$/, code)
   }
   const { jangada } = await makeTestCluster(t)
-  const readFile = async (): Promise<string | undefined> => {
+  const readBytes = async (): Promise<never> => {
     throw new JangadaError('JGD_NO_QUORUM', 'no leader')
   }
   t.match(
-    (await jangada('verify a.service', { readFile })).err,
+    (await jangada('verify a.service', { readBytes })).err,
     /\nnext: bring voters back; jangada status\n$/,
   )
 })

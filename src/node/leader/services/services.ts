@@ -260,7 +260,9 @@ export class OverlayAndPermitController {
     for (const units of services.values()) {
       const ordered = units.flatMap((unit) => {
         const { order } = unitFileOf(unit)
-        return order ? { ...toLaunched(unit), ...order, permits: earlier.get(unit.name) ?? [] } : []
+        if (order === undefined) return []
+        const [isPlaced, own] = [byUnit.has(unit.name), earlier.get(unit.name) ?? []]
+        return { ...toLaunched(unit), ...order, isPlaced, permits: own }
       })
       if (ordered.length === 0) continue
       for (const permit of decidePermits(ordered, dependencies)) permits.push(permit)

@@ -25,20 +25,25 @@ export async function checkPlacement(
 ): Promise<readonly string[]> {
   const [oldFiles, newFiles] = [filesByUnit(project, before), filesByUnit(project, after)]
   // A plan cannot remove units, so it would miss the ports and the memory that they leave to others.
-  if (!running.isSubsetOf(newFiles)) return []
+  if (!new Set(oldFiles.keys()).isSubsetOf(newFiles)) return []
   const units = [...newFiles]
-    .filter(([name, file]) => running.has(name) && file !== oldFiles.get(name))
+    .filter(([name, file]) => oldFiles.has(name) && file !== oldFiles.get(name))
     .map(([name, file]) => ({ name, file }))
-  if (units.length === 0) return []
+  if (!units.some(({ name }) => running.has(name))) return []
   const { rows } = await node.planUnits({ units, replace: true })
   return services.flatMap(({ name, update }) => {
     const replicas = before.find((each) => each.name === name)?.replicas ?? 0
     const own = unitsOfService(project, { name, replicas }).filter((unit) => running.has(unit))
     const rowsWith = (change: PlanRow['change']): readonly PlanRow[] =>
       rows.filter((row) => row.change === change && own.includes(row.unit))
-    const [waiting] = rowsWith('wait')
+    // A unit that cannot leave a draining machine waits too, but it keeps running.
+    const stopped = new Set(rowsWith('stop').map(({ unit }) => unit))
+    const waiting = rowsWith('wait').find(({ unit }) => stopped.has(unit))
     if (waiting !== undefined) throw noMachineError(project, name, waiting)
-    const moves = update === undefined ? [] : rowsWith('move')
+    const moves =
+      update === undefined
+        ? []
+        : rowsWith('move').filter(({ unit }) => newFiles.get(unit) !== oldFiles.get(unit))
     if (moves.length > 1 && moves.length === own.length) throw allMoveError(name)
     return moves.map(
       ({ unit, reason }) =>

@@ -112,12 +112,12 @@ export const up = defineCommand({
     )
     const start = prepared.map(({ name }) => name)
     const services = servicesToDeploy(args, [...prepared, ...others], current)
-    const mustKeepRunning = await checkUpdate(args, node, plan, current, services)
+    const longRunning = await checkUpdate(args, node, plan, current, services)
     const deployment = {
       services,
       start,
       basedOn: current.number,
-      ...rollbackRule(plan, mustKeepRunning),
+      ...rollbackRule(plan, longRunning),
     }
     const response = await deploy(node, plan.name, deployment)
     const restarted = blockedUpdates(current.services, prepared)
@@ -125,7 +125,14 @@ export const up = defineCommand({
       response.units.some(({ service, change }) => service === name && change === 'replaced'),
     )
     const monitorMs = monitorMsOf(replaced)
-    const result = { project: plan.name, response, services, start, monitorMs, mustKeepRunning }
+    const result = {
+      project: plan.name,
+      response,
+      services,
+      start,
+      monitorMs,
+      mustKeepRunning: longRunning,
+    }
     if (restarted.length > 0)
       await restartServices({ ...args, services: restarted }, plan.name, { start, monitorMs })
     else await finishDeployment(args, node, result)
@@ -150,7 +157,7 @@ const withRecreations = (
 
 /**
  * Refuses an update that would stop healthy containers out of turn, and prints warnings. Resolves with the running
- * units of the services that have a rolling update. Rejects with JGD_USAGE and JGD_CONFLICT.
+ * units that must keep running after it. Rejects with JGD_USAGE and JGD_CONFLICT.
  */
 async function checkUpdate(
   { environment }: ProjectArguments,
@@ -169,11 +176,16 @@ async function checkUpdate(
   )
   const warnings = await checkPlacement(node, plan, { before, after, running })
   environment.stderr([...warnings])
-  const rolling = after.filter(
-    ({ name }) => plan.services.find((each) => each.name === name)?.update,
-  )
+  const rolling = after.filter(({ name }) => mustKeepRunning(plan, name))
   return running.intersection(new Set(rolling.flatMap((each) => unitsOfService(plan.name, each))))
 }
+
+/** Whether the service has a rolling update, and no other service waits for it to complete. */
+const mustKeepRunning = ({ services }: ProjectPlan, name: string): boolean =>
+  services.some((each) => each.name === name && each.update !== undefined) &&
+  !services.some(({ dependencies }) =>
+    dependencies.some(({ service, kind }) => service === name && kind === 'completed'),
+  )
 
 /** Applies the autoscalers, `--scale` and `--canary`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */
 function servicesToDeploy(
