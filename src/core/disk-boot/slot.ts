@@ -47,6 +47,12 @@ fi
 `
 }
 
+/** Whether the slot whose `slot.cfg` has the text `config` differs from `version` at most in its binary. */
+export function hasSameImage(config: string, version: SlotVersion): boolean {
+  const binary = /jangada\.binary_sha256=(\w+)/.exec(config)?.[1]
+  return binary !== undefined && config === slotConfig({ ...version, binary })
+}
+
 /**
  * The arguments of the running kernel that are reused when booting from the disk, such as the console. The `jangada.`
  * arguments are dropped, because they apply to one boot only.

@@ -14,6 +14,7 @@ import type { NodeBinary } from '../../node/assets/image-copies.ts'
 import { BootSlots } from '../../node/disk-boot/boot-slots.ts'
 import type { SlotImages } from '../../node/disk-boot/slot-images.ts'
 import { SlotUpdates } from '../../node/disk-boot/slot-updates.ts'
+import { readTrial } from '../../node/upgrade/trial.ts'
 import { embeddedAsset } from '../../platform/assets.ts'
 import { runCommand } from '../../platform/commands.ts'
 import { newSha256 } from '../../platform/crypto/digest.ts'
@@ -77,6 +78,10 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
     kernelArguments: repeatedArguments((await readTextIfExists('/proc/cmdline')) ?? ''),
     machineArguments: () => ownArguments(mac, options),
     binary: async () => (binary ??= await ownBinary(options)),
+    isOnTrial: async (sha256) => {
+      const trial = await readTrial(directoryDisk(options.stateDirectory))
+      return trial?.state === 'trial' && trial.sha256 === sha256
+    },
   })
 }
 

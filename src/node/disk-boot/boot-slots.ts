@@ -15,7 +15,13 @@ import {
   parseBootState,
   type SlotName,
 } from '../../core/disk-boot/boot-state.ts'
-import { archiveFrame, slotConfig, slotFiles, type SlotVersion } from '../../core/disk-boot/slot.ts'
+import {
+  archiveFrame,
+  hasSameImage,
+  slotConfig,
+  slotFiles,
+  type SlotVersion,
+} from '../../core/disk-boot/slot.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import { type Disk, type DiskFile, makeDurableDirectory } from '../../ports/files/disk.ts'
 import type { FileStream } from '../assets/stream-file.ts'
@@ -60,7 +66,9 @@ export class BootSlots {
     const state = parseBootState(await disk.readFile(stateFile))
     if (state === undefined || runningSlot === undefined) return state
     const isComplete = runningSlot === state.slot || runningSlot === state.other
-    return isComplete ? { ...state, confirmed: runningSlot } : state
+    // GRUB counts each boot, and the node resets the count. Later in the same boot, a new binary may confirm its slot.
+    const isNewBoot = state.tries > 0 || state.confirmed === undefined
+    return isComplete && isNewBoot ? { ...state, confirmed: runningSlot } : state
   }
 
   /**
@@ -84,8 +92,9 @@ export class BootSlots {
    * into the confirmed slot. `open` returns the file with the given digest. Rejects with `JGD_DIGEST_MISMATCH`,
    * `DiskError`, or the errors of `open`; the machine then boots the version in the confirmed slot.
    *
-   * `isRunning` says that the machine has booted `version` over the network, which confirms its slot. Without
-   * `mayRetrySlot`, a slot that GRUB has abandoned after failed boots is not reactivated.
+   * `isRunning` says that the machine runs the root image and the binary of `version`. This confirms its slot, unless the
+   * machine has started from a slot with another kernel or initramfs. A slot that GRUB has abandoned after failed boots
+   * is reactivated only if it is confirmed in this way, or with `mayRetrySlot`.
    */
   async store(
     version: SlotVersion,
@@ -98,6 +107,7 @@ export class BootSlots {
       return 'written'
     }
     if (!this.#isFlushedForGrub) await this.#flushForGrub()
+    const confirms = isRunning && (await this.#hasBootedImageOf(version, state))
     const activate = (slot: SlotName): Promise<void> =>
       this.#replaceState({
         ...state,
@@ -105,14 +115,14 @@ export class BootSlots {
         other: otherSlot(slot),
         chosen: slot,
         tries: 0,
-        ...(isRunning && { confirmed: slot }),
+        ...(confirms && { confirmed: slot }),
       })
     if (await this.#contains(state.slot, version)) {
-      if (isRunning) await this.#replaceState({ ...state, confirmed: state.slot })
+      if (confirms) await this.#replaceState({ ...state, confirmed: state.slot, tries: 0 })
       return 'present'
     }
     if (state.other !== undefined && (await this.#contains(state.other, version))) {
-      if (state.other === state.chosen && !mayRetrySlot) return 'abandoned'
+      if (state.other === state.chosen && !mayRetrySlot && !confirms) return 'abandoned'
       await activate(state.other)
       return 'present'
     }
@@ -158,10 +168,20 @@ export class BootSlots {
   }
 
   async #contains(slot: SlotName, version: SlotVersion): Promise<boolean> {
+    return (await this.#readConfig(slot)) === slotConfig(version)
+  }
+
+  /** After a start from the disk, the confirmed slot has the running kernel. After a network boot, it is unknown. */
+  async #hasBootedImageOf(version: SlotVersion, { confirmed }: BootState): Promise<boolean> {
+    if (this.#options.runningSlot === undefined) return true
+    return confirmed !== undefined && hasSameImage(await this.#readConfig(confirmed), version)
+  }
+
+  /** Empty if the slot has no `slot.cfg`. */
+  async #readConfig(slot: SlotName): Promise<string> {
     const { disk } = this.#options
     const file = `${slot}/${slotFiles.config}`
-    if (!(await disk.exists(file))) return false
-    return fromUtf8(await disk.readFile(file)) === slotConfig(version)
+    return (await disk.exists(file)) ? fromUtf8(await disk.readFile(file)) : ''
   }
 
   async #writeSlot(

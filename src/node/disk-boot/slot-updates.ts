@@ -28,6 +28,8 @@ export interface SlotUpdatesOptions {
   /** See `BootSlots.markBootSuccessful`. */
   readonly machineArguments: () => readonly string[] | undefined
   readonly binary: () => Promise<NodeBinary>
+  /** Whether an upgrade may still replace the binary with this digest by the previous one. */
+  readonly isOnTrial: (sha256: string) => Promise<boolean>
   /** Called whenever the disk has a complete boot slot, and GRUB. */
   readonly onStored: () => void
   readonly clock: Clock
@@ -85,7 +87,7 @@ export class SlotUpdates {
     await this.#store(wanted, { mayRetrySlot: !isFromDisk })
   }
 
-  /** Resolves to false while this machine does not have the image. */
+  /** Resolves to false while this machine does not have the image, or while its binary is on trial. */
   async #store(
     rootImage: string,
     { mayRetrySlot }: { readonly mayRetrySlot: boolean },
@@ -97,6 +99,7 @@ export class SlotUpdates {
     const findFile = (matches: (file: ImageFile) => boolean): ImageFile =>
       assertPresent(files.find(matches), 'a file of a manifest that was parsed')
     const binary = await this.#options.binary()
+    if (await this.#options.isOnTrial(binary.sha256)) return false
     const version: SlotVersion = {
       kernel: findFile(({ name }) => name === 'vmlinuz').sha256,
       initramfs: findFile(({ name }) => name === 'initrd.img').sha256,
@@ -112,7 +115,7 @@ export class SlotUpdates {
       // Throttle the copy, because the member's log is on the same disk.
       return { ...stream, chunks: readSlowly(stream.chunks, clock, signal) }
     }
-    const isRunning = !this.#options.isFromDisk && rootImage === this.#options.rootImage
+    const isRunning = rootImage === this.#options.rootImage
     const outcome = await slots.store(version, open, { mayRetrySlot, isRunning })
     await this.#markBootSuccessful()
     this.#stored = rootImage

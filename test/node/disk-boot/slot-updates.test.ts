@@ -19,14 +19,15 @@ import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 import { nodeBinary, fakeSystemImage } from '../../sim/system-images.ts'
 
-function imageWith(text: string): SlotImage {
-  const bytes = utf8(text)
-  const { size, open } = nodeBinary(bytes)
-  const range = { start: 0, end: size }
+function imageWith(text: string, kernelText = text): SlotImage {
+  const [bytes, vmlinuz] = [utf8(text), utf8(kernelText)]
   return {
-    manifest: fakeSystemImage({ vmlinuz: bytes, 'initrd.img': bytes, 'root.squashfs': bytes })
-      .manifest,
-    open: async () => ({ size, ...range, chunks: open(range), close: async () => undefined }),
+    manifest: fakeSystemImage({ vmlinuz, 'initrd.img': bytes, 'root.squashfs': bytes }).manifest,
+    open: async ({ name }) => {
+      const { size, open } = nodeBinary(name === 'vmlinuz' ? vmlinuz : bytes)
+      const range = { start: 0, end: size }
+      return { size, ...range, chunks: open(range), close: async () => undefined }
+    },
   }
 }
 const images = [imageWith('old'), imageWith('new'), imageWith('third')]
@@ -39,12 +40,17 @@ const [old, next, third] = images.map(({ manifest }) => rootImageOf(manifest)) a
 /** A machine with an empty disk. The cluster gives it the old image. */
 function makeMachine() {
   const disk = new SimulatedDisk(new SeededRandom(1))
-  const cluster = { nextRootImage: old, hasBootSlot: false }
+  const cluster = { nextRootImage: old, hasBootSlot: false, images, binaryOnTrial: '' }
   const warnings: string[] = []
   const readState = (): BootState =>
     assertPresent(parseBootState(disk.contentOf('grubenv')), 'the state of the slots')
   const imageIn = (slot: SlotName | undefined): string | undefined =>
     slot && /jangada\.sha256=(\w+)/.exec(fromUtf8(disk.contentOf(`${slot}/slot.cfg`)))?.[1]
+  const binaryIn = (slot: SlotName | undefined): string | undefined =>
+    slot &&
+    ['binary', 'v2', 'v3'].find((binary) =>
+      fromUtf8(disk.contentOf(`${slot}/slot.cfg`)).includes(nodeBinary(utf8(binary)).sha256),
+    )
   /** Without `runningSlot`, the machine has booted over the network. */
   const startNode = (rootImage: string, runningSlot?: SlotName, binary = 'binary'): SlotUpdates =>
     new SlotUpdates({
@@ -57,13 +63,14 @@ function makeMachine() {
       }),
       images: () => ({
         nextRootImage: async () => cluster.nextRootImage,
-        find: async (root) => images.find(({ manifest }) => rootImageOf(manifest) === root),
+        find: async (root) => cluster.images.find(({ manifest }) => rootImageOf(manifest) === root),
       }),
       rootImage,
       isFromDisk: runningSlot !== undefined,
       kernelArguments: [],
       machineArguments: () => [],
       binary: async () => nodeBinary(utf8(binary)),
+      isOnTrial: async () => binary === cluster.binaryOnTrial,
       onStored: () => {
         cluster.hasBootSlot = true
       },
@@ -82,9 +89,12 @@ function makeMachine() {
       disk.overwrite('grubenv', 0, encodeBootState(swapped))
     },
     startFromDisk: (): SlotUpdates => {
-      const { slot } = readState()
-      return startNode(imageIn(slot) ?? '', slot)
+      const state = readState()
+      disk.overwrite('grubenv', 0, encodeBootState({ ...state, tries: state.tries + 1 }))
+      return startNode(imageIn(state.slot) ?? '', state.slot, binaryIn(state.slot))
     },
+    /** The binaries of the active slot and of the fallback slot. */
+    readBinaries: () => [binaryIn(readState().slot), binaryIn(readState().other)],
     /** The root images of the active slot and of the fallback slot. */
     readSlots: () => [imageIn(readState().slot), imageIn(readState().other)],
   }
@@ -145,12 +155,13 @@ t.test(
 )
 
 t.test('an image that has run becomes the fallback, however the machine booted it', async (t) => {
-  for (const runningSlot of ['b', undefined] as const) {
-    const { cluster, updates, startNode, readSlots } = await startMachine({ isFromDisk: false })
+  for (const isFromDisk of [true, false]) {
+    const machine = await startMachine({ isFromDisk: false })
+    const { cluster, updates, startNode, startFromDisk, readSlots } = machine
     cluster.nextRootImage = next
     await updates.prepare(next)
     cluster.nextRootImage = third
-    await startNode(next, runningSlot).prepare(third)
+    await (isFromDisk ? startFromDisk() : startNode(next)).prepare(third)
     t.same(readSlots(), [third, next])
   }
 })
@@ -184,8 +195,52 @@ t.test('only an upgrade tries an image again that GRUB has abandoned', async (t)
 
 t.test('an abandoned slot stays unused even if it has the running root image', async (t) => {
   const machine = await startMachine({ isFromDisk: true })
-  await machine.startNode(old, 'a', 'broken binary').update()
+  machine.cluster.images = [imageWith('old', 'broken kernel')]
+  await machine.updates.update()
   machine.fallBack()
-  await machine.startNode(old, 'a', 'broken binary').update()
+  await machine.startFromDisk().update()
   t.match(machine.warnings, [/did not start/])
+})
+
+t.test('a new kernel for the running root image does not become the fallback', async (t) => {
+  const { cluster, updates, startNode, readBinaries } = await startMachine({ isFromDisk: true })
+  cluster.images = [imageWith('old', 'broken kernel')]
+  await updates.update()
+  await startNode(old, 'a', 'v2').update()
+  await startNode(old, 'a', 'v3').update()
+  t.same(readBinaries(), ['v3', 'binary'])
+})
+
+t.test('a binary that was upgraded without a reboot becomes the fallback', async (t) => {
+  for (const upgrades of [['v2'], ['v2', 'v3']]) {
+    const machine = await startMachine({ isFromDisk: true })
+    for (const binary of upgrades) await machine.startNode(old, 'a', binary).update()
+    const running = upgrades.at(-1)
+    machine.cluster.nextRootImage = next
+    await machine.startNode(old, 'a', running).prepare(next)
+    t.same(machine.readSlots(), [next, old])
+    t.same(machine.readBinaries(), [running, running])
+  }
+})
+
+t.test('a binary is stored only after its trial', async (t) => {
+  const { cluster, startNode, readBinaries } = await startMachine({ isFromDisk: true })
+  cluster.binaryOnTrial = 'v2'
+  const updates = startNode(old, 'a', 'v2')
+  await updates.update()
+  t.same(readBinaries(), ['binary', undefined])
+  cluster.binaryOnTrial = ''
+  await updates.update()
+  t.same(readBinaries(), ['v2', 'binary'])
+})
+
+t.test('a second upgrade to a binary reactivates its abandoned slot', async (t) => {
+  const machine = await startMachine({ isFromDisk: true })
+  await machine.startNode(old, 'a', 'v2').update()
+  machine.fallBack()
+  await machine.startFromDisk().update()
+  t.same(machine.readBinaries(), ['binary', 'v2'])
+  await machine.startNode(old, 'a', 'v2').update()
+  t.same(machine.readBinaries(), ['v2', 'binary'])
+  t.same(machine.warnings, [])
 })
