@@ -59,6 +59,20 @@ export interface BindingContext {
   readonly nowMs: number
 }
 
+/**
+ * Whether a record that has not changed for `unchangedMs` is free, whatever its dates say. A client that uses its
+ * address would have caused a write by then.
+ */
+export const isUnusedAfter = (
+  unchangedMs: number,
+  { leaseSeconds: recordedSeconds = 0 }: BindingRecord,
+  leaseSeconds: number,
+): boolean => unchangedMs >= freeAfterLeases * Math.max(leaseSeconds, recordedSeconds) * 1000
+
+/** Whether the client of the record may use its address. A client that an operator has moved still has its old lease. */
+export const isLeased = ({ declinedMs, moved }: BindingRecord): boolean =>
+  declinedMs === undefined || moved === true
+
 /** Whether the address may be tried again. A declined address stays unused for as long as a lease. */
 export const isQuarantineOver = (
   declinedMs: number,

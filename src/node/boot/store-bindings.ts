@@ -11,7 +11,7 @@
  */
 import { assert } from '../../base/assert.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
-import { bindingState, isQuarantineOver } from '../../core/netboot/binding-state.ts'
+import { bindingState, isQuarantineOver, isUnusedAfter } from '../../core/netboot/binding-state.ts'
 import type { BindingState } from '../../core/netboot/binding-state.ts'
 import type { Binding } from '../../core/netboot/dhcp/link.ts'
 import { parseMac } from '../../core/netboot/hardware.ts'
@@ -112,8 +112,9 @@ export class StoreBindings implements Bindings {
   #admittedMacs: ReadonlySet<string> | undefined
   readonly #unadmitted = new WeakMap<ServedSubnet, UnadmittedHolders>()
   readonly #poolFullAtMs = new WeakMap<ServedSubnet, number>()
-  /** Wall-clock time, by which bindings expire. */
   readonly #cleanedAtMs = new WeakMap<ServedSubnet, number>()
+  /** The monotonic time at which a cleanup first saw each binding. A binding that changes is a new object. */
+  readonly #firstSeenMs = new WeakMap<StoredBinding, number>()
   readonly #reserved = new WeakMap<ServedSubnet, ReservedAddresses>()
   /** Resolves when the bindings and the admissions have been read. Until then, every machine seems to be unknown. */
   readonly listed: Promise<unknown>
@@ -315,16 +316,24 @@ export class StoreBindings implements Bindings {
     })
   }
 
-  /** Deletes the free bindings beyond `freeBindingsMax`. A write fails if one of its clients has returned meanwhile. */
+  /**
+   * Deletes the free bindings beyond `freeBindingsMax`. A write fails if one of its clients has returned meanwhile. With
+   * a wrong wall clock, bindings in use seem free, so the monotonic clock must agree.
+   */
   async #deleteOldBindings(subnet: ServedSubnet): Promise<void> {
     const { clock, signal } = this.#options
-    const nowMs = clock.wallMs()
-    if (Math.abs(nowMs - (this.#cleanedAtMs.get(subnet) ?? -Infinity)) < cleanupEveryMs) return
+    const nowMs = clock.monotonicMs()
+    if (nowMs - (this.#cleanedAtMs.get(subnet) ?? -Infinity) < cleanupEveryMs) return
     this.#cleanedAtMs.set(subnet, nowMs)
     const { leaseSeconds } = subnet.settings()
-    const old = [...this.#copy.addresses()]
+    const all = [...this.#copy.addresses()]
       .filter((address) => isHostIn(subnet, address))
       .flatMap((address) => this.#copy.bindingAt(address) ?? [])
+    for (const each of all) if (!this.#firstSeenMs.has(each)) this.#firstSeenMs.set(each, nowMs)
+    const unchangedMs = (each: StoredBinding): number =>
+      nowMs - (this.#firstSeenMs.get(each) ?? nowMs)
+    const old = all
+      .filter((each) => isUnusedAfter(unchangedMs(each), each.value, leaseSeconds))
       .filter(({ value }) => this.#stateOf(value, leaseSeconds) === 'free')
       .toSorted((a, b) => b.value.seenMs - a.value.seenMs)
       .slice(freeBindingsMax)

@@ -28,6 +28,8 @@ const macOf = (number: number): Mac => `52:54:00:00:00:${String(10 + number)}` a
 interface Node {
   readonly bindings: StoreBindings
   readonly advanceClock: (ms: number) => void
+  /** Makes the wall clock wrong, without any time passing. */
+  readonly shiftWallClock: (ms: number) => void
   readonly alarms: readonly string[]
 }
 
@@ -44,11 +46,13 @@ function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): 
   const stop = new AbortController()
   const alarms: string[] = []
   let aheadMs = 0
+  let wallErrorMs = 0
   const system = systemClock()
   let longTimers: { readonly atMs: number; readonly fire: () => void }[] = []
   const clock: Clock = {
     ...system,
-    wallMs: () => 1_700_000_000_000 + aheadMs,
+    wallMs: () => 1_700_000_000_000 + aheadMs + wallErrorMs,
+    monotonicMs: () => system.monotonicMs() + aheadMs,
     // Timers of 5 s or more fire only when the test calls `advanceClock`.
     after: (delayMs, fire) => {
       if (delayMs < 5000) return system.after(delayMs, fire)
@@ -79,6 +83,7 @@ function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): 
   return {
     bindings,
     alarms,
+    shiftWallClock: (ms) => void (wallErrorMs += ms),
     advanceClock: (ms) => {
       aheadMs += ms
       const due = longTimers.filter(({ atMs }) => atMs <= aheadMs)
@@ -338,7 +343,10 @@ t.test(
     await Promise.all([mac, macOf(1)].map(bind))
     advanceClock(hourMs)
     await Promise.all(Array.from({ length: 300 }, (_, at) => bind(macNumber(at))))
-    advanceClock(5.5 * hourMs)
+    advanceClock(hourMs)
+    await bind(macOf(2))
+    await runLoopTurns()
+    advanceClock(5 * hourMs)
     await bind(macOf(2))
     advanceClock(hourMs)
     await bind(macOf(3))
@@ -351,6 +359,25 @@ t.test(
     for (const kept of [mac, macOf(2), macOf(3)]) t.ok(bindings.lookup(kept, wideLink))
   },
 )
+
+t.test('a node with a wrong wall clock deletes no bindings', async (t) => {
+  for (const errorMs of [7 * hourMs, -7 * hourMs]) {
+    const cluster = localStore()
+    const { bindings, advanceClock, shiftWallClock } = makeBootNode(t, cluster.access)
+    const wideLink = makeBootLink('10.76.0.1', 16)
+    const bind = (client: Mac) =>
+      bindings.bind({ mac: client, isNetbootClient: false, subnet: wideLink })
+    await Promise.all(Array.from({ length: 300 }, (_, at) => bind(macNumber(at))))
+    shiftWallClock(errorMs)
+    for (const client of [macOf(1), macOf(2)]) {
+      advanceClock(hourMs / 4)
+      await bind(client)
+      await runLoopTurns()
+    }
+    const { items } = await cluster.access.range(bindingsByAddress.range, 'local')
+    t.equal(items.length, 302)
+  }
+})
 
 t.test('a client that renews keeps its address, and most renewals write nothing', async (t) => {
   const cluster = localStore()
