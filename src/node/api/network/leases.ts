@@ -1,7 +1,7 @@
 /** The addresses that DHCP has given to machines, and reservations. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { bindingState } from '../../../core/netboot/binding-state.ts'
+import { bindingState, isLeased } from '../../../core/netboot/binding-state.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
 import { formatIpv4, isHostIn, parseIpv4 } from '../../../base/network/ipv4.ts'
 import { defaultLeaseSeconds } from '../../../core/netboot/subnet-settings.ts'
@@ -163,7 +163,9 @@ async function decideReservation(
   const subnet = await requireFreeAddress(context, text)
   const holder = all.find(({ value }) => value.address === text)
   const own = holder?.value.mac === mac ? holder.value : undefined
-  if (own === undefined) await requireNoOtherUser(context, mac, text, holder?.value)
+  if (own === undefined || own.declinedMs !== undefined) {
+    await requireNoOtherUser(context, mac, text, holder?.value)
+  }
   const currentBinding = all.find(
     ({ value }) => value.mac === mac && value.subnet === subnet && value.declinedMs === undefined,
   )
@@ -195,7 +197,7 @@ async function requireNoOtherUser(
   address: string,
   holder: BindingRecord | undefined,
 ): Promise<void> {
-  if (holder !== undefined && (holder.declinedMs === undefined || holder.moved === true)) {
+  if (holder !== undefined && holder.mac !== mac && isLeased(holder)) {
     throw new JangadaError('JGD_CONFLICT', `${address} is leased to ${holder.mac}`, {
       hint: `free it first: jangada leases free ${address}`,
     })

@@ -4,6 +4,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'
 import { formatSubnet, parseIpv4, parseSubnet } from '../../../base/network/ipv4.ts'
 import type { Subnet } from '../../../base/network/ipv4.ts'
+import { isLeased } from '../../../core/netboot/binding-state.ts'
 import {
   effectiveSettings,
   findSubnetFault,
@@ -158,7 +159,7 @@ async function requireUnusedRouter(
 ): Promise<void> {
   for (const address of [router, ...relays]) {
     const holder = await readLocalRecord(store, bindingsByAddress, address)
-    if (holder === undefined || holder.value.declinedMs !== undefined) continue
+    if (holder === undefined || !isLeased(holder.value)) continue
     throw new JangadaError('JGD_CONFLICT', `${address} is leased to ${holder.value.mac}`, {
       hint: `free it first: jangada leases free ${address}`,
     })

@@ -128,6 +128,10 @@ t.test('a machine that is ready keeps its address', async (t) => {
     { status: 409, value: { error: { message: /rack7 uses 10\.77\.0\.11/ } } },
     'an address that the machine has without a lease is not reserved for another card',
   )
+  const declined = { v: 1, mac: newcomer, address: '10.77.0.11', subnet } as const
+  const times = { boundMs: 1, seenMs: 1, declinedMs: Date.now() }
+  node.store.put(keyspace.bindingsByAddress.put({ ...declined, ...times }, declined.address))
+  t.match(await reserve(newcomer), { status: 409 }, 'nor for a card that has declined it')
   t.match(await reserve(server), { status: 200 })
 })
 
@@ -145,6 +149,10 @@ t.test('the old address of a card stays taken while its lease may still run', as
     { address: '10.77.0.150' },
   ])
   t.match(await reserve(newcomer, '10.77.0.9'), { status: 409 })
+  const setRouter = { subnet, settings: { router: '10.77.0.9' } }
+  t.match(await node.ask('PATCH', '/v1/subnets', setRouter), { status: 409 })
+  t.match(await reserve(server, '10.77.0.9'), { status: 200 }, 'the card may get it back')
+  await reserve(server, '10.77.0.20')
 
   const stop = new AbortController()
   t.teardown(() => stop.abort())
