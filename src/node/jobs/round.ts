@@ -77,6 +77,8 @@ const missingReportMs = 300_000
 const checkUnreportedEveryMs = 1000
 /** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
 const resumeEveryMs = 100
+/** The status says that the rate holds rows back once an instance has waited this long for a machine. */
+const heldBackMessageMs = 5000
 /** The results of this job that may wait in the leader's memory. Further ones wait on their machines. */
 const queuedBytesMax = 16 * 2 ** 20
 
@@ -132,6 +134,8 @@ export class JobRound {
   #committed: Pick<Stored<JobStatusRecord>, 'value' | 'modRevision'>
   #history: JobHistoryRecord
   #tableProblem: { readonly reason: string; readonly retryAtMs: number } | undefined
+  /** Whether the current step has refused a start because of `StartRate.allowsMore`. */
+  #isHeldBack = false
   /** Monotonic times. */
   #committedMs = -Infinity
   #sampledMs = -Infinity
@@ -322,6 +326,7 @@ export class JobRound {
     this.#correctStartTime(wallMs)
     const transaction = new Transaction()
     this.#nextStepMs = Infinity
+    this.#isHeldBack = false
     await this.#verifyInstances()
     const batch = this.#writer.take()
     if (batch !== undefined) this.#record(batch, transaction)
@@ -579,8 +584,7 @@ export class JobRound {
         continue
       }
       // The end or the placement of an instance causes the next step.
-      const { counts } = this.#instances
-      if (!mayResume(parallel, counts) || !this.#rate.allowsMore(counts)) return
+      if (!mayResume(parallel, this.#instances.counts) || this.#holdsBack()) return
       if (!this.#rate.take(nowMs)) return this.#stepAt(this.#rate.nextMs)
       transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
       this.#instances.setPhase(instance, 'unplaced', nowMs)
@@ -607,13 +611,19 @@ export class JobRound {
       if (!hasRoomForUnit({ job: this.unitBytes, all: bytesOfOthers + this.unitBytes })) return
       const counts = { ...this.#instances.counts, ended: this.#writer.length }
       if (newInstancesAllowed(parallel, counts) === 0 || this.#nextRow === undefined) return
-      if (!this.#rate.allowsMore(counts)) return
+      if (this.#holdsBack()) return
       if (!this.#rate.take(clock.monotonicMs())) return this.#stepAt(this.#rate.nextMs)
       const rows = await this.#readNextRows()
       if (rows === undefined) return this.#stepAt(this.#tableProblem?.retryAtMs ?? 0)
       this.#createInstance(rows, transaction)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
+  }
+
+  /** Whether a start that is due must wait for the unplaced instances. Notes the answer for the status. */
+  #holdsBack(): boolean {
+    this.#isHeldBack = !this.#rate.allowsMore(this.#instances.counts)
+    return this.#isHeldBack
   }
 
   /** The rows of the next instance. Undefined if the table cannot be read now. */
@@ -760,7 +770,19 @@ export class JobRound {
     const problem = storeProblem
       ? `its results cannot be stored: ${storeProblem}`
       : this.#tableProblem?.reason
-    if (problem === undefined) return { ...counted, message: '' }
+    if (problem === undefined) return { ...counted, message: this.#heldBackMessage() }
     return { ...counted, isBlocked: true, message: cutText(problem, textMax) }
+  }
+
+  /** Such a job is not `blocked`, which raises an alarm: on a busy cluster, it is normal to wait for machines. */
+  #heldBackMessage(): string {
+    const [longestWaiting] = this.#instances.inPhase('unplaced')
+    if (!this.#isHeldBack || longestWaiting === undefined) return ''
+    const { unit, sinceMs } = longestWaiting
+    if (this.#context.clock.monotonicMs() < sinceMs + heldBackMessageMs) {
+      this.#stepAt(sinceMs + heldBackMessageMs)
+      return ''
+    }
+    return `--rate allows no more starts while instances wait for a machine. For details: jangada why ${unit}`
   }
 }

@@ -373,6 +373,27 @@ t.test('the rate spaces first and further attempts after a wait for machines', a
   t.ok(Math.min(...gaps) > 890, 'no burst')
 })
 
+t.test('a job says when its rate holds rows back behind waiting instances', async (t) => {
+  for (const [rows, parallel, isHeldBack] of [
+    [4, 4, true],
+    [2, 4, false],
+    [4, 2, false],
+  ] as const) {
+    const farm = new Farm(3)
+    farm.runMs = () => 5000
+    farm.fillMachines(10_000)
+    await farm.start(rows, { parallel, ratePerSecond: 2 })
+    await farm.time.runFor(2000)
+    t.equal(farm.status?.message, '', 'a short wait is normal')
+    await farm.time.runFor(4000)
+    t.match(farm.status, { waiting: 2, message: isHeldBack ? /^--rate .*@1\.service/ : /^$/ })
+    t.notOk(farm.status?.isBlocked)
+    await farm.time.runFor(5000)
+    t.has(farm.status, { state: 'running', message: '' })
+    t.has(await farm.finish(), { state: 'succeeded', done: rows })
+  }
+})
+
 t.test('a job tolerates the allowed failures, and starts no new rows beyond them', async (t) => {
   for (const [failuresAllowed, state] of [
     [10, 'succeeded'],

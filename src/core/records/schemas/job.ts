@@ -103,7 +103,7 @@ export const jobStatusSchema = Type.Object({
   name: jobNameSchema,
   round: count,
   state: Type.Enum(jobStates),
-  /** Why the job has failed or was stopped, or why it is blocked. Otherwise empty. */
+  /** Why the job has failed or was stopped, or why it starts no more rows. Otherwise empty. */
   message: text,
   /** Results cannot be stored, so no more rows start. */
   isBlocked: Type.Optional(Type.Literal(true)),

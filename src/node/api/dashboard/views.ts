@@ -355,7 +355,7 @@ export interface Interruption {
 export interface JobPage {
   readonly kind: 'job'
   readonly job: JobItem
-  /** Why the job is blocked, has failed or was stopped. It quotes no row and no output. */
+  /** Why the job starts no more rows, has failed or was stopped. It quotes no row and no output. */
   readonly message: string
   /** Empty for a job that a user has started. */
   readonly schedule: string

@@ -74,7 +74,9 @@ export type NewJob = Type.Static<typeof newJobSchema>
 export const jobSummarySchema = namedSchema('JobSummary', 'A job and its progress.', {
   name: string('The name of the job. Its instances are the units `NAME@ROW.service`.'),
   state: oneOf([...jobStates]),
-  message: string('Why the job has failed or was stopped, or why it is blocked. Otherwise empty.'),
+  message: string(
+    'Why the job has failed or was stopped, or why it starts no more rows. Otherwise empty.',
+  ),
   isBlocked: boolean('The job starts no more rows until the problem in `message` is solved.'),
   isStopping: boolean('A user has stopped the job, and it has not ended yet.'),
   round: integer('From 1. Each rerun begins a new round.'),

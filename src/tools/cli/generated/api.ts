@@ -1124,7 +1124,7 @@ export interface JobSummary {
   /** The name of the job. Its instances are the units `NAME@ROW.service`. */
   name: string
   state: 'running' | 'succeeded' | 'failed' | 'stopped'
-  /** Why the job has failed or was stopped, or why it is blocked. Otherwise empty. */
+  /** Why the job has failed or was stopped, or why it starts no more rows. Otherwise empty. */
   message: string
   /** The job starts no more rows until the problem in `message` is solved. */
   isBlocked: boolean

@@ -47,7 +47,8 @@ export const status = defineCommand({
     const { job } = response
     const failures = await readFailures(node, job)
     if (json) return printJson(environment, { ...response, failures })
-    const reason = job.message === '' ? '' : `, because ${job.message}`
+    const conjunction = stateText(job) === 'running' ? 'but' : 'because'
+    const reason = job.message === '' ? '' : `, ${conjunction} ${job.message}`
     const stall = job.isBlocked ? [] : await explainStall(node, job)
     const problems = [...stall, ...failureLines(job, failures)]
     environment.printLines([
