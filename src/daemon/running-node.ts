@@ -569,7 +569,7 @@ export class RunningNode {
       dhcpSubnets: () => dhcpSubnetsOf(this.#bootLinks, this.#networkOf),
       heartbeats: core.heartbeatTransport(),
       jobReports: core.jobs,
-      openSecret: (request) => core.openSecret(request),
+      fetchSecret: (request) => core.fetchSecret(request),
       secretFiles: directorySecretFiles(
         path.join(path.dirname(this.#config.socketPath), 'secrets'),
       ),

@@ -58,7 +58,7 @@ import { ListedKeys } from './enrol/listed-keys.ts'
 import type { Peer } from './enrol/messages.ts'
 import { RefusalLog } from './enrol/refusals.ts'
 import { encryptSecretsAgain } from './enrol/rotate-ca.ts'
-import { ClusterKeys, sealClusterKeysFor } from './enrol/secrets.ts'
+import { ClusterKeys, sealKeysForNewVoter } from './enrol/cluster-keys.ts'
 import { restrictWorkers } from './enrol/worker-calls.ts'
 import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
 import { type KnownMember, toKnownMember } from './replica/member-directory.ts'
@@ -549,7 +549,7 @@ export class ClusterCore {
   }
 
   /** A secret for a unit that is placed on this machine. Rejects like `askForSecret`. */
-  openSecret(request: SecretRequest): Promise<Uint8Array> {
+  fetchSecret(request: SecretRequest): Promise<Uint8Array> {
     const { enrol, connections } = this
     return askForSecret({ enrol, connections, members: this.#memberMachines() }, request)
   }
@@ -700,7 +700,7 @@ export class ClusterCore {
       connections: () => this.connections,
       peerPort: listen.port,
       featureLevel: this.#options.featureLevel ?? binaryFeatureLevel,
-      sealClusterKeysFor: (machine) => this.#sealClusterKeysFor(machine),
+      sealKeysForNewVoter: (machine) => this.#sealKeysForNewVoter(machine),
       startRollbacks: startAutomaticRollbacks,
       startAutoscalers: (...args) => this.autoscaling.lead(...args),
       startAlerts: (...args) => void this.alerting.lead(...args),
@@ -765,8 +765,8 @@ export class ClusterCore {
     this.#leaderControllers = undefined
   }
 
-  async #sealClusterKeysFor(machine: MachineId): Promise<void> {
-    await decideAndCommit(this.store, () => sealClusterKeysFor(this.enrol, machine))
+  async #sealKeysForNewVoter(machine: MachineId): Promise<void> {
+    await decideAndCommit(this.store, () => sealKeysForNewVoter(this.enrol, machine))
   }
 
   #createListedKeys(): ListedKeys {

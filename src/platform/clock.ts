@@ -14,8 +14,8 @@ export const suspendedMs = (): number => os.uptime() * 1000 - kernelMonotonicMs(
 
 /** The longest delay that `setTimeout` accepts. It turns a longer delay into 1 ms. */
 const timeoutMsMax = 0x7fff_ffff
-/** Longer timers get one more millisecond. Otherwise a third of them fire early, and wake the process twice. */
-const marginFromMs = 20
+/** Timers of at least this length get 1 ms extra. Otherwise a third of them fire early, and wake the process twice. */
+const minDelayForMarginMs = 20
 
 /**
  * `monotonicMs` is CLOCK_MONOTONIC since the process started, so it stands still while the
@@ -40,7 +40,7 @@ function startTimer(delayMs: number, fire: () => void): Timer {
   let handle: NodeJS.Timeout
   const scheduleCheck = (): void => {
     const remainingMs = Math.max(0, Math.ceil(dueMs - performance.now()))
-    const marginMs = remainingMs >= marginFromMs ? 1 : 0
+    const marginMs = remainingMs >= minDelayForMarginMs ? 1 : 0
     handle = setTimeout(check, Math.min(remainingMs + marginMs, timeoutMsMax))
   }
   const check = (): void => {

@@ -192,9 +192,9 @@ async function refusesEarlierCas(t: Test, crypto: Crypto): Promise<void> {
 
 async function seals(t: Test, crypto: Crypto): Promise<void> {
   const [key, other] = [await crypto.generateKey(), await crypto.generateKey()]
-  const sealed = await crypto.seal(key.publicKeySpki, utf8('the boot key'))
+  const sealed = await crypto.seal(key.publicKeySpki, utf8('the nonce key'))
   const opened = await crypto.unseal(key, sealed)
-  t.equal(opened && fromUtf8(opened), 'the boot key')
+  t.equal(opened && fromUtf8(opened), 'the nonce key')
   t.equal(await crypto.unseal(other, sealed), undefined)
   for (let at = 0; at < sealed.length; at += 7) {
     const altered = sealed.slice()

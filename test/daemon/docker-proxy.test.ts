@@ -25,13 +25,13 @@ const Labels = writeLabels({
   },
   stop: { before: [], signal: undefined, graceMs: 0 },
 })
-/** The first container has the labels from its image only. */
+/** The first container is an impostor: it has inherited the unit's labels from its image. */
 const namedWeb = [
   { Id: '1', Names: ['/impostor'], Labels },
   { Id: '2', Names: ['/a/link', '/jangada-web-7'], Labels },
 ]
 
-/** An engine that echoes each body, and that knows the containers `inside` and `outside`. */
+/** An engine that echoes each body. Its container `inside` is in the fenced unit's slice, and `outside` is not. */
 const echoEngine: http.RequestListener = (request, response) => {
   const CgroupParent = request.url?.includes('inside') ? 'jangada-f00.slice' : ''
   if (request.url?.includes('filters') === true)
@@ -73,7 +73,7 @@ async function startProxy(t: Test, caller: HostUnitOwner | undefined) {
     responseTo(http.request({ socketPath, agent: false, method: 'POST', path: url }).end(body))
 }
 
-t.test('a new container gets the labels of its unit, and keeps its large numbers', async (t) => {
+t.test('the proxy adds the labels of the unit, and does not round 64-bit integers', async (t) => {
   const post = await startProxy(t, owner)
   const response = await post(
     '/v1.41/containers/create?name=x',
@@ -130,7 +130,8 @@ t.test(
   'a response is passed on if the engine sends it before the end of the request',
   async (t) => {
     const socketPath = await listen(t, owner, ({ socket, headers }) => {
-      // dockerd responds as soon as the JSON is complete. The proxy reads the client's line break first.
+      // dockerd responds as soon as the JSON is complete.
+      // The last byte of the body, a newline, reaches the proxy before that response does.
       client.write('\n', () => {
         socket.write('HTTP/1.1 201 Created\r\nContent-Length: 2\r\n\r\n{}')
         if (headers.connection === 'close') socket.destroy()

@@ -19,7 +19,7 @@ t.test(
   },
 )
 
-t.test('a boot node without the boot key asks the voters in turn for a nonce', async (t) => {
+t.test('a boot node without the nonce key asks the voters in turn for a nonce', async (t) => {
   const address = ip('10.77.0.150')
   const machine: NonceRequest = { mac, uuid, address, hasForeignAddress: false }
   const nonce = makeNonce({ hmacSha256: () => new Uint8Array(32) }, new Uint8Array(), machine, 1)

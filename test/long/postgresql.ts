@@ -90,7 +90,7 @@ const waitForCommits = (rack: Rack, host: string): Promise<string[]> =>
     return rows.length >= rowsMin ? rows : undefined
   })
 
-/** Waits until Patroni reports a synchronous standby, and returns that standby's host. No other standby may be promoted. */
+/** Waits for a synchronous standby, and returns its host. A failover needs one: Patroni promotes no other standby. */
 const waitForSynchronousStandby = (rack: Rack): Promise<string> =>
   waitFor(rack, 'a standby is synchronous', async () => {
     for (const host of servers) {
@@ -104,7 +104,7 @@ const missingRows = (expected: readonly string[], found: readonly string[]): str
   ...new Set(expected).difference(new Set(found)),
 ]
 
-async function failOver(t: Test, debian: string, cutsLeader: boolean): Promise<void> {
+async function failOver(t: Test, debian: string, primaryIsRaftLeader: boolean): Promise<void> {
   const rack = await startRack(t, { hosts: 3, cluster: {} })
   await setUp(rack, debian)
   await startClient(rack)
@@ -115,7 +115,7 @@ async function failOver(t: Test, debian: string, cutsLeader: boolean): Promise<v
     `CREATE TABLE written (id uuid PRIMARY KEY DEFAULT gen_random_uuid(),
       server inet DEFAULT inet_server_addr(), at numeric DEFAULT extract(epoch FROM now()))`,
   )
-  const leader = cutsLeader ? primary : clientHost
+  const leader = primaryIsRaftLeader ? primary : clientHost
   if ((await waitForLeader(rack, clientHost)) !== leader) {
     await jangada(rack, clientHost, 'leader', 'transfer', leader)
   }
@@ -152,7 +152,8 @@ async function failOver(t: Test, debian: string, cutsLeader: boolean): Promise<v
 t.setTimeout(900_000 * (Number(runs) + 1))
 const debian = await debianWithPackages('postgresql', (what) => t.comment(what))
 for (let run = 1; run <= Number(runs); run += 1) {
-  const cutsLeader = run % 2 === 1
-  const name = `run ${run}: the primary's host, ${cutsLeader ? 'the leader' : 'a follower'}, loses power`
-  void t.test(name, { timeout: 900_000 }, (t) => failOver(t, debian, cutsLeader))
+  const primaryIsRaftLeader = run % 2 === 1
+  const role = primaryIsRaftLeader ? 'the Raft leader' : 'a Raft follower'
+  const name = `run ${run}: the primary's host loses power while it is ${role}`
+  void t.test(name, { timeout: 900_000 }, (t) => failOver(t, debian, primaryIsRaftLeader))
 }

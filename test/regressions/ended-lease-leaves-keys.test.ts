@@ -18,19 +18,19 @@ async function clusterWithLease() {
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   const untilSettled = <T>(promise: Promise<T>): Promise<T> =>
     cluster.time.runUntilSettled(promise, limitMs)
-  const leader = cluster.leader!.store
-  const id = await untilSettled(leader.leaseGrant(2000))
+  const leaderStore = cluster.leader!.store
+  const id = await untilSettled(leaderStore.leaseGrant(2000))
   const puts = Array.from({ length: keyCount }, (_, n) => {
     return { kind: 'put', key: `leased/${n}`, value: utf8(''), lease: id } as const
   })
   for (const then of [puts.slice(0, 400), puts.slice(400)]) {
-    await untilSettled(leader.transact({ compare: [], then, otherwise: [] }))
+    await untilSettled(leaderStore.transact({ compare: [], then, otherwise: [] }))
   }
   const countKeys = async (): Promise<number> => {
     const range = { key: 'leased/', rangeEnd: 'leased0', keysOnly: true }
-    return (await untilSettled(leader.range(range, 'linearizable'))).items.length
+    return (await untilSettled(leaderStore.range(range, 'linearizable'))).items.length
   }
-  return { cluster, leader, id, untilSettled, countKeys }
+  return { cluster, leaderStore, id, untilSettled, countKeys }
 }
 
 t.test('all keys of an expired lease are deleted', async (t) => {
@@ -41,17 +41,17 @@ t.test('all keys of an expired lease are deleted', async (t) => {
 })
 
 t.test('all keys are deleted when the client that revokes the lease disconnects', async (t) => {
-  const { cluster, leader, id, untilSettled, countKeys } = await clusterWithLease()
+  const { cluster, leaderStore, id, untilSettled, countKeys } = await clusterWithLease()
   // The client requests only the first step.
-  await untilSettled(leader.member.propose({ kind: 'leaseRevoke', id, term: undefined }))
+  await untilSettled(leaderStore.member.propose({ kind: 'leaseRevoke', id, term: undefined }))
   await cluster.runFor(1000)
   t.equal(await countKeys(), 0)
-  t.equal(leader.member.store.size.leases, 0)
+  t.equal(leaderStore.member.store.size.leases, 0)
 })
 
 t.test('`leaseRevoke` resolves when all keys are deleted', async (t) => {
-  const { leader, id, untilSettled, countKeys } = await clusterWithLease()
-  await untilSettled(leader.leaseRevoke(id))
+  const { leaderStore, id, untilSettled, countKeys } = await clusterWithLease()
+  await untilSettled(leaderStore.leaseRevoke(id))
   t.equal(await countKeys(), 0)
-  await t.rejects(untilSettled(leader.leaseRevoke(id)), { code: 'JGD_LEASE_UNKNOWN' })
+  await t.rejects(untilSettled(leaderStore.leaseRevoke(id)), { code: 'JGD_LEASE_UNKNOWN' })
 })

@@ -495,7 +495,7 @@ export class SimulatedProcess {
       foreignDhcpServer: this.#options.foreignDhcpServer,
       caKeyHash: () => this.#options.crypto.issuerKeyHashes(this.#certificatePem)[0],
       heartbeats: core.heartbeatTransport(),
-      openSecret: (request) => core.openSecret(request),
+      fetchSecret: (request) => core.fetchSecret(request),
       secretFiles: this.#options.secretFiles,
       resultDirectories: this.#options.resultDirectories,
       jobReports: core.jobs,

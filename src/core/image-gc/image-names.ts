@@ -10,7 +10,7 @@ const dockerHubPrefix = /^(?:index\.)?docker\.io\//
  * `busybox`, `docker.io/library/busybox` and `busybox:latest` become `busybox:latest`. A name with a digest
  * has no tag: `app:1@sha256:…` becomes `app@sha256:…`. An image id (`sha256:…`) stays as it is.
  */
-export function engineName(reference: string): string {
+export function normalizeImageName(reference: string): string {
   const shortName = reference.replace(dockerHubPrefix, '').replace(/^library\//, '')
   const [name = '', digest] = shortName.split('@')
   const slash = name.lastIndexOf('/')

@@ -103,10 +103,10 @@ export function recordPullEnd(
   )
   const image = { id: idAfter, names, lastUsedMs: nowMs }
   const others = known.images.filter((each) => each !== knownImage)
-  return { pulls, images: limitCount([...others, image]) }
+  return { pulls, images: keepRecentlyUsed([...others, image]) }
 }
 
-const limitCount = (images: readonly PulledImage[]): readonly PulledImage[] =>
+const keepRecentlyUsed = (images: readonly PulledImage[]): readonly PulledImage[] =>
   images.length <= imagesMax
     ? images
     : images.toSorted((a, b) => b.lastUsedMs - a.lastUsedMs).slice(0, imagesMax)

@@ -51,15 +51,15 @@ export function reasonToWait(
 }
 
 /** A unit in the `BindsTo=` of `unit` that no longer runs; undefined when all of them run. */
-export function endedBoundUnit(
+export function findInactiveBoundUnit(
   unit: UnitName,
   rules: UnitRules,
   localUnits: LocalUnits,
 ): string | undefined {
   return rules.bindsTo.find((other) => {
     const state = localUnits.states.get(other) ?? 'absent'
-    // If the host may run `other` itself, `unit` needs no copy here. But when a copy has run here and ended,
-    // `unit` stops.
+    // The host may run `other` itself, outside of the cluster, so the agent need not have started it. But if the agent
+    // ran `other` and it has ended, `unit` stops.
     const hasNotStarted = state === 'absent' || state === 'starting'
     if (hasNotStarted && rules.mayBeAbsent?.includes(other) === true) return false
     if (state === 'starting') return !dependsOn(other, unit, localUnits)
@@ -68,7 +68,7 @@ export function endedBoundUnit(
 }
 
 /** The units on this machine that a name in `DependsOn=` stands for. A template stands for its instances. */
-export function launchedUnits(unit: string, { views }: LocalUnits): readonly UnitView[] {
+export function launchedUnitsMatching(unit: string, { views }: LocalUnits): readonly UnitView[] {
   const instancePrefix = unit.endsWith('@.service') ? unit.replace(/\.service$/, '') : undefined
   return views.filter(
     ({ name, desired }) =>
@@ -90,7 +90,7 @@ export function dependsOn(from: string, to: string, localUnits: LocalUnits): boo
     const rules = localUnits.rules.get(next)
     if (rules === undefined) continue
     const awaited = (rules.startConditions ?? []).flatMap(({ unit }) =>
-      launchedUnits(unit, localUnits).map(({ name }) => name),
+      launchedUnitsMatching(unit, localUnits).map(({ name }) => name),
     )
     const edges = [...rules.after, ...rules.requires, ...rules.bindsTo, ...awaited]
     if (edges.includes(to)) return true

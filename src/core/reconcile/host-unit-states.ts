@@ -36,7 +36,7 @@ function describeResult({ result, exitCode, loadError }: HostUnitStatus): string
   return `exit code ${exitCode}${cause === undefined ? '' : `: ${cause}`}`
 }
 
-export function observed(status: HostUnitStatus): UnitState {
+export function fromSystemd(status: HostUnitStatus): UnitState {
   const { active, sub, invocationId: containerId, restarts, loadError, hasJob } = status
   if (loadError !== undefined && active === 'inactive') {
     return {
@@ -61,11 +61,12 @@ export const unknown: UnitState = {
   message: 'systemd does not answer',
 }
 
+/** The unit is leaving this machine, and nothing of it runs here any more. */
 export const released: UnitState = { ...neverRun, released: true }
 
-/** A unit that the agent does not start. The failure of a run that systemd has started stays visible. */
+/** The state of a unit that is loaded but not launched. If systemd ran it anyway and it failed, reports the failure. */
 export const loaded = (status: HostUnitStatus): UnitState =>
-  status.active === 'failed' ? observed(status) : neverRun
+  status.active === 'failed' ? fromSystemd(status) : neverRun
 
 export const nameTaken = (unit: string): UnitState => ({
   ...neverRun,
@@ -92,13 +93,14 @@ export const stopping = (status: HostUnitStatus | undefined, message: string): U
   message,
 })
 
+/** The state while the agent performs an action on the unit. `work` is the `kind` of that `HostUnitAction`. */
 export function duringWork(
   work: string,
   status: HostUnitStatus | undefined,
   failure = '',
 ): UnitState {
   if (work !== 'install' && work !== 'start' && work !== 'adopt') return stopping(status, failure)
-  return status === undefined || work === 'start' ? preparing(failure) : observed(status)
+  return status === undefined || work === 'start' ? preparing(failure) : fromSystemd(status)
 }
 
 /** The agent will start the unit again. `failure` says why systemd has refused the last start. */
@@ -114,7 +116,7 @@ export function restarting(
     readonly failure: string | undefined
   },
 ): UnitState {
-  const state = { ...observed(status), active: 'activating', sub: 'auto-restart' } as const
+  const state = { ...fromSystemd(status), active: 'activating', sub: 'auto-restart' } as const
   if (isCrashLoop) return { ...state, crashLoop: 'run' }
   const whyNotStarted = status.isConditionUnmet
     ? 'a condition of the unit is not met'
@@ -123,11 +125,11 @@ export function restarting(
   return { ...state, message: `${reason}; starts again after a pause` }
 }
 
-/** The state that the store has recorded, unless the unit has run on this machine. */
+/** Uses systemd's state if the unit has run on this machine, and otherwise the final state in the store. */
 export const endedPermanently = (
   status: HostUnitStatus,
   { active, message }: FinalState,
 ): UnitState =>
   status.lastRunUs > 0
-    ? observed(status)
+    ? fromSystemd(status)
     : { ...neverRun, active, sub: active === 'failed' ? 'failed' : 'dead', message }

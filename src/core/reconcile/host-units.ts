@@ -24,7 +24,7 @@ import type {
 import type { UnitName } from '../../base/ids.ts'
 import {
   type DependencyState,
-  endedBoundUnit,
+  findInactiveBoundUnit,
   type LocalUnits,
   reasonToWait,
 } from './dependencies.ts'
@@ -261,7 +261,7 @@ function decide(unit: UnitName, history: HostUnitHistory, input: HostReconcileIn
   const { rules } = desired
   const systemdRequires = rules && systemdRequiresOf(rules, input)
   if (rules === undefined || systemdRequires === undefined)
-    return { unitState: states.observed(status) }
+    return { unitState: states.fromSystemd(status) }
   const view = { desired, rules, installed, status, history, systemdRequires }
   if (isBusy(status)) return decideWhileRunning(view, input)
   if (systemdRequires.join() !== owner.systemdRequires.join()) {
@@ -270,10 +270,10 @@ function decide(unit: UnitName, history: HostUnitHistory, input: HostReconcileIn
       (other) => !input.desired.has(other) && !systemdRequires.includes(other),
     )
     if (hasLostUnit && owner.start !== undefined && !rules.isJob) {
-      return { unitState: states.observed(status), action: { kind: 'stop', unit } }
+      return { unitState: states.fromSystemd(status), action: { kind: 'stop', unit } }
     }
     return {
-      unitState: states.observed(status),
+      unitState: states.fromSystemd(status),
       action: { kind: 'install', unit, systemdRequires },
     }
   }
@@ -323,13 +323,13 @@ function decideBeforeInstall(
 function decideWhileRunning(view: View, { localUnits }: HostReconcileInput): Decision {
   const { desired, installed, status } = view
   const { name: unit, generation } = desired
-  const unitState = states.observed(status)
+  const unitState = states.fromSystemd(status)
   if (desired.desiredState === 'loaded' || status.active === 'deactivating') return { unitState }
   if (startOf(installed, desired) === undefined) {
     return { unitState, action: { kind: 'adopt', unit, start: { generation, previousRunUs: 0 } } }
   }
   const rules = localUnits?.rules.get(unit)
-  const ended = localUnits && rules && endedBoundUnit(unit, rules, localUnits)
+  const ended = localUnits && rules && findInactiveBoundUnit(unit, rules, localUnits)
   // A job may finish: a timer may have started it, and it would run again after a stop.
   const stopReason = view.rules.isJob ? undefined : desired.stopReason
   const message = stopReason ?? (ended && `it is bound to ${ended}, which has ended`)
@@ -340,7 +340,7 @@ function decideWhileRunning(view: View, { localUnits }: HostReconcileInput): Dec
 function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision {
   const { desired, rules, installed, status, history } = view
   const { name: unit, generation } = desired
-  if (status.loadError !== undefined) return { unitState: states.observed(status) }
+  if (status.loadError !== undefined) return { unitState: states.fromSystemd(status) }
   if (desired.desiredState === 'loaded') return { unitState: states.loaded(status) }
   if (desired.ended !== undefined)
     return { unitState: states.endedPermanently(status, desired.ended) }
@@ -420,7 +420,7 @@ function decideAfterCompletion(
   { desired, rules, status, history }: View,
   input: HostReconcileInput,
 ): Decision {
-  const unitState = states.observed(status)
+  const unitState = states.fromSystemd(status)
   const isActivated = input.desired
     .values()
     .some((other) => other.rules?.activates === desired.name)

@@ -19,7 +19,7 @@
 import type { UnitName } from '../../base/ids.ts'
 import * as unitStates from './unit-states.ts'
 import {
-  endedBoundUnit,
+  findInactiveBoundUnit,
   type LocalUnits,
   reasonToWait,
   type DependencyState,
@@ -404,7 +404,7 @@ function decideWhileRunning(
     return { unitState: unitStates.runningUnreadable(unitState, desired.fileState.message) }
   }
   if (desired.fileState.kind !== 'ready') return { unitState }
-  const endedUnit = endedBoundUnit(view.name, desired.fileState.rules, localUnits)
+  const endedUnit = findInactiveBoundUnit(view.name, desired.fileState.rules, localUnits)
   if (endedUnit !== undefined) {
     return removeContainers(
       view,

@@ -4,7 +4,7 @@
  * containers fail, and it needs no state of its own. Source: `maxUnavailable` of a Deployment in Kubernetes.
  */
 import type { UpdateRule } from '../../base/units/placement-rules.ts'
-import { type LocalUnits, launchedUnits } from './dependencies.ts'
+import { type LocalUnits, launchedUnitsMatching } from './dependencies.ts'
 import { isRunning, type UnitView } from './history.ts'
 
 export interface UpdateWait {
@@ -16,7 +16,7 @@ export interface UpdateWait {
 
 /** The launched instances of the unit's template, including the unit itself. */
 const instancesBeside = ({ name }: UnitView, localUnits: LocalUnits): readonly UnitView[] =>
-  launchedUnits(name.replace(/@.*/s, '@.service'), localUnits)
+  launchedUnitsMatching(name.replace(/@.*/s, '@.service'), localUnits)
 
 /** Whether the update of other instances on this machine would continue if the unit left the machine. */
 export function pausesUpdate(view: UnitView, localUnits: LocalUnits): boolean {

@@ -8,7 +8,7 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import type { StartCondition } from '../../base/units/placement-rules.ts'
-import { dependsOn, launchedUnits, type LocalUnits } from './dependencies.ts'
+import { dependsOn, launchedUnitsMatching, type LocalUnits } from './dependencies.ts'
 import type { UnitView } from './history.ts'
 import { isFailedRun } from './restart.ts'
 import type { UnitRules } from './types.ts'
@@ -26,7 +26,7 @@ export function unmetCondition(
   if (orderScope === 'cluster')
     return hasRunHere || startConditions.length === 0 ? undefined : missingPermit(view)
   for (const { unit, kind } of startConditions) {
-    const dependencies = launchedUnits(unit, localUnits)
+    const dependencies = launchedUnitsMatching(unit, localUnits)
     if (dependencies.length === 0 && !hasRunHere)
       return `needs ${unit}, which is not launched on this machine`
     for (const other of dependencies) {

@@ -19,7 +19,7 @@ export const features = {
   /** The setting `disklessVoters`. */
   disklessVoters: 2,
   /** Unit files with a `[Container]` section, or with keys of `[X-Fleet]` that fleet does not know. */
-  ownUnitKeys: 3,
+  jangadaUnitKeys: 3,
   /** `/jangada/labels/MACHINE`: labels of a machine that has not registered yet. */
   labelsBeforeRegistration: 3,
   /** The field `drain` of a machine. */

@@ -30,7 +30,7 @@ export function capacityOf({ cpus, memoryBytes, metadata }: MachineSize): Capaci
 }
 
 /** The reason why a capacity label is invalid. Undefined for a valid one, and for any other label. */
-export function findCapacityProblem(label: string, value: string): string | undefined {
+export function findCapacityLabelProblem(label: string, value: string): string | undefined {
   if (label === memoryLabel && amountOf(value, 1, parseBytes) === undefined) {
     return `${label}=${value}: expected a size, such as 48g, or a share, such as 150%`
   }

@@ -1,7 +1,7 @@
 /** Parses a unit file as a container unit, or returns all reasons why it is none, with file and line. */
 import { blobOfImage } from '../../base/units/blobs.ts'
 import { noNeeds } from '../../base/units/resources.ts'
-import { readPreferences, readNeeds } from './sections/preferences.ts'
+import { readExtensionRules, readNeeds } from './sections/preferences.ts'
 import { phaseOfKey, readCommandLine, readContainerCommand, readSteps } from './commands.ts'
 import type { OwnContainer } from './commands.ts'
 import { checkAtSubmit } from './container.ts'
@@ -243,7 +243,7 @@ function readSettings(
     placement: {
       ...rules,
       ...readExclusions(options, name, report),
-      ...readPreferences(options, name, report),
+      ...readExtensionRules(options, name, report),
       ...readFencing(options, rules, report),
       ...readGroup(options, name, rules, report),
     },

@@ -77,7 +77,7 @@ export interface AgentOptions extends Pick<
   readonly certificateExpiresMs?: () => number
   readonly heartbeats: HeartbeatTransport
   /** Asks the voters for a secret of a unit. */
-  readonly openSecret: UnitSecretsOptions['openSecret']
+  readonly fetchSecret: UnitSecretsOptions['fetchSecret']
   readonly secretFiles: SecretFiles
   readonly resultDirectories: ResultDirectories
   readonly jobReports: JobReports

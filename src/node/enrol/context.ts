@@ -5,7 +5,7 @@ import type { Crypto } from '../../ports/crypto.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { RecordStore } from '../cluster-state/record-access.ts'
 import type { RefusalLog } from './refusals.ts'
-import type { ClusterKeys } from './secrets.ts'
+import type { ClusterKeys } from './cluster-keys.ts'
 
 export interface EnrolContext {
   readonly clusterId: ClusterId

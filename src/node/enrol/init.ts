@@ -15,7 +15,7 @@ import { createCa } from './ca.ts'
 import { issueCertificate } from './issue.ts'
 import type { IdentityFiles } from './identity-files.ts'
 import type { MachineFacts } from './messages.ts'
-import { caKeyBytes, sealFor } from './secrets.ts'
+import { caKeyBytes, sealBothKeys } from './cluster-keys.ts'
 import { mintToken } from './tokens.ts'
 
 export interface InitInput {
@@ -57,7 +57,7 @@ export async function createCluster(
     usesLeft: 0,
     expiresMs: caLifetime.notAfterMs,
   })
-  const secrets = {
+  const clusterKeys = {
     'ca-key': caKeyBytes(ca.key),
     'boot-key': entropy.bytes(32),
   }
@@ -68,7 +68,7 @@ export async function createCluster(
       { v: 1, certificatePem: ca.certificatePem, createdMs: nowMs },
       'authority',
     ),
-    ...(await sealFor(crypto, recipient, secrets)),
+    ...(await sealBothKeys(crypto, recipient, clusterKeys)),
     keyspace.admissions.put(firstAdmission(machineId, key, facts, nowMs), machineId),
     keyspace.tokens.put(record, record.id),
     putEvent(deps, {

@@ -111,10 +111,10 @@ async function checkNonce(
         : [],
     refusalForNewKey: (admission) => {
       const isKnownKey = hasKey(admission, keyHash)
-      // The first boot key is the current one. Whoever stole an earlier boot key can still create nonces with
+      // The first nonce key is the current one. Whoever stole an earlier nonce key can still create nonces with
       // it, so such nonces admit no new machine. A machine whose key is already known may still use one.
-      const isFromEarlierBootKey = readNonceClaims(context, keys.slice(0, 1), nonce) === undefined
-      if (isFromEarlierBootKey && !isKnownKey) {
+      const isFromEarlierNonceKey = readNonceClaims(context, keys.slice(0, 1), nonce) === undefined
+      if (isFromEarlierNonceKey && !isKnownKey) {
         const message = 'this boot nonce is from before the last rotation of the CA'
         return refuse('JGD_NONCE_INVALID', message, 'boot the machine again')
       }

@@ -34,9 +34,9 @@ import {
   encodeNonceKeys,
   caKeyBytes,
   recipientOf,
-  sealFor,
+  sealBothKeys,
   type ClusterKeyName,
-} from './secrets.ts'
+} from './cluster-keys.ts'
 
 const nonceKeyBytes = 32
 
@@ -130,7 +130,8 @@ async function sealForHolders(
     const recipient = recipientOf(admission?.value)
     const mayVote = admission?.value.roleCeiling === 'voter' && memberMachines.has(value.machineId)
     compare.push(unchanged(admissions.key(value.machineId), admission))
-    if (recipient !== undefined && mayVote) then.push(...(await sealFor(crypto, recipient, keys)))
+    if (recipient !== undefined && mayVote)
+      then.push(...(await sealBothKeys(crypto, recipient, keys)))
     else {
       for (const name of ['ca-key', 'boot-key']) {
         then.push({ kind: 'delete', key: sealedKeys.key(name, value.machineId) })

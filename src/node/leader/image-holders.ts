@@ -2,7 +2,7 @@
  * The leader's list of the machines that have each container image. It is derived from the unit states, which agents
  * repeat every ten seconds. It is never stored, because a new leader gets the same reports.
  */
-import { engineName } from '../../core/image-gc/image-names.ts'
+import { normalizeImageName } from '../../core/image-gc/image-names.ts'
 import type { UnitReport } from '../replica/heartbeat-messages.ts'
 
 /** An image outlasts its container, for example while a unit restarts or moves. */
@@ -39,7 +39,7 @@ export class ImageHolders {
       if (id === '' || image.length + id.length > textLengthMax) continue
       const images = this.#machines.get(machine) ?? new Map<string, HeldImage>()
       this.#machines.set(machine, images)
-      const name = engineName(image)
+      const name = normalizeImageName(image)
       const known = images.get(name)
       // An old container may still run after a pull has moved its name to a new image.
       const newest = known !== undefined && known.sinceMs > sinceMs ? known : { id, sinceMs }

@@ -47,7 +47,7 @@ export interface LeaderControllersOptions {
   readonly connections: () => PeerConnections
   readonly peerPort: number
   readonly featureLevel: number
-  readonly sealClusterKeysFor: (machine: MachineId) => Promise<void>
+  readonly sealKeysForNewVoter: (machine: MachineId) => Promise<void>
   /** Re-encrypts the secrets of units and registries for the new key after a CA rotation. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']

@@ -10,7 +10,7 @@ import { blobOfImage } from '../../base/units/blobs.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
-import { engineName } from '../../core/image-gc/image-names.ts'
+import { normalizeImageName } from '../../core/image-gc/image-names.ts'
 import { placements, units } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { ImageArchives } from '../../ports/files/blobs.ts'
@@ -95,7 +95,7 @@ export class PeerImages {
   /** Implements `CopyImage`. */
   async copy(reference: string, options: CopyOptions): Promise<boolean> {
     const { images, clock, log } = this.#options
-    const name = engineName(reference)
+    const name = normalizeImageName(reference)
     // A loaded image has no registry digest, so the engine could not find it by digest. Images built by the cluster
     // are fetched as blobs.
     if (/@|^sha256:/.test(name) || blobOfImage(reference) !== undefined) return false
@@ -234,7 +234,7 @@ export class PeerImages {
     const under = [machineId]
     for (const { value } of await listRecords(core.store, placements, 'linearizable', { under })) {
       const unit = await readLocalRecord(core.store, units, value.unit)
-      if (unit !== undefined && engineName(unitFileOf(unit.value).image) === name) return
+      if (unit !== undefined && normalizeImageName(unitFileOf(unit.value).image) === name) return
     }
     throw new JangadaError('JGD_FORBIDDEN', `no unit on this machine names the image ${name}`)
   }

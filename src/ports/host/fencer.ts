@@ -12,14 +12,18 @@ export interface Fencer {
    */
   send(request: {
     readonly deadlineMs: number | undefined
+    /** Adds containers that the fencer must stop at the deadline. It *guards* them from now on. */
     readonly guard: readonly {
       readonly id: string
       readonly unit: string
       readonly graceMs: number
     }[]
+    /** The ids of containers that no longer need guarding. */
     readonly drop: readonly string[]
   }): Promise<{
+    /** The number of guarded containers. */
     readonly guarded: number
+    /** The containers that the fencer stops, or has stopped, because the deadline passed. */
     readonly fenced: readonly {
       readonly id: string
       readonly unit: string

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { engineName } from '../../../src/core/image-gc/image-names.ts'
+import { normalizeImageName } from '../../../src/core/image-gc/image-names.ts'
 import {
   imagesMax,
   namesMax,
@@ -25,12 +25,12 @@ const completePull = (
 
 t.test('different spellings of an image name are the same name', async (t) => {
   for (const same of ['busybox', 'busybox:latest', 'docker.io/busybox', 'library/busybox']) {
-    t.equal(engineName(same), 'busybox:latest', same)
+    t.equal(normalizeImageName(same), 'busybox:latest', same)
   }
-  t.equal(engineName('index.docker.io/library/busybox:1'), 'busybox:1')
-  t.equal(engineName('registry:5000/team/app'), 'registry:5000/team/app:latest')
-  t.equal(engineName('registry:5000/team/app:2'), 'registry:5000/team/app:2')
-  t.equal(engineName(`app:2@sha256:${'a'.repeat(64)}`), `app@sha256:${'a'.repeat(64)}`)
+  t.equal(normalizeImageName('index.docker.io/library/busybox:1'), 'busybox:1')
+  t.equal(normalizeImageName('registry:5000/team/app'), 'registry:5000/team/app:latest')
+  t.equal(normalizeImageName('registry:5000/team/app:2'), 'registry:5000/team/app:2')
+  t.equal(normalizeImageName(`app:2@sha256:${'a'.repeat(64)}`), `app@sha256:${'a'.repeat(64)}`)
 })
 
 t.test('an image is recorded if the pull added it, but not if it was present before', async (t) => {

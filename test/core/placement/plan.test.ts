@@ -1,4 +1,4 @@
-/** Rules that hold for every plan, also with property tests over random clusters. */
+/** Invariants of every plan, checked with examples and with random clusters. */
 import t from 'tap'
 import { unitName } from '../../../src/base/ids.ts'
 import type { PlacementRules } from '../../../src/base/units/placement-rules.ts'
@@ -82,7 +82,7 @@ t.test('a global unit runs on every allowed machine, and stays on a lost one', (
   const first = applyPlan({ machines, units, placements: [] })
   t.same(first.where['agent.service'], [1, 2, 3])
   const lost = { ...first.after, machines: [machine(1), machine(2, {}, 'lost'), machine(3)] }
-  t.same(plan(lost).decisions, [], 'no decision is made about an unreachable copy')
+  t.same(plan(lost).decisions, [], 'the placement on the lost machine is left alone')
   t.same(plan(first.after).decisions, [])
   t.end()
 })
@@ -111,17 +111,17 @@ t.test(
           return unit(name, { ...own, machineOf, replaces }, wanted[at], needs[at])
         })
         const seen = new Set<string>()
-        const placements = placed.flatMap(([at, on, fence]) => {
-          const key = `${at} ${on}`
+        const placements = placed.flatMap(([unitIndex, machineNumber, fence]) => {
+          const key = `${unitIndex} ${machineNumber}`
           if (seen.has(key)) return []
           seen.add(key)
           const placement = {
-            unit: unitName(names[at] as string),
-            machine: id(on),
-            isRunning: on % 2 === 0,
-            isMoving: at % 3 === 0,
+            unit: unitName(names[unitIndex] as string),
+            machine: id(machineNumber),
+            isRunning: machineNumber % 2 === 0,
+            isMoving: unitIndex % 3 === 0,
           }
-          const { fencing, global } = rules[at] as PlacementRules
+          const { fencing, global } = rules[unitIndex] as PlacementRules
           return [fencing === 'stop' && !global ? { ...placement, fence } : placement]
         })
         const snapshot: Snapshot = {

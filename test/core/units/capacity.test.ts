@@ -1,5 +1,5 @@
 import t from 'tap'
-import { capacityOf, findCapacityProblem } from '../../../src/core/units/capacity.ts'
+import { capacityOf, findCapacityLabelProblem } from '../../../src/core/units/capacity.ts'
 
 const gib = 2 ** 30
 const capacityWith = (metadata: Record<string, string>) =>
@@ -23,10 +23,14 @@ t.test('labels set how much of a machine may be reserved', async (t) => {
 
 t.test('an unreadable capacity label is refused, and has no effect if stored', async (t) => {
   for (const value of ['', 'much', '-1g', '99999%', '1e3%', '%']) {
-    t.match(findCapacityProblem('capacity.memory', value), /expected a size, such as 48g/, value)
+    t.match(
+      findCapacityLabelProblem('capacity.memory', value),
+      /expected a size, such as 48g/,
+      value,
+    )
     t.equal(capacityWith({ 'capacity.memory': value }).memoryBytes, 16 * gib)
   }
-  t.match(findCapacityProblem('capacity.cpus', 'x'), /expected a number of processors/)
-  t.equal(findCapacityProblem('capacity.cpus', '12.5'), undefined)
-  t.equal(findCapacityProblem('disk', 'much'), undefined)
+  t.match(findCapacityLabelProblem('capacity.cpus', 'x'), /expected a number of processors/)
+  t.equal(findCapacityLabelProblem('capacity.cpus', '12.5'), undefined)
+  t.equal(findCapacityLabelProblem('disk', 'much'), undefined)
 })

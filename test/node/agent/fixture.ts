@@ -78,7 +78,7 @@ export class AgentFixture {
   readonly networks = new SimulatedNetworks()
   readonly secretFiles = new SimulatedSecretFiles()
   /** The voter's response to a request for a secret. */
-  openSecret: AgentOptions['openSecret'] = () =>
+  fetchSecret: AgentOptions['fetchSecret'] = () =>
     Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no voter answers'))
   readonly heartbeats: SentHeartbeat[] = []
   voters: readonly MachineId[] = [ownId, machineId('2'.repeat(32)), machineId('3'.repeat(32))]
@@ -134,7 +134,7 @@ export class AgentFixture {
           return this.respondToHeartbeat(machine, heartbeat)
         },
       },
-      openSecret: (request) => this.openSecret(request),
+      fetchSecret: (request) => this.fetchSecret(request),
       secretFiles: this.secretFiles,
       resultDirectories: this.engine.resultDirectories,
       jobReports: { send: async () => undefined, isNeeded: async () => false },
@@ -163,7 +163,7 @@ export class AgentFixture {
         return Promise.resolve(new Set(runningIds.filter((id) => ids.includes(id))))
       },
       mountPoints: () => Promise.resolve(this.mountPoints),
-      detectFileSystemFailure: () => this.#engineDisk(undefined),
+      detectFileSystemFailure: () => this.#resolveUnlessDiskHangs(undefined),
       kernelResources: () => Promise.resolve([]),
       hasEngineFirewallRules: () => Promise.resolve(undefined),
       reservePorts: async (ports) => {
@@ -172,7 +172,9 @@ export class AgentFixture {
       },
       readTextFile: (path) => {
         const text = this.files.get(path) ?? null
-        return path.startsWith('/var/lib/docker/') ? this.#engineDisk(text) : Promise.resolve(text)
+        return path.startsWith('/var/lib/docker/')
+          ? this.#resolveUnlessDiskHangs(text)
+          : Promise.resolve(text)
       },
       exit: () => {
         throw new Error('the agent ended the process')
@@ -180,7 +182,7 @@ export class AgentFixture {
     }
   }
 
-  #engineDisk<T>(response: T): Promise<T> {
+  #resolveUnlessDiskHangs<T>(response: T): Promise<T> {
     return this.engineDiskHangs ? new Promise(() => undefined) : Promise.resolve(response)
   }
 

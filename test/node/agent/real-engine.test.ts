@@ -71,7 +71,7 @@ const makeAgent = (): Agent =>
     },
     address: () => '10.0.0.1',
     onDuplicateIdentity: () => undefined,
-    openSecret: async (request) => {
+    fetchSecret: async (request) => {
       const value = secrets.get(request.name)
       if (value === undefined) throw unknownSecretError(request.name)
       return utf8(value)

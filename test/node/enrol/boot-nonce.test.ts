@@ -10,7 +10,7 @@ import {
   isUnusedBootNonce,
   decodeNonceRequest,
 } from '../../../src/node/enrol/boot-nonce.ts'
-import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
+import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { ip, mac, uuid } from '../../core/netboot/clients.ts'
 import { crypto, makeCluster } from './fixture.ts'
 

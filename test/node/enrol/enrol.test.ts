@@ -28,7 +28,7 @@ import {
 } from '../../../src/node/enrol/join.ts'
 import type { MachineFacts } from '../../../src/node/enrol/messages.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
-import { ClusterKeys, sealClusterKeysFor } from '../../../src/node/enrol/secrets.ts'
+import { ClusterKeys, sealKeysForNewVoter } from '../../../src/node/enrol/cluster-keys.ts'
 import { authorizeBearer, createToken, deleteToken } from '../../../src/node/enrol/tokens.ts'
 import type { KeyPair } from '../../../src/ports/crypto.ts'
 import {
@@ -621,7 +621,7 @@ t.test('a machine that becomes a voter gets the secrets, and can open them', asy
   const holder = new ClusterKeys({ machineId: idOf(facts), key, store: cluster.access, crypto })
   t.equal(await holder.ca(), undefined, 'not before')
   await t.rejects(holder.requireCa(), { code: 'JGD_NOT_LEADER' })
-  await decideAndCommit(cluster.access, () => sealClusterKeysFor(cluster.context, idOf(facts)))
+  await decideAndCommit(cluster.access, () => sealKeysForNewVoter(cluster.context, idOf(facts)))
   t.same(await holder.ca(), await cluster.context.clusterKeys.ca())
   t.same(await holder.nonceKey(), await cluster.context.clusterKeys.nonceKey())
   const { items } = await cluster.access.range({ key: '/', rangeEnd: '0' }, 'local')

@@ -19,7 +19,7 @@ import { createCluster, type InitOutcome } from '../../../src/node/enrol/init.ts
 import type { JoinDeps } from '../../../src/node/enrol/join.ts'
 import { enrolPath, isEnrolRequest, type MachineFacts } from '../../../src/node/enrol/messages.ts'
 import { RefusalLog } from '../../../src/node/enrol/refusals.ts'
-import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
+import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { nodeCrypto } from '../../../src/platform/crypto/crypto.ts'
 import { kernelEntropy } from '../../../src/platform/crypto/entropy.ts'
 import { nodePinnedHttps } from '../../../src/platform/http/pinned-https.ts'

@@ -9,7 +9,7 @@ import { joinWithNonce, joinWithToken, type JoinOutcome } from '../../../src/nod
 import type { MachineFacts } from '../../../src/node/enrol/messages.ts'
 import { openRegistry, saveRegistry } from '../../../src/node/enrol/registries.ts'
 import { encryptSecretsAgain, rotateCa } from '../../../src/node/enrol/rotate-ca.ts'
-import { ClusterKeys, sealClusterKeysFor } from '../../../src/node/enrol/secrets.ts'
+import { ClusterKeys, sealKeysForNewVoter } from '../../../src/node/enrol/cluster-keys.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
 import { saveSecret } from '../../../src/node/secrets/secrets.ts'
 import type { KeyPair } from '../../../src/ports/crypto.ts'
@@ -113,7 +113,7 @@ t.test('a machine that becomes a voter during a rotation gets the new keys', asy
       // The rotation has listed the machines that get the new keys, and has not written yet.
       if (!hasSealed) {
         hasSealed = true
-        await decideAndCommit(access, () => sealClusterKeysFor(context, idOf(facts)))
+        await decideAndCommit(access, () => sealKeysForNewVoter(context, idOf(facts)))
       }
       return access.transact(transaction)
     },

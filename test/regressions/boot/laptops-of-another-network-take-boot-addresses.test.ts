@@ -18,7 +18,7 @@ t.test(
       mode: 0o755,
     })
     const node = makeNamespace(t)
-    const [blank, other, laptop] = ['eth0', 'eth1', 'eth2'].map((device) =>
+    const [firstLinkClient, secondLinkClient, laptop] = ['eth0', 'eth1', 'eth2'].map((device) =>
       connectClient(t, node, device),
     ) as [string, string, string]
     addAddress(node, 'eth0', '10.77.0.10/24')
@@ -37,8 +37,8 @@ t.test(
       'the node does not read its packets',
     )
 
-    t.match(await lease(blank), /^lease 10\.77\.0\.\d+ from 10\.77\.0\.10$/)
-    t.match(await lease(other), /^lease 10\.77\.1\.\d+ from 10\.77\.1\.10$/)
+    t.match(await lease(firstLinkClient), /^lease 10\.77\.0\.\d+ from 10\.77\.0\.10$/)
+    t.match(await lease(secondLinkClient), /^lease 10\.77\.1\.\d+ from 10\.77\.1\.10$/)
     t.notOk(
       boot.lines.some((line) => 'foreign' in line),
       'there is no alarm',

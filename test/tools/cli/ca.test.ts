@@ -1,7 +1,7 @@
 import t from 'tap'
 import { readCa } from '../../../src/node/enrol/ca.ts'
 import { encryptSecretsAgain, rotateCa } from '../../../src/node/enrol/rotate-ca.ts'
-import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
+import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { features } from '../../../src/core/records/features.ts'
 import { members } from '../../../src/core/records/keyspace.ts'
 import { clock, crypto, entropy, ids, machine, type Node } from '../../node/api/fixture.ts'

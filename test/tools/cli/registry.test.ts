@@ -2,7 +2,7 @@ import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { registries, systemPrefix } from '../../../src/core/records/keyspace.ts'
 import { openRegistry } from '../../../src/node/enrol/registries.ts'
-import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
+import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { crypto, ids, type Node } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { fromUtf8, toBase64, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { secrets, systemPrefix } from '../../../src/core/records/keyspace.ts'
-import { ClusterKeys } from '../../../src/node/enrol/secrets.ts'
+import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { openSecret } from '../../../src/node/secrets/secrets.ts'
 import { crypto, ids, type Node, placement, unitFile } from '../../node/api/fixture.ts'
 import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'

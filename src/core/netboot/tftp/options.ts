@@ -15,14 +15,12 @@ export interface TransferOptions {
 /** The block size of RFC 1350, for clients that do not ask for another one. */
 const blockBytesDefault = 512
 const blockBytesMin = 8
-/**
- * A lost block costs up to a whole window. Beyond this size a larger window gains nothing on one
- * link.
- */
+/** If a block is lost, up to a whole window is sent again. On a local link, larger windows are no faster. */
 export const windowBlocksMax = 64
 /**
- * A new transfer gets at most an equal share of this many blocks as its window. The windows of 1,024 transfers then have
- * fewer than 3,200 blocks together, which bounds the work of one turn of the event loop.
+ * A new transfer's window is at most this number divided by the number of running transfers, and at least 1. Earlier
+ * transfers keep their windows, so 1,024 transfers total fewer than 3,200 blocks. This bounds the work of one turn of
+ * the event loop.
  */
 const sharedWindowBlocks = 512
 
@@ -57,9 +55,8 @@ export function negotiateOptions(
 }
 
 /**
- * Returns the asset for a requested file name. Firmware may write `\` instead of `/`, or begin the name with a
- * separator. The rest must be exactly a name of the allow-list, so that no path is ever built
- * from a request.
+ * Normalizes a requested file name: firmware may write `\` instead of `/`, or begin with a separator. Returns the name
+ * only if it is on the allow-list, so that no path is ever built from a request.
  */
 export function allowedName(
   fileName: string,

@@ -167,7 +167,7 @@ export const caCertificateSchema = Type.Object({
 })
 export type CaCertificateRecord = Type.Static<typeof caCertificateSchema>
 
-/** `/jangada/trust/sealed/NAME/MACHINE`: a cluster secret, encrypted for the key of one voter, in base64. */
+/** `/jangada/trust/sealed/NAME/MACHINE`: a cluster key, encrypted for the key of one voter, in base64. */
 export const sealedSchema = Type.Object({
   v: version,
   name: Type.Union([Type.Literal('ca-key'), Type.Literal('boot-key')]),

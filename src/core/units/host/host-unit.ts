@@ -14,7 +14,7 @@ import { keyRefusal } from '../sections/keys.ts'
 import { parseUnitName, stemOf, type UnitType, unitTypeOf } from '../names.ts'
 import { overlayKeys } from '../sections/overlay.ts'
 import { readBoolean, readPlacement } from '../sections/placement.ts'
-import { readNeeds, readPreferences } from '../sections/preferences.ts'
+import { readNeeds, readExtensionRules } from '../sections/preferences.ts'
 import {
   coreosServices,
   readDescription,
@@ -84,7 +84,7 @@ export function readHostUnit(
     placement: {
       ...rules,
       ...readExclusions(options, name, report),
-      ...readPreferences(options, name, report),
+      ...readExtensionRules(options, name, report),
       ...fencing,
       ...readGroup(options, name, rules, report),
       needsSystemd: true,

@@ -3,7 +3,7 @@
  * `test/core/units/docs.test.ts` compares the two.
  */
 import { nearestWord } from '../../../base/text/nearest.ts'
-import { preferenceKeys } from './preferences.ts'
+import { extensionKeys } from './preferences.ts'
 import { exclusionKeys } from './exclusions.ts'
 import { fencingKeys } from './fencing.ts'
 import { groupKeys } from './group.ts'
@@ -49,7 +49,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
   'X-Fleet': [
     ...Object.keys(fleetKeys),
     ...exclusionKeys,
-    ...Object.keys(preferenceKeys),
+    ...Object.keys(extensionKeys),
     ...fencingKeys,
     ...groupKeys,
     ...overlayKeys,
@@ -93,9 +93,9 @@ export function featureOfKey({ section, name, value }: UnitOption): Feature | un
   )
     return 'projects'
   if (section === 'X-Fleet' && exclusionKeys.includes(name)) return 'exclusions'
-  if (section === 'Container') return 'ownUnitKeys'
-  const isUnknownToFleet = section === 'X-Fleet' && Object.hasOwn(preferenceKeys, name)
-  return isUnknownToFleet ? preferenceKeys[name] : undefined
+  if (section === 'Container') return 'jangadaUnitKeys'
+  const isUnknownToFleet = section === 'X-Fleet' && Object.hasOwn(extensionKeys, name)
+  return isUnknownToFleet ? extensionKeys[name] : undefined
 }
 
 const secretAdvice =

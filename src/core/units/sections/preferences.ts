@@ -1,5 +1,5 @@
 /**
- * Reads the keys of `[X-Fleet]` that fleet does not have, such as `Spread=`, `Priority=` and `Memory=`.
+ * Reads the extensions of `[X-Fleet]`: keys that fleet does not have, such as `Spread=`, `Priority=` and `Memory=`.
  * `fencing.ts` reads two more of them, and `placement.ts` reads fleet's own keys.
  */
 import type { Needs } from '../../../base/units/resources.ts'
@@ -14,14 +14,15 @@ import type { LocatedOption, ParsedUnitName } from '../types.ts'
 import { defaultPlacementRules, type PlacementRules } from '../../../base/units/placement-rules.ts'
 
 /** Each key, and the feature that every member must have before a unit with this key may be submitted. */
-export const preferenceKeys: Readonly<Record<string, Feature>> = {
-  Spread: 'ownUnitKeys',
-  Prefer: 'ownUnitKeys',
-  Strategy: 'ownUnitKeys',
-  Priority: 'ownUnitKeys',
-  Memory: 'ownUnitKeys',
-  Cpus: 'ownUnitKeys',
+export const extensionKeys: Readonly<Record<string, Feature>> = {
+  Spread: 'jangadaUnitKeys',
+  Prefer: 'jangadaUnitKeys',
+  Strategy: 'jangadaUnitKeys',
+  Priority: 'jangadaUnitKeys',
+  Memory: 'jangadaUnitKeys',
+  Cpus: 'jangadaUnitKeys',
   MinAvailable: 'failureKeys',
+  // Not a key of fleet: it only needs the same feature level.
   MaxPerMachine: 'fleetUnits',
 }
 
@@ -36,16 +37,16 @@ const instancesMax = 10_000
 const priorityMax = 100
 
 /** The rules that fleet does not have, except those of `exclusions.ts`, `fencing.ts` and `group.ts`. */
-type OwnRules = Omit<
+type ExtensionRules = Omit<
   PlacementRules,
   keyof FleetRules | keyof ExclusionRules | keyof FencingRules | 'group' | 'needsSystemd'
 >
 
-export function readPreferences(
+export function readExtensionRules(
   options: readonly LocatedOption[],
   name: ParsedUnitName,
   report: Report,
-): OwnRules {
+): ExtensionRules {
   const read = (key: string): { value: string; line: number }[] =>
     valuesOfKey(options, 'X-Fleet', key).flatMap((option) =>
       (valuesOf(option, name, report) ?? []).map((value) => ({ value, line: option.line })),
@@ -55,7 +56,7 @@ export function readPreferences(
     return value
   })
   const prefer = read('Prefer').flatMap(({ value, line }) => {
-    const preference = readPreference(value)
+    const preference = parsePrefer(value)
     if (preference !== undefined) return [preference]
     const range = `-${weightMax} to ${weightMax}`
     report(
@@ -93,7 +94,7 @@ export function readPreferences(
 }
 
 /** Parses `disk=ssd:50`. The default weight is 50. */
-function readPreference(text: string): PlacementRules['prefer'][number] | undefined {
+function parsePrefer(text: string): PlacementRules['prefer'][number] | undefined {
   const [key, rest = ''] = splitOnce(text, '=')
   const colon = rest.lastIndexOf(':')
   const value = colon < 0 ? rest : rest.slice(0, colon)

@@ -26,7 +26,7 @@ import type { Metrics } from '../../../ports/metrics.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 import { neededImages, type PlacedUnitsView, placementsKey } from './needed-images.ts'
-import { PulledImagesMemory } from './pulled-images-memory.ts'
+import { PulledImageTracker } from './pulled-image-tracker.ts'
 import type { ContainerContext } from '../unit-container.ts'
 
 /**
@@ -84,7 +84,7 @@ interface Cleanup {
 
 export class ImageGc {
   readonly #options: ImageGcOptions
-  readonly #pulledImages: PulledImagesMemory
+  readonly #pulledImages: PulledImageTracker
   readonly #checkTask = new CoalescedTask(() => this.#checkSafely())
   /** Images that the engine refused to remove, each with the monotonic time until which it is left alone. */
   readonly #refusedUntilMs = new Map<string, number>()
@@ -103,7 +103,7 @@ export class ImageGc {
   constructor(options: ImageGcOptions) {
     this.#options = options
     this.#nextCheckMs = options.clock.monotonicMs() + firstCheckAfterMs
-    this.#pulledImages = new PulledImagesMemory({
+    this.#pulledImages = new PulledImageTracker({
       ...options,
       onPullStarted: () => this.#checkTask.request(),
     })

@@ -30,7 +30,7 @@ export interface UnitSecretsOptions {
    * Asks the voters for a secret. Rejects with JGD_NOT_FOUND or JGD_FORBIDDEN when a voter refuses, and with
    * another error when none answers.
    */
-  readonly openSecret: (request: SecretRequest) => Promise<Uint8Array>
+  readonly fetchSecret: (request: SecretRequest) => Promise<Uint8Array>
   readonly secretFiles: SecretFiles
   readonly clock: Clock
   readonly log: Log
@@ -130,11 +130,11 @@ export class UnitSecrets {
   }
 
   async #openOne(request: SecretRequest): Promise<Uint8Array> {
-    const { openSecret, log } = this.#options
+    const { fetchSecret, log } = this.#options
     const lastValue = this.#lastValues.get(request.unit)?.get(request.name)
-    if (lastValue === undefined) return openSecret(request)
+    if (lastValue === undefined) return fetchSecret(request)
     try {
-      return await this.#withTimeout(openSecret(request))
+      return await this.#withTimeout(fetchSecret(request))
     } catch (error) {
       if (isSecretRefusal(error)) throw error
       log.warn('no voter answers: a unit starts with the last known value of a secret', {

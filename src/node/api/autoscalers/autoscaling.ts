@@ -1,18 +1,18 @@
 /** Runs a loop for each autoscaler while this node leads, and passes the API's questions to the leader. */
 import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { parseUrlNumber, type UrlNumber } from '../../../core/autoscale/url-number.ts'
+import { parseUrlMetric, type UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import { autoscalers } from '../../../core/records/keyspace.ts'
 import { readTimeoutMs, type UrlReader } from '../../../ports/network/url-reader.ts'
-import type { ClusterKeys } from '../../enrol/secrets.ts'
+import type { ClusterKeys } from '../../enrol/cluster-keys.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../../leader/context.ts'
 import type { CallMethods } from '../../wire/calls.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
 import { RunningStates } from './instances.ts'
 import {
   checkRounds,
-  checkUrlNumber,
+  checkUrlMetric,
   checkUrlRequest,
   type LeaderAutoscalers,
   type NamedRound,
@@ -93,10 +93,10 @@ export class Autoscaling implements LeaderAutoscalers {
     return checkRounds(await calls.call(roundsMethod, {}, callTimeoutMs))
   }
 
-  async readUrl(request: UrlRequest): Promise<UrlNumber> {
+  async readUrl(request: UrlRequest): Promise<UrlMetric> {
     const calls = await this.#callsToLeader()
     if (calls === undefined) return this.#readHere(request)
-    return checkUrlNumber(await calls.call(urlMethod, request, readTimeoutMs + callTimeoutMs))
+    return checkUrlMetric(await calls.call(urlMethod, request, readTimeoutMs + callTimeoutMs))
   }
 
   /** Undefined when this machine leads. */
@@ -116,15 +116,15 @@ export class Autoscaling implements LeaderAutoscalers {
     })
   }
 
-  async #readSealed(autoscaler: AutoscalerRecord, signal: AbortSignal): Promise<UrlNumber> {
+  async #readSealed(autoscaler: AutoscalerRecord, signal: AbortSignal): Promise<UrlMetric> {
     if (signal.aborted) return { kind: 'failed', reason: 'the autoscaler has ended' }
     const address = await openUrl(this.#options.clusterKeys, autoscaler).catch(() => undefined)
     if (address === undefined) return { kind: 'failed', reason: 'the leader cannot decrypt it' }
     return this.#readHere({ ...autoscaler.url, address })
   }
 
-  async #readHere({ address, field }: UrlRequest): Promise<UrlNumber> {
+  async #readHere({ address, field }: UrlRequest): Promise<UrlMetric> {
     const result = await this.#options.urlReader.read(address)
-    return result.kind === 'body' ? parseUrlNumber(result.text, field) : result
+    return result.kind === 'body' ? parseUrlMetric(result.text, field) : result
   }
 }

@@ -1,6 +1,6 @@
 /** The questions that the API asks the leader's autoscalers. */
 import * as Type from 'typebox'
-import type { UrlNumber } from '../../../core/autoscale/url-number.ts'
+import type { UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import { autoscalersMax } from '../../../core/records/schemas/autoscale.ts'
 import { checker } from '../../replica/wire-schemas.ts'
 import { type AutoscalerRound, roundSchema } from './response-schemas.ts'
@@ -9,7 +9,7 @@ import { type AutoscalerRound, roundSchema } from './response-schemas.ts'
 export interface LeaderAutoscalers {
   lastRounds(): Promise<readonly NamedRound[]>
   /** Lets the leader read a URL once. */
-  readUrl(request: UrlRequest): Promise<UrlNumber>
+  readUrl(request: UrlRequest): Promise<UrlMetric>
 }
 
 export interface NamedRound {
@@ -24,7 +24,7 @@ const urlRequestSchema = Type.Object({
 export type UrlRequest = Type.Static<typeof urlRequestSchema>
 export const checkUrlRequest = checker(urlRequestSchema)
 
-export const checkUrlNumber = checker(
+export const checkUrlMetric = checker(
   Type.Union([
     Type.Object({ kind: Type.Literal('number'), value: Type.Number({ minimum: 0 }) }),
     Type.Object({ kind: Type.Literal('failed'), reason: Type.String({ maxLength: 1024 }) }),

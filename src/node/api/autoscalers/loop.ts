@@ -2,7 +2,7 @@
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { type Reading, readTotal, readUsage } from '../../../core/autoscale/formula.ts'
 import { roundMs, Scaler, type Scaling } from '../../../core/autoscale/scaler.ts'
-import type { UrlNumber } from '../../../core/autoscale/url-number.ts'
+import type { UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { sleep } from '../../../ports/clock.ts'
@@ -15,19 +15,19 @@ import type { AutoscalerRound } from './response-schemas.ts'
 import { type RunningStates, sampleOf, WarmUp } from './instances.ts'
 import { readScaleTarget, type ScaleTarget, usageGoals } from './target.ts'
 
-/** An event reports a problem that has lasted this long. Starts and elections leave shorter gaps in the data. */
+/** A problem is reported only after this long, to ignore short gaps in the data after a unit start or an election. */
 const reportAfterMs = 120_000
 
 export interface LoopSources {
   readonly states: RunningStates
   readonly history: Pick<HistoryKeeper, 'latestUsage'>
   /** Never rejects. */
-  readonly readUrl: (autoscaler: AutoscalerRecord, signal: AbortSignal) => Promise<UrlNumber>
+  readonly readUrl: (autoscaler: AutoscalerRecord, signal: AbortSignal) => Promise<UrlMetric>
 }
 
 type Outcome = Omit<AutoscalerRound, 'ageMs'>
 
-export const urlReading = (found: UrlNumber, target: number, current: number): Reading =>
+export const urlReading = (found: UrlMetric, target: number, current: number): Reading =>
   found.kind === 'number'
     ? readTotal('url', found.value, target, current)
     : { metric: 'url', target, result: null, note: found.reason }
@@ -38,8 +38,8 @@ export class AutoscalerLoop {
   readonly #stored: Stored<AutoscalerRecord>
   readonly #sources: LoopSources
   readonly #warmUp = new WarmUp()
-  /** A pause, an error or a new unit file replaces the scaler, so that a whole window passes before scaling down. */
-  #scaling: { readonly scaler: Scaler; readonly file: string } | undefined
+  /** Reset after a pause, an error or a changed unit file. Scaling down then waits for a whole `downWindowMs` again. */
+  #scalerForFile: { readonly scaler: Scaler; readonly file: string } | undefined
   #last: { readonly outcome: Outcome; readonly atMs: number } | undefined
   /** Present while the rounds are `no-data` or `blocked`. */
   #problem: { readonly sinceMs: number; isReported: boolean } | undefined
@@ -84,23 +84,29 @@ export class AutoscalerLoop {
     let count = 0
     let readings: readonly Reading[] = []
     const withoutScaling = (state: Outcome['state'], reason: string): Outcome => {
-      this.#scaling = undefined
+      this.#scalerForFile = undefined
       return { state, from: count, to: count, reason, readings }
     }
     try {
-      // The URL comes first, so that the records are still current after a slow response.
+      // Fetch the URL before reading the records, so that a slow response cannot make them stale.
       const { signal } = this.#leaderTerm
-      const urlNumber = autoscaler.url && (await this.#sources.readUrl(autoscaler, signal))
+      const urlMetric = autoscaler.url && (await this.#sources.readUrl(autoscaler, signal))
       const target = await readScaleTarget(this.#context, autoscaler.name)
       count = target.instances.length
       if (target.whyPaused !== undefined) return withoutScaling('paused', target.whyPaused)
       const { readiness, usage } = await this.#measure(target)
-      const share = autoscaler.url?.perInstance
-      readings = [...usage, ...(urlNumber && share ? [urlReading(urlNumber, share, count)] : [])]
+      const targetPerInstance = autoscaler.url?.perInstance
+      readings = [
+        ...usage,
+        ...(urlMetric && targetPerInstance
+          ? [urlReading(urlMetric, targetPerInstance, count)]
+          : []),
+      ]
       const { file, bounds } = target
-      if (this.#scaling?.file !== file) this.#scaling = { file, scaler: new Scaler(autoscaler) }
+      if (this.#scalerForFile?.file !== file)
+        this.#scalerForFile = { file, scaler: new Scaler(autoscaler) }
       const nowMs = this.#context.clock.monotonicMs()
-      const scaling = this.#scaling.scaler.decide({ nowMs, readiness, readings, bounds })
+      const scaling = this.#scalerForFile.scaler.decide({ nowMs, readiness, readings, bounds })
       const state = readings.some(({ result }) => result === null) ? 'no-data' : 'active'
       if (scaling.to === count || (await this.#commit(target, scaling))) {
         return { state, ...scaling, readings }
@@ -157,7 +163,8 @@ export class AutoscalerLoop {
   }
 
   /**
-   * The event names a command instead of the reason, because events are public and the reason may quote the unit file.
+   * The event omits the reason, and points to `jangada autoscale show`: events are public, and the reason may quote
+   * the unit file.
    */
   async #reportLastingProblem({ state }: Outcome): Promise<void> {
     const nowMs = this.#context.clock.monotonicMs()

@@ -2,7 +2,7 @@
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import type { Crypto } from '../../../ports/crypto.ts'
-import type { ClusterKeys } from '../../enrol/secrets.ts'
+import type { ClusterKeys } from '../../enrol/cluster-keys.ts'
 
 /** The sealed text begins with the autoscaler's name, so that no other sealed value can pass for its URL. */
 const labelOf = (name: string): string => `autoscaler ${name}\n`

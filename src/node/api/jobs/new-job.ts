@@ -15,7 +15,7 @@ import { TableReader } from '../../jobs/tables.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { blobsOf } from '../projects/blobs.ts'
+import { requireBlobStore } from '../projects/blobs.ts'
 import {
   authorizeSubmit,
   requireFileSubmitterMaySubmit,
@@ -60,7 +60,7 @@ export async function checkNewJob(
   const given: JobSpec = { file, ...(table && { table: tableOf(table) }), ...settingsOf(job) }
   requireValidTable(given)
   await requireBlocks(context, given)
-  const firstRow = await new TableReader(blobsOf(context), given).read(1, signal)
+  const firstRow = await new TableReader(requireBlobStore(context), given).read(1, signal)
   const parsed = parseSample(sampleInstance(name, given, firstRow), file, fileName)
   authorizeSubmit(callerPermissions, parsed, fileName)
   const submitter = await readSubmitter(context, callerPermissions, job)
@@ -70,7 +70,7 @@ export async function checkNewJob(
   if (submitter !== undefined)
     await requireSecretAccess(context, restorePermissions(submitter), parsed.spec)
   const { blobs, secrets } = parsed.spec
-  for (const digest of blobs) await blobsOf(context).replicate(digest)
+  for (const digest of blobs) await requireBlobStore(context).replicate(digest)
   return {
     spec: { ...given, ...(blobs.length > 0 && { blobs: [...blobs] }) },
     permissions: ownerOf(callerPermissions, submitter, secrets),
@@ -141,7 +141,7 @@ function ownerOf(
 
 async function requireBlocks(context: ApiContext, { table }: JobSpec): Promise<void> {
   for (const { digest } of table?.kind === 'blocks' ? table.blocks : []) {
-    if (await blobsOf(context).exists(digest)) continue
+    if (await requireBlobStore(context).exists(digest)) continue
     throw new JangadaError('JGD_NOT_FOUND', `no member has the block ${digest} of the table`, {
       hint: 'upload the table again: the cluster removes it after an hour unless a job uses it',
     })

@@ -13,7 +13,7 @@ import type { FoundJob } from '../../jobs/decisions.ts'
 import { cacheBytesMax, readResults } from '../../jobs/packs.ts'
 import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
-import { blobsOf } from '../projects/blobs.ts'
+import { requireBlobStore } from '../projects/blobs.ts'
 import { jsonLines } from '../responses.ts'
 import { permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
@@ -135,7 +135,7 @@ async function* linesOf(
     for (const { rows } of await readInterruptions(context, status.name)) {
       for (const row of rowsIn(rows)) interruptions[row] = (interruptions[row] ?? 0) + 1
     }
-    const source = { ...context, blobs: blobsOf(context) }
+    const source = { ...context, blobs: requireBlobStore(context) }
     let count = 0
     for await (const result of readResults(source, found, signal, { onlyFailed: query.failed })) {
       yield { result: toResponse(result, interruptions[result.row] ?? 0, query) }

@@ -7,7 +7,7 @@ import { storeTable } from '../../jobs/tables.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { blobsOf } from '../projects/blobs.ts'
+import { requireBlobStore } from '../projects/blobs.ts'
 import { type Route, route, asByteStream } from '../route.ts'
 import { readUpload } from '../upload.ts'
 import { jobTableSchema } from './response-schemas.ts'
@@ -42,7 +42,7 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
         const lines = parseLines(upload)
         const { value: columns } = await lines.next()
         if (!isTexts(columns)) throw badRequest('line 1 must name the columns', formatHint)
-        return storeTable(blobsOf(context), columns, lines, requireRoom)
+        return storeTable(requireBlobStore(context), columns, lines, requireRoom)
       })
     },
   })

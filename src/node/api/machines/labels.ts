@@ -12,7 +12,7 @@ import {
   withOverrides,
 } from '../../../core/records/schemas/machine.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
-import { findCapacityProblem } from '../../../core/units/capacity.ts'
+import { findCapacityLabelProblem } from '../../../core/units/capacity.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {
   type Decision,
@@ -54,7 +54,7 @@ export async function decideLabels(
 ): Promise<Decision<readonly LabelledMachine[]>> {
   for (const labelChanges of changes.values()) {
     for (const [label, text] of Object.entries(labelChanges)) {
-      const problem = text === null ? undefined : findCapacityProblem(label, text)
+      const problem = text === null ? undefined : findCapacityLabelProblem(label, text)
       if (problem !== undefined) throw badRequest(problem)
       if (hasControlCharacters(label + (text ?? ''))) {
         throw badRequest('a label must not contain control characters or line breaks')
@@ -83,9 +83,9 @@ async function decideOne(
 ): Promise<Decision<LabelledMachine>> {
   const found = await readRecord(context.store, machines, id)
   if (found === undefined) return decideLabelsOfUnknownMachine(context, id, changes)
-  const overrides = limitCount({ ...found.value.overrides, ...changes })
+  const overrides = dropOldestRemovals({ ...found.value.overrides, ...changes })
   const metadata = withOverrides(found.value.metadata, changes)
-  checkCount(metadata, overrides)
+  checkLabelCount(metadata, overrides)
   const record: MachineRecord = { ...found.value, metadata, overrides }
   const message = `labels of ${record.name} were changed: ${Object.keys(changes).join(', ')}`
   return {
@@ -119,9 +119,9 @@ async function decideLabelsOfUnknownMachine(
       throw badRequest(`${unknownMachinesMax} machines that have never joined already have labels`)
     }
   }
-  const overrides = limitCount({ ...found?.value.overrides, ...changes })
+  const overrides = dropOldestRemovals({ ...found?.value.overrides, ...changes })
   const metadata = withOverrides({}, overrides)
-  checkCount(metadata, overrides)
+  checkLabelCount(metadata, overrides)
   const record: LabelsRecord = { v: 1, machineId: id, overrides, setMs: context.clock.wallMs() }
   return {
     value: { name: id.slice(0, 8), metadata },
@@ -135,17 +135,17 @@ async function decideLabelsOfUnknownMachine(
 }
 
 /**
- * A removed label is kept as null, because the machine may report that label itself. When there are too
+ * A removed label is stored as null, so that it stays removed even if the machine reports it. When there are too
  * many labels, the oldest removed ones are forgotten first.
  */
-function limitCount(overrides: LabelChanges): LabelChanges {
+function dropOldestRemovals(overrides: LabelChanges): LabelChanges {
   const all = Object.entries(overrides)
   const removed = all.filter(([, text]) => text === null).map(([label]) => label)
   const forgotten = new Set(removed.slice(0, Math.max(0, all.length - labelsMax)))
   return Object.fromEntries(all.filter(([label]) => !forgotten.has(label)))
 }
 
-function checkCount(metadata: object, overrides: object): void {
+function checkLabelCount(metadata: object, overrides: object): void {
   if (Math.max(Object.keys(metadata).length, Object.keys(overrides).length) > labelsMax) {
     throw badRequest(`a machine can have at most ${labelsMax} labels`)
   }

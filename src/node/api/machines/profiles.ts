@@ -26,7 +26,7 @@ import {
   type MachineHardware,
   readProfileOf,
 } from '../../cluster-state/machine-profile.ts'
-import { findCapacityProblem } from '../../../core/units/capacity.ts'
+import { findCapacityLabelProblem } from '../../../core/units/capacity.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -212,7 +212,7 @@ const describeChanges = (
 
 const findLabelFault = ({ labels = {} }: ProfileRecord): string | undefined =>
   Object.entries(labels)
-    .map(([label, text]) => findCapacityProblem(label, text))
+    .map(([label, text]) => findCapacityLabelProblem(label, text))
     .find((problem) => problem !== undefined)
 
 /** Rejects an image that is unknown or that an upgrade may delete, because machines with this profile could not boot. */

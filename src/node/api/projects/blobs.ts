@@ -31,7 +31,7 @@ const buildSchema = Type.Object({
   pullsAlways: Type.Boolean(),
 })
 
-export function blobsOf({ blobs }: ApiContext): NonNullable<ApiContext['blobs']> {
+export function requireBlobStore({ blobs }: ApiContext): NonNullable<ApiContext['blobs']> {
   if (blobs !== undefined) return blobs
   throw new JangadaError('JGD_NOT_FOUND', 'this node stores no blobs')
 }
@@ -52,7 +52,7 @@ export const blobRoutes = (context: ApiContext): Route[] => [
       responses: { 200: blobExistsSchema },
     },
     handler: async ({ params: { digest } }) => ({
-      exists: await blobsOf(context).exists(requireDigest(digest)),
+      exists: await requireBlobStore(context).exists(requireDigest(digest)),
     }),
   }),
   route({
@@ -68,7 +68,7 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     handler: async ({ params: { digest }, body }) => {
       const chunks = asByteStream(body)
       if (chunks === undefined) throw badRequest('send the blob as application/octet-stream')
-      const [blobs, expected] = [blobsOf(context), requireDigest(digest)]
+      const [blobs, expected] = [requireBlobStore(context), requireDigest(digest)]
       return readUpload(chunks, blobBytesMax, async (upload) => ({
         digest: await blobs.receive(upload, expected),
       }))

@@ -95,7 +95,7 @@ const unprivileged = { isPrivileged: false, mayUseHostUnits: false } as const
 type UnitDecision = Decision<DeployedUnit>
 
 /** The blobs and secrets that the services use. Throws for an invalid unit file, and for too many units. */
-export function usesOf(
+export function referencedBlobsAndSecrets(
   project: string,
   services: readonly ServiceRecord[],
 ): Pick<ProjectRecord['revisions'][number], 'blobs' | 'secrets'> {
@@ -286,7 +286,7 @@ const summaryOf = (
 ): ProjectRecord['revisions'][number] => ({
   number,
   createdMs: clock.wallMs(),
-  ...usesOf(project, services),
+  ...referencedBlobsAndSecrets(project, services),
   ...(unprivilegedFiles.length > 0 && { unprivilegedFiles: [...unprivilegedFiles] }),
   ...(rollbackCause !== undefined && { rollbackCause }),
 })

@@ -35,7 +35,7 @@ import {
   revisionResponseSchema,
   serviceSchema,
 } from './response-schemas.ts'
-import { blobsOf } from './blobs.ts'
+import { requireBlobStore } from './blobs.ts'
 import {
   decideDeployment,
   decidePause,
@@ -43,7 +43,7 @@ import {
   decideSecretRemoval,
   findAutoscaled,
   unknownProjectError,
-  usesOf,
+  referencedBlobsAndSecrets,
 } from './deployment.ts'
 
 const deploymentSchema = Type.Object({
@@ -64,7 +64,8 @@ const deploymentSchema = Type.Object({
         runningUnits: Type.Optional(
           Type.Array(Type.String({ maxLength: 256 }), {
             maxItems: projectUnitsMax,
-            description: 'The units that run now. Such a unit also fails if it exits with 0.',
+            description:
+              'The units that run before the deployment. For these, even exit code 0 is a failure.',
           }),
         ),
       },
@@ -98,7 +99,7 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     access: 'read',
     schema: {
       operationId: 'getProjectRevision',
-      summary: 'The services of a revision of a project, by default of the current one',
+      summary: 'Lists the services in a project revision (default: the current revision)',
       querystring: Type.Object({
         number: Type.Optional(
           Type.Integer({ minimum: 1, description: 'The number of the revision.' }),
@@ -121,8 +122,8 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     handler: async ({ params, body, caller }) => {
       const project = requireProjectName(params.name)
       await readAndRequireFeature(context.store, 'projects')
-      for (const digest of usesOf(project, body.services).blobs)
-        await blobsOf(context).replicate(digest)
+      for (const digest of referencedBlobsAndSecrets(project, body.services).blobs)
+        await requireBlobStore(context).replicate(digest)
       const { services, start, basedOn, rollsBack } = body
       const deployment = { project, services, start, basedOn, ...(rollsBack && { rollsBack }) }
       return commitAndAwaitApplied(context.store, () =>
@@ -282,9 +283,9 @@ async function readRevision(
 }
 
 /**
- * A secret of a project never changes. A new value gets a new name, `PROJECT_NAME.RANDOM`, so that the units that use
- * it restart, and so that an earlier revision keeps its own value. Resolves with that name. The name is not derived
- * from the value, because more people may read unit files than secrets.
+ * A secret of a project never changes. A new value gets a new name, `<project>_<secret>.<random>`, so that the units
+ * that use it restart, and so that an earlier revision keeps its own value. Resolves with that name. The name is not
+ * derived from the value, because more people may read unit files than secrets.
  */
 async function storeSecret(
   context: ApiContext,

@@ -1,4 +1,4 @@
-/** Describes a container in the overlay for `ClusterSocket=`, from its unit file. */
+/** Builds the entry that the socket of `ClusterSocket=` lists for an overlay container. */
 import { machineId } from '../../../base/ids.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -11,8 +11,9 @@ import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 const labelCharactersMax = 32_768
 
 /**
- * The labels come from the file, so a machine cannot claim the routes of units that are not placed on it. They are
- * unknown if the file needs an environment file of its machine. `ports` are the exposed ports that the agent has reported.
+ * Reverse proxies such as Traefik route by container labels. The labels come from the unit file, not from the agent, so
+ * a machine cannot claim the routes of units that are not placed on it. The labels are unknown if the unit file needs
+ * an environment file of its machine. `ports` are the exposed ports that the agent has reported.
  */
 export function describeContainer(
   { address, unit }: EndpointRecord,
@@ -30,14 +31,15 @@ export function describeContainer(
   const result = spec && containerFor(spec, { ...facts, files: new Map() })
   const { Image: image = '', Labels = {} } = result?.kind === 'ready' ? result.container : {}
   const name = spec?.containerName ?? unit.replace(/\.service$/, '').replace('@', '-')
-  const isKnown = result?.kind === 'ready' && JSON.stringify(Labels).length <= labelCharactersMax
+  const hasKnownLabels =
+    result?.kind === 'ready' && JSON.stringify(Labels).length <= labelCharactersMax
   return {
     v: 1,
     address,
     unit,
     name: name.slice(0, textMax),
     image: image.slice(0, textMax),
-    ...(isKnown ? { labels: Labels } : { labels: {}, isUnknown: true }),
+    ...(hasKnownLabels ? { labels: Labels } : { labels: {}, isUnknown: true }),
     ports: [...ports],
   }
 }

@@ -33,7 +33,7 @@ export interface VotersOptions {
   readonly reportedMember: (machine: MachineId) => number | undefined
   readonly forgetReportedMember: (machine: MachineId) => void
   /** Encrypts the CA's key and the nonce key for a machine that is about to become a voter. */
-  readonly sealClusterKeysFor: (machine: MachineId) => Promise<void>
+  readonly sealKeysForNewVoter: (machine: MachineId) => Promise<void>
 }
 
 type Step<Kind extends VotersStep['kind']> = Extract<VotersStep, { kind: Kind }>
@@ -92,10 +92,10 @@ export class VotersSteps {
   }
 
   async change({ add, demote, remove, why }: Step<'change'>): Promise<void> {
-    const { context, sealClusterKeysFor, leaderTerm } = this.#options
+    const { context, sealKeysForNewVoter, leaderTerm } = this.#options
     for (const id of add) {
       const machine = this.#members.get(String(id))?.value.machineId
-      if (machine !== undefined) await sealClusterKeysFor(machineId(machine))
+      if (machine !== undefined) await sealKeysForNewVoter(machineId(machine))
     }
     const steps: MemberStep[] = [
       ...add.map((id) => ({ kind: 'addVoter', id }) as const),

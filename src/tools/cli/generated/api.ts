@@ -582,7 +582,7 @@ export interface DeployProjectRequest {
      */
     monitorMs: number
     /**
-     * The units that run now. Such a unit also fails if it exits with 0.
+     * The units that run before the deployment. For these, even exit code 0 is a failure.
      * @maxItems 200
      */
     runningUnits?: readonly string[]
@@ -3909,7 +3909,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'GET', path: `/v1/projects`, query })
   }
 
-  /** The services of a revision of a project, by default of the current one. */
+  /** Lists the services in a project revision (default: the current revision). */
   getProjectRevision(
     name: string,
     query?: Loose<{

@@ -1,7 +1,7 @@
 /** Converts the results of a job into the records of a CSV file. */
 import type { JobResult } from '../generated/api.ts'
 
-/** The header needs the names of the files. They are taken from the first results, which wait in memory until then. */
+/** The header has a column for each result file. To find their names, this many results or characters are buffered. */
 const sampleMax = { results: 1000, length: 32 * 2 ** 20 }
 const fileColumnsMax = 64
 /** A longer text gets no cell. */
@@ -11,22 +11,27 @@ type Cells = Readonly<Record<string, (result: JobResult) => string | number>>
 
 const isoTime = (ms: number): string => new Date(ms).toJSON() ?? ''
 
-/** A spreadsheet would run such a cell as a formula (CWE-1236). The apostrophe makes it a text. Numbers stay as they are. */
-const defuse = (text: string): string =>
+/** Prefixes an apostrophe to text that a spreadsheet would run as a formula (CWE-1236). Numbers stay as they are. */
+const escapeFormula = (text: string): string =>
   /^[=+\-@\t\r]/.test(text) && !Number.isFinite(Number(text)) ? `'${text}` : text
 
-const ownCells: Cells = {
+const builtInColumns: Cells = {
   status: ({ status }) => status,
   exit_code: ({ exitCode }) => exitCode ?? '',
-  machine: ({ machineName }) => defuse(machineName),
+  machine: ({ machineName }) => escapeFormula(machineName),
   started: ({ startedMs }) => isoTime(startedMs),
   finished: ({ finishedMs }) => isoTime(finishedMs),
   seconds: ({ startedMs, finishedMs }) => ((finishedMs - startedMs) / 1000).toFixed(3),
   attempt: ({ attempt }) => attempt,
   interruptions: ({ interruptions }) => interruptions,
-  message: ({ message }) => defuse(message),
+  message: ({ message }) => escapeFormula(message),
 }
-const ownNames = new Set(['row', ...Object.keys(ownCells), 'other_files', 'output'])
+const reservedColumnNames = new Set([
+  'row',
+  ...Object.keys(builtInColumns),
+  'other_files',
+  'output',
+])
 
 /** The files that fit into a cell, without their last newline. */
 const smallTexts = ({ files }: JobResult): ReadonlyMap<string, string> =>
@@ -42,7 +47,7 @@ export interface CsvOptions {
   /** The columns of the job's table. */
   readonly columns: readonly string[]
   readonly hasOutput: boolean
-  /** Gets the number of files of each result that have no cell. */
+  /** Called for each result with the number of its files that got no cell. */
   readonly onOtherFiles: (count: number) => void
 }
 
@@ -75,8 +80,8 @@ export async function* csvRecords(
 
 const headerOf = (files: readonly string[], { columns, hasOutput }: CsvOptions): CsvRecord => [
   'row',
-  ...columns.map((name) => (ownNames.has(name) ? `table:${name}` : name)),
-  ...Object.keys(ownCells),
+  ...columns.map((name) => (reservedColumnNames.has(name) ? `table:${name}` : name)),
+  ...Object.keys(builtInColumns),
   ...files.map((name) => `file:${name}`),
   'other_files',
   ...(hasOutput ? ['output'] : []),
@@ -90,10 +95,10 @@ function recordOf(result: JobResult, files: readonly string[], options: CsvOptio
   options.onOtherFiles(others.length)
   return [
     result.row,
-    ...options.columns.map((name) => defuse(result.values[name] ?? '')),
-    ...Object.values(ownCells).map((cell) => cell(result)),
-    ...files.map((name) => defuse(texts.get(name) ?? '')),
-    defuse(others.join(' ')),
-    ...(options.hasOutput ? [defuse(result.output.trimEnd())] : []),
+    ...options.columns.map((name) => escapeFormula(result.values[name] ?? '')),
+    ...Object.values(builtInColumns).map((cell) => cell(result)),
+    ...files.map((name) => escapeFormula(texts.get(name) ?? '')),
+    escapeFormula(others.join(' ')),
+    ...(options.hasOutput ? [escapeFormula(result.output.trimEnd())] : []),
   ]
 }

@@ -12,7 +12,7 @@ import { AgentFixture, cluster } from '../fixture.ts'
 const mebibyte = 2 ** 20
 const minuteMs = 60_000
 /** Long enough for an unused image to be removed. */
-const laterMs = 4 * minuteMs
+const gcWaitMs = 4 * minuteMs
 
 /** Ten images fill the disk. `busybox:jangada` is there from the start, and takes almost no space. */
 class FillingDiskFixture extends AgentFixture {
@@ -38,7 +38,7 @@ class FillingDiskFixture extends AgentFixture {
     await this.until(`${image} runs`, isRunning)
   }
 
-  async runEach(from: number, to: number): Promise<void> {
+  async runVersions(from: number, to: number): Promise<void> {
     for (let version = from; version <= to; version += 1) {
       await this.runImage(`app:${version}`)
       await this.time.runFor(minuteMs)
@@ -59,10 +59,10 @@ class FillingDiskFixture extends AgentFixture {
 
 t.test('above the ceiling, the least recently used images are removed first', async (t) => {
   const fixture = new FillingDiskFixture()
-  await fixture.runEach(1, 8)
+  await fixture.runVersions(1, 8)
   t.equal(fixture.images.length, 8, '80 % is below the ceiling')
-  await fixture.runEach(9, 9)
-  await fixture.time.runFor(laterMs)
+  await fixture.runVersions(9, 9)
+  await fixture.time.runFor(gcWaitMs)
   t.same(fixture.images, ['app:3', 'app:4', 'app:5', 'app:6', 'app:7', 'app:8', 'app:9'])
   t.ok(
     fixture.engine.running.some(({ image }) => image === 'app:9'),
@@ -78,7 +78,7 @@ t.test(
   'images are removed although the placements change all the time, as with a job',
   async (t) => {
     const fixture = new FillingDiskFixture()
-    await fixture.runEach(1, 8)
+    await fixture.runVersions(1, 8)
     const listImages = fixture.engine.images.bind(fixture.engine)
     const clock = new SimulatedClock(fixture.time, fixture.random.fork())
     let row = 0
@@ -89,26 +89,26 @@ t.test(
       await sleep(clock, 100)
       return listImages()
     }
-    await fixture.runEach(9, 9)
-    await fixture.time.runFor(laterMs)
+    await fixture.runVersions(9, 9)
+    await fixture.time.runFor(gcWaitMs)
     t.equal(fixture.images.length, 7)
   },
 )
 
 t.test('images are removed in the order of their last use, not of their age', async (t) => {
   const fixture = new FillingDiskFixture()
-  await fixture.runEach(1, 7)
+  await fixture.runVersions(1, 7)
   await fixture.runImage('app:1')
   await fixture.time.runFor(minuteMs)
-  await fixture.runEach(8, 9)
-  await fixture.time.runFor(laterMs)
+  await fixture.runVersions(8, 9)
+  await fixture.time.runFor(gcWaitMs)
   t.ok(fixture.images.includes('app:1'))
   t.notOk(fixture.images.includes('app:2'))
 })
 
 t.test('images that a unit, a container or a user needs are kept', async (t) => {
   const fixture = new FillingDiskFixture()
-  await fixture.runEach(1, 2)
+  await fixture.runVersions(1, 2)
   const execStart = 'ExecStart=/usr/bin/docker run --pull=never app:1'
   fixture.place('next.service', [execStart], { desired: 'loaded' })
   const userContainer = await fixture.time.runUntilSettled(
@@ -119,14 +119,14 @@ t.test('images that a unit, a container or a user needs are kept', async (t) => 
   fixture.engine.imageStore.add('loaded:1', 100 * mebibyte)
   fixture.engine.imageStore.add('loaded:2', 100 * mebibyte)
   await fixture.runImage('loaded:1')
-  await fixture.runEach(3, 9)
-  await fixture.time.runFor(laterMs)
+  await fixture.runVersions(3, 9)
+  await fixture.time.runFor(gcWaitMs)
   const keptImages = ['app:1', 'app:2', 'app:9', 'loaded:1', 'loaded:2']
   t.same(fixture.images, [...keptImages.slice(0, 2), 'app:7', 'app:8', ...keptImages.slice(2)])
 
   fixture.engine.removeContainer(userContainer)
   fixture.engine.imageStore.otherBytes = 900 * mebibyte
-  await fixture.time.runFor(laterMs)
+  await fixture.time.runFor(gcWaitMs)
   t.same(fixture.images, ['app:1', 'app:9', 'loaded:1', 'loaded:2'])
   const [warning, ...others] = await fixture.eventsOf('images.no-space')
   t.match(
@@ -135,17 +135,17 @@ t.test('images that a unit, a container or a user needs are kept', async (t) => 
   )
   t.same(others, [], 'it is reported once')
   fixture.unplace('next.service')
-  await fixture.time.runFor(laterMs)
+  await fixture.time.runFor(gcWaitMs)
   t.notOk(fixture.images.includes('app:1'), 'it is no longer needed')
   t.equal((await fixture.eventsOf('images.no-space')).length, 1)
 })
 
 t.test('an image is kept if a user gave it another name', async (t) => {
   const fixture = new FillingDiskFixture()
-  await fixture.runEach(1, 2)
+  await fixture.runVersions(1, 2)
   fixture.engine.imageStore.add('mine:1', 0, fixture.engine.imageStore.find('app:1'))
-  await fixture.runEach(3, 9)
-  await fixture.time.runFor(laterMs)
+  await fixture.runVersions(3, 9)
+  await fixture.time.runFor(gcWaitMs)
   t.ok(fixture.images.includes('app:1'))
   t.notOk(fixture.images.includes('app:2'))
 })
@@ -161,20 +161,20 @@ t.test('dangling images are removed too', async (t) => {
     await fixture.until(`version ${version} runs`, isNew)
     await fixture.time.runFor(minuteMs)
   }
-  await fixture.time.runFor(laterMs)
+  await fixture.time.runFor(gcWaitMs)
   const images = fixture.engine.imageStore.list(new Set())
-  t.equal(images.length, 8, 'seven, and busybox:jangada')
+  t.equal(images.length, 8, 'seven app images, and busybox:jangada')
   t.equal(images.filter(({ names }) => names.length === 0).length, 6)
 })
 
 t.test('a new agent knows the images that earlier agents recorded', async (t) => {
   const fixture = new FillingDiskFixture()
-  await fixture.runEach(1, 6)
+  await fixture.runVersions(1, 6)
   await fixture.restartAgent()
-  await fixture.runEach(7, 8)
+  await fixture.runVersions(7, 8)
   await fixture.restartAgent()
-  await fixture.runEach(9, 9)
-  await fixture.time.runFor(laterMs)
+  await fixture.runVersions(9, 9)
+  await fixture.time.runFor(gcWaitMs)
   t.same(fixture.images, ['app:3', 'app:4', 'app:5', 'app:6', 'app:7', 'app:8', 'app:9'])
 })
 
@@ -189,20 +189,20 @@ t.test('an image is recorded even if no agent saw its pull finish', async (t) =>
   // The engine had the whole image when its client went away.
   fixture.engine.imageStore.add('app:1', 100 * mebibyte)
   fixture.engine.imageStore.otherBytes = 850 * mebibyte
-  await fixture.time.runFor(laterMs)
+  await fixture.time.runFor(gcWaitMs)
   t.same(fixture.images, [])
 })
 
 t.test('no image is removed while pulled-images.json is unreadable', async (t) => {
   const fixture = new FillingDiskFixture()
-  await fixture.runEach(1, 8)
+  await fixture.runVersions(1, 8)
   const disk = fixture.disk.mount()
   const file = await disk.open('pulled-images.json', { create: false })
   await file.write(0, new TextEncoder().encode('{"v":2,'))
   await file.sync()
   await fixture.restartAgent()
-  await fixture.runEach(9, 9)
-  await fixture.time.runFor(laterMs)
+  await fixture.runVersions(9, 9)
+  await fixture.time.runFor(gcWaitMs)
   t.equal(fixture.images.length, 9)
   t.equal((await fixture.eventsOf('images.no-space')).length, 1)
 })
@@ -210,31 +210,31 @@ t.test('no image is removed while pulled-images.json is unreadable', async (t) =
 t.test('images are removed even if pulled-images.json cannot be written', async (t) => {
   const fixture = new FillingDiskFixture()
   fixture.disk.faultProbabilities.failedWrite = 1
-  await fixture.runEach(1, 9)
-  await fixture.time.runFor(laterMs)
+  await fixture.runVersions(1, 9)
+  await fixture.time.runFor(gcWaitMs)
   t.equal(fixture.images.length, 7)
 })
 
 t.test('no image is removed while image-gc is off, or before the setting is read', async (t) => {
   const fixture = new FillingDiskFixture()
   fixture.changeSettings({ imageGcCeilingPercent: 'off' })
-  await fixture.runEach(1, 9)
-  await fixture.time.runFor(laterMs)
+  await fixture.runVersions(1, 9)
+  await fixture.time.runFor(gcWaitMs)
   t.equal(fixture.images.length, 9)
   fixture.store.put({ kind: 'delete', key: clusterSettings.key('cluster') })
   await fixture.restartAgent()
-  await fixture.time.runFor(laterMs)
+  await fixture.time.runFor(gcWaitMs)
   t.equal(fixture.images.length, 9)
   fixture.changeSettings({ imageGcCeilingPercent: 50, imageGcFloorPercent: 31 })
-  await fixture.time.runFor(laterMs)
+  await fixture.time.runFor(gcWaitMs)
   t.same(fixture.images, ['app:7', 'app:8', 'app:9'])
 })
 
 t.test('a refused removal is retried later, and reported once', async (t) => {
   const fixture = new FillingDiskFixture()
   fixture.engine.imageStore.refusesRemoval = true
-  await fixture.runEach(1, 9)
-  await fixture.time.runFor(laterMs)
+  await fixture.runVersions(1, 9)
+  await fixture.time.runFor(gcWaitMs)
   t.equal(fixture.images.length, 9)
   t.equal((await fixture.eventsOf('images.no-space')).length, 1)
   fixture.engine.imageStore.refusesRemoval = false
@@ -245,13 +245,13 @@ t.test('a refused removal is retried later, and reported once', async (t) => {
 
 t.test('a cleanup resumes after an engine crash', async (t) => {
   const fixture = new FillingDiskFixture()
-  await fixture.runEach(1, 9)
+  await fixture.runVersions(1, 9)
   fixture.engine.imageStore.otherBytes = 600 * mebibyte
   await fixture.until('some are gone', () => fixture.images.length < 7)
   fixture.engine.crash()
   await fixture.time.runFor(minuteMs)
   fixture.engine.restart()
-  await fixture.time.runFor(laterMs)
+  await fixture.time.runFor(gcWaitMs)
   t.same(fixture.images, ['app:9'])
 })
 
@@ -263,6 +263,6 @@ t.test('a disk above the ceiling with recently used images is not reported', asy
   await fixture.time.runFor(minuteMs)
   t.same(await fixture.eventsOf('images.no-space'), [])
   t.equal(fixture.images.length, 2)
-  await fixture.time.runFor(laterMs)
+  await fixture.time.runFor(gcWaitMs)
   t.same(fixture.images, ['app:2'])
 })

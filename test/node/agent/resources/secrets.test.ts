@@ -12,7 +12,7 @@ const run = (flags: string, program = 'sleep 100000'): string =>
 /** An agent in a cluster that has these secrets. The test may change `secrets` later. */
 function withSecrets(secrets: Map<string, string>): AgentFixture {
   const fixture = new AgentFixture()
-  fixture.openSecret = async ({ name }) => {
+  fixture.fetchSecret = async ({ name }) => {
     const value = secrets.get(name)
     if (value === undefined) throw unknownSecretError(name)
     return utf8(value)
@@ -96,7 +96,7 @@ t.test('a partitioned machine restarts a container with the last known secret', 
   // A restarted agent must know the secret too, although it never opened it.
   await fixture.restartAgent()
   await fixture.untilState(unit, 'active/running')
-  fixture.openSecret = neverAnswers
+  fixture.fetchSecret = neverAnswers
   const id = fixture.state(unit)?.containerId ?? ''
   fixture.engine.killContainer(id)
   await fixture.until('it runs again', () => {
@@ -115,7 +115,7 @@ t.test('a secret that was removed is not used again, even by a partitioned machi
   t.equal(fixture.stateText(unit), 'active/running', 'a running container is not stopped')
   fixture.engine.killContainer(fixture.state(unit)?.containerId ?? '')
   await fixture.until('it waits', () => /does not exist/.test(fixture.state(unit)?.message ?? ''))
-  fixture.openSecret = () => Promise.reject(new JangadaError('JGD_NO_QUORUM', 'no leader'))
+  fixture.fetchSecret = () => Promise.reject(new JangadaError('JGD_NO_QUORUM', 'no leader'))
   await fixture.time.runFor(60_000)
   t.match(fixture.state(unit), { active: 'activating', message: /no leader/ })
 })

@@ -89,7 +89,7 @@ t.test('the documented bounds are the real ones', async (t) => {
     [bodyBytesMax, /A JSON body has at most (\d+) bytes/],
     [bounds.maxOperationsPerTransaction, /At most (\d+) operations/],
     [bounds.maxTransactionBytes, /operations and (\d+) bytes/],
-    [bounds.maxRowsPerRange, /A `get` returns at most (\d+) rows/],
+    [bounds.maxRowsPerRange, /A `get` returns at most (\d+) keys/],
     [bounds.maxRowsPerRange, /A list has at most (\d+) keys/],
     [bounds.maxRangeBytes, /of a transaction together return at most (\d+) bytes/],
     [bounds.maxKeysExamined, /examine at most (\d+) keys/],
@@ -97,11 +97,11 @@ t.test('the documented bounds are the real ones', async (t) => {
     [bounds.maxKeysDeletedTogether, /may delete at most (\d+) keys/],
     [quota.maxLeases, /There are at most (\d+) leases/],
     [bounds.maxLeasesListed, /A list has at most (\d+) leases/],
-    [maxBytesQueued, /keeps at most (\d+) bytes for each/],
+    [maxBytesQueued, /buffers at most (\d+) bytes of changes/],
     [defaultHistoryLimits.maxRevisions, /at most (\d+) revisions/],
     [defaultHistoryLimits.maxBytes / 1_048_576, /revisions and (\d+) MiB/],
     [quota.keyOverheadBytes, /(\d+) bytes for each key/],
-    [quota.defaultQuotaBytes / 1_048_576, /may take (\d+) MiB/],
+    [quota.defaultQuotaBytes / 1_048_576, /The quota is (\d+) MiB/],
     [quota.systemReserveBytes(1e12) / 1_048_576, /at most (\d+) MiB, is reserved for/],
   ]
   for (const [bound, pattern] of documented) {

@@ -1,5 +1,5 @@
 /**
- * A simulated file: the content that processes see, the content on the medium, and the writes that are not
+ * A simulated file: the content that processes see, the content on the disk, and the writes that are not
  * synced yet.
  */
 import type { SeededRandom } from '../../../../src/base/random.ts'
@@ -59,8 +59,8 @@ export class FileNode {
   }
 
   /**
-   * Decides for each unsynced change whether the medium gets all of it, a part of it or nothing. Then resets `#view`
-   * to the content of the medium. With `keepView`, processes still see what they wrote, as after a failed sync.
+   * Decides for each unsynced change whether the disk gets all of it, a part of it or nothing. Then resets `#view`
+   * to the content of the disk. With `keepView`, processes still see what they wrote, as after a failed sync.
    */
   resolveUnsynced(
     random: SeededRandom,

@@ -1,6 +1,6 @@
 /**
- * Simulated directories: the names that processes see, the names on the medium, and the journal of changes
- * between them.
+ * Simulated directories: the entries that processes see, the entries that are durable on disk, and the journal of
+ * changes between them.
  */
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import { DiskError } from '../../../../src/ports/files/disk.ts'
@@ -10,9 +10,9 @@ import type { DiskFaultCounts } from './disk.ts'
 export type Node = FileNode | DirectoryNode
 
 export class DirectoryNode {
-  /** The names that processes see. */
+  /** The directory entries that processes see. */
   entries = new Map<string, Node>()
-  /** The names on the medium. */
+  /** The directory entries that survive a power loss. */
   readonly durable = new Map<string, Node>()
 
   find(path: string): Node | undefined {
@@ -79,8 +79,8 @@ export interface NameChange {
 }
 
 /**
- * Changes of directory entries that are not durable yet. The changes of one record become durable together.
- * Records that change the same name become durable in order. Nothing else is guaranteed.
+ * Changes of directory entries that are not durable yet. Each operation, such as a rename, is one journal record,
+ * and becomes durable atomically. Records that change the same name become durable in order. Nothing else is guaranteed.
  */
 export class NameJournal {
   #records: (readonly NameChange[])[] = []

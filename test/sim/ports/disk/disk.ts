@@ -131,7 +131,7 @@ export class SimulatedDisk {
     this.counts.corruptions += 1
   }
 
-  /** Replaces bytes on the medium, even if they were synced. */
+  /** Replaces bytes on the disk, even if they were synced. */
   overwrite(path: string, offset: number, bytes: Uint8Array): void {
     this.fileAt(path).overwrite(offset, bytes)
     this.counts.corruptions += 1

@@ -1,8 +1,8 @@
 import t from 'tap'
-import { parseUrlNumber } from '../../../src/core/autoscale/url-number.ts'
+import { parseUrlMetric } from '../../../src/core/autoscale/url-metric.ts'
 
 const parse = (body: string, field?: string): number | string => {
-  const found = parseUrlNumber(body, field)
+  const found = parseUrlMetric(body, field)
   return found.kind === 'number' ? found.value : found.reason
 }
 

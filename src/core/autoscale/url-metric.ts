@@ -1,6 +1,6 @@
 /** Finds the number in the response of an autoscaler's URL. */
 
-export type UrlNumber =
+export type UrlMetric =
   | { readonly kind: 'number'; readonly value: number }
   /** The reason never quotes the response. */
   | { readonly kind: 'failed'; readonly reason: string }
@@ -8,13 +8,13 @@ export type UrlNumber =
 /** `Number` would also accept an empty string as 0, which would remove instances. */
 const decimalPattern = /^\d{1,32}(?:\.\d{1,32})?(?:e[+-]?\d{1,3})?$/i
 
-const failed = (reason: string): UrlNumber => ({ kind: 'failed', reason })
+const failed = (reason: string): UrlMetric => ({ kind: 'failed', reason })
 
 /**
  * Without `field`, the whole body is the number. With it, the body is JSON, and `field` has the keys and indexes that
  * lead to the number, such as `data.result.0.value.1`. The number may be in a string, as Prometheus sends it.
  */
-export function parseUrlNumber(body: string, field: string | undefined): UrlNumber {
+export function parseUrlMetric(body: string, field: string | undefined): UrlMetric {
   if (field === undefined) return numberIn(body, 'the response')
   let value: unknown
   try {
@@ -31,7 +31,7 @@ export function parseUrlNumber(body: string, field: string | undefined): UrlNumb
   return numberIn(value, 'the field')
 }
 
-function numberIn(found: unknown, subject: string): UrlNumber {
+function numberIn(found: unknown, subject: string): UrlMetric {
   const isDecimal = typeof found === 'string' && decimalPattern.test(found.trim())
   const value = isDecimal ? Number(found) : found
   return typeof value === 'number' && value >= 0 && value <= Number.MAX_SAFE_INTEGER

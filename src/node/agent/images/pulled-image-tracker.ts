@@ -1,6 +1,6 @@
 /** Remembers, in memory and on disk, which images the agent pulled for units. */
 import { describeError } from '../../../base/errors.ts'
-import { engineName } from '../../../core/image-gc/image-names.ts'
+import { normalizeImageName } from '../../../core/image-gc/image-names.ts'
 import {
   clampLastUsed,
   noPulledImages,
@@ -20,9 +20,9 @@ import type { Log } from '../../../ports/log.ts'
 import { readPulledImages, writePulledImages } from './pulled-images-file.ts'
 
 /** How often the times of last use are written to disk. An agent that is killed loses no more than this. */
-const writeUseEveryMs = 600_000
+const lastUsedSaveIntervalMs = 600_000
 
-export interface PulledImagesMemoryOptions {
+export interface PulledImageTrackerOptions {
   readonly containers: Pick<Containers, 'imageId' | 'images'>
   readonly disk: Disk
   readonly clock: Clock
@@ -31,15 +31,15 @@ export interface PulledImagesMemoryOptions {
   readonly onPullStarted: () => void
 }
 
-export class PulledImagesMemory {
-  readonly #options: PulledImagesMemoryOptions
+export class PulledImageTracker {
+  readonly #options: PulledImageTrackerOptions
   #loading: Promise<void> | undefined
   #pulledImages: PulledImages = noPulledImages
   #savedImages: PulledImages = noPulledImages
   #savedAtMs = 0
   /**
    * True when the next `save` must write. While only the times of last use have changed, `save` may wait for
-   * `writeUseEveryMs`.
+   * `lastUsedSaveIntervalMs`.
    */
   #hasUnsavedChanges = false
   /** Images that the containers of units use. */
@@ -47,7 +47,7 @@ export class PulledImagesMemory {
   /** The number of unfinished pulls of this process, by image name. Invariant: each is above 0. */
   readonly #pulling = new Map<string, number>()
 
-  constructor(options: PulledImagesMemoryOptions) {
+  constructor(options: PulledImageTrackerOptions) {
     this.#options = options
   }
 
@@ -73,7 +73,7 @@ export class PulledImagesMemory {
   async fetchAndRemember<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
     const { containers } = this.#options
     await this.#load()
-    const name = engineName(reference)
+    const name = normalizeImageName(reference)
     const idBefore = await containers.imageId(reference)
     const count = this.#pulling.get(name) ?? 0
     this.#pulling.set(name, count + 1)
@@ -117,7 +117,10 @@ export class PulledImagesMemory {
     )
     const sinceMs = clock.monotonicMs() - this.#savedAtMs
     const images = this.#pulledImages
-    if (images === this.#savedImages || (!this.#hasUnsavedChanges && sinceMs < writeUseEveryMs))
+    if (
+      images === this.#savedImages ||
+      (!this.#hasUnsavedChanges && sinceMs < lastUsedSaveIntervalMs)
+    )
       return
     this.#hasUnsavedChanges = false
     try {

@@ -1,6 +1,6 @@
 /**
- * The cluster keys: the CA's key and the key for boot nonces. A holder is a machine that has them.
- * The store has one sealed copy for each holder; only holders have them unsealed, in memory.
+ * The cluster keys: the CA's key, and the nonce key for boot nonces (stored as `boot-key`). A holder is a machine that
+ * has them. The store has one sealed copy for each holder; only holders have them unsealed, in memory.
  */
 import { assert } from '../../base/assert.ts'
 import { concat, fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
@@ -47,7 +47,7 @@ const nonceKeyBytes = 32
 const readsMax = 3
 
 interface UnsealedCa {
-  /** The unsealed PEM of the keys. `ca` and `previousKey` were read from it and from `certificate`. */
+  /** The PEM of the current and the previous CA key. The cache is valid while this and `certificate` are unchanged. */
   readonly plaintext: Uint8Array
   readonly certificate: Stored<CaCertificateRecord>
   readonly ca: ClusterCa
@@ -168,19 +168,19 @@ export interface Recipient {
 }
 
 /** Both cluster keys, sealed to one machine. */
-export async function sealFor(
+export async function sealBothKeys(
   crypto: Crypto,
   recipient: Recipient,
   keys: Readonly<Record<ClusterKeyName, Uint8Array>>,
 ): Promise<Operation[]> {
   const operations: Operation[] = []
   for (const name of ['ca-key', 'boot-key'] as const) {
-    operations.push(await sealOne(crypto, recipient, name, keys[name]))
+    operations.push(await sealKey(crypto, recipient, name, keys[name]))
   }
   return operations
 }
 
-async function sealOne(
+async function sealKey(
   crypto: Crypto,
   { machineId, keyHash, publicKeySpki }: Recipient,
   name: ClusterKeyName,
@@ -215,7 +215,7 @@ export function recipientOf(admission: AdmissionRecord | undefined): Recipient |
  * holder, with JGD_KEY_UNKNOWN when there is no record of an admitted key of that machine, and with
  * JGD_FORBIDDEN when the machine may not vote.
  */
-export async function sealClusterKeysFor(
+export async function sealKeysForNewVoter(
   context: Pick<ClusterKeysOptions, 'store' | 'crypto'> & { readonly clusterKeys: ClusterKeys },
   machineId: MachineId,
 ): Promise<Decision<undefined>> {
@@ -225,7 +225,7 @@ export async function sealClusterKeysFor(
     await context.clusterKeys.unsealedKey('ca-key'),
     await context.clusterKeys.unsealedKey('boot-key'),
   ]
-  assert(caKey !== undefined && nonceKey !== undefined, 'a machine with one secret has both')
+  assert(caKey !== undefined && nonceKey !== undefined, 'a holder has both cluster keys')
   const admission = await readRecord(context.store, admissions, machineId)
   const recipient = recipientOf(admission?.value)
   if (recipient === undefined) {
@@ -234,7 +234,10 @@ export async function sealClusterKeysFor(
   if (admission?.value.roleCeiling !== 'voter') {
     throw new JangadaError('JGD_FORBIDDEN', `machine ${machineId} was admitted as a worker`)
   }
-  const copies = await sealFor(context.crypto, recipient, { 'ca-key': caKey, 'boot-key': nonceKey })
+  const copies = await sealBothKeys(context.crypto, recipient, {
+    'ca-key': caKey,
+    'boot-key': nonceKey,
+  })
   return {
     value: undefined,
     compare: [unchanged(ca.key, ca)],
