@@ -31,7 +31,10 @@ const vmTimeoutMs = 300_000
 /** Kernel modules for the disk, its file system, and the host's files, which the machine reads over 9p. */
 const modules = ['virtio_pci', 'virtio_blk', 'crc32c_generic', 'ext4', '9pnet_virtio', '9p']
 
-/** The init script of the machine. It stores versions, or checks the version that GRUB has started. */
+/**
+ * The init script of the machine. If GRUB has booted the machine from a slot, the script checks the files of that slot.
+ * Otherwise it writes OS versions to the slots.
+ */
 const initScript = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 export PATH=/bin
