@@ -17,7 +17,8 @@ export interface PlacedOverlayUnit {
   readonly machine: Pick<MachineRecord, 'id' | 'status' | 'silent' | 'bootId'>
   readonly subnet: string | undefined
   readonly state:
-    Pick<UnitStateRecord, 'addresses' | 'bootId' | 'active' | 'containerId' | 'health'> | undefined
+    | Pick<UnitStateRecord, 'addresses' | 'bootId' | 'active' | 'sub' | 'containerId' | 'health'>
+    | undefined
 }
 
 /** The service that owns each port, by `portKey`. The value is undefined if several services forward the port. */
@@ -71,9 +72,11 @@ function machineEndpoints(
 ): readonly EndpointRecord[] {
   if (forwardedPorts.length === 0 || state === undefined) return []
   // A container may also run in the states `activating` (its update is waiting) and `unknown` (the engine does not
-  // answer).
+  // answer). In the pause before a restart, the state names the container that has exited.
   const isRunning =
-    ['active', 'activating', 'unknown'].includes(state.active) && state.containerId !== ''
+    ['active', 'activating', 'unknown'].includes(state.active) &&
+    !['auto-restart', 'image-pull-backoff'].includes(state.sub) &&
+    state.containerId !== ''
   const isReady = isRunning && (state.health ?? 'healthy') === 'healthy'
   const address = overlayAddressOf(subnet)
   return [

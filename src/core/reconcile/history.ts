@@ -78,7 +78,7 @@ export function updateHistory(
     }
     return { ...view.history, highestGeneration: highest }
   }
-  const restored = view.history ?? restoreHistory(view.reported, desired, bootId, nowMs)
+  const restored = view.history ?? restoreHistory(view, desired, bootId, nowMs)
   const carriedOver = resetIfStartedAfterEnd(carryOver(restored, desired), desired)
   const known: UnitHistory = {
     ...carriedOver,
@@ -99,10 +99,10 @@ export function updateHistory(
 /**
  * With `RemainAfterExit=` a unit stays active until the next boot, as in systemd. Its container may no longer
  * exist. Then the last report of the previous agent process shows that the unit has exited. It also shows whether that
- * process was stopping the container together with a required unit.
+ * process was stopping the container together with a required unit, or the old container of a start-first update.
  */
 function restoreHistory(
-  reported: ReportedState | undefined,
+  { reported, containers }: Pick<UnitView, 'reported' | 'containers'>,
   desired: DesiredUnit,
   bootId: string,
   nowMs: number,
@@ -115,6 +115,16 @@ function restoreHistory(
     isStoppedRequirementMessage(reported.message)
   ) {
     return { ...newHistory(desired), stoppedOnPurpose: [reported.containerId] }
+  }
+  const running = containers.filter(isRunning)
+  if (
+    isOfThisPlacement &&
+    reported.active === 'active' &&
+    running.some(({ id }) => id === reported.containerId)
+  ) {
+    const replaced = running.filter(({ owner }) => owner.hash !== desired.hash)
+    if (replaced.length > 0)
+      return { ...newHistory(desired), stoppedOnPurpose: replaced.map(({ id }) => id) }
   }
   if (!isOfThisPlacement || reported.sub !== 'exited' || reported.bootId !== bootId) {
     return undefined

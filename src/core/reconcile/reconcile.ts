@@ -110,14 +110,17 @@ function reconcileWithoutEngine(input: ReconcileInput): ReconcileResult {
   for (const { name, fileState } of input.desired) {
     const history = input.history.get(name)
     if (fileState.kind === 'reading' || history?.running === undefined) continue
+    const unknown = unitStates.unknown(history)
+    if (input.exitedContainers?.has(history.running.containerId) !== true) {
+      statesByUnit.set(name, unknown)
+      continue
+    }
     // Report the exit only with `Restart=always`. Other policies depend on the exit code, which only the engine knows.
-    const hasEnded =
-      input.exitedContainers?.has(history.running.containerId) === true &&
-      fileState.kind === 'ready' &&
-      fileState.rules.restart === 'always'
+    // In either case, the container gets no more traffic.
+    const restarts = fileState.kind === 'ready' && fileState.rules.restart === 'always'
     statesByUnit.set(
       name,
-      hasEnded ? unitStates.exitedWhileEngineDown(history) : unitStates.unknown(history),
+      restarts ? unitStates.exitedWhileEngineDown(history) : { ...unknown, addresses: [] },
     )
   }
   return {
@@ -338,8 +341,9 @@ function startBesideOldContainer(
     return takeOverAtMs === Infinity ? { unitState } : { unitState, reconcileAtMs: takeOverAtMs }
   }
   const { unitState, ...decision } = decideWhileNotRunning(alone, desired, localUnits, nowMs)
-  // A move would stop the old container too.
-  return { ...decision, unitState: withoutCrashLoop(unitState ?? unitStates.preparing(view)) }
+  // A move would stop the old container too. And while that container runs, the unit has not ended.
+  const { final: _final, ...reported } = withoutCrashLoop(unitState ?? unitStates.preparing(view))
+  return { ...decision, unitState: reported }
 }
 
 /** Keeps the container of a changed unit running until the new image has been pulled. */

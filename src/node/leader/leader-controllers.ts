@@ -162,7 +162,10 @@ export class LeaderControllers {
     const states = new UnitStates(context, leaderTerm)
     const crashLoops = new CrashLoops(context, leaderTerm)
     const conditions = new MachineConditions(context, leaderTerm)
-    const endedUnits = new EndedUnits(context, leaderTerm)
+    const endedUnits = new EndedUnits(context, leaderTerm, {
+      otherPlacements: (...args) => this.#placement?.placementsOnOtherMachines(...args) ?? [],
+      retry: (state) => crashLoops.retry(state),
+    })
     const clocks = new MemberClocks({ ...this.#options, clock: context.clock }, electedMs)
     const liveness = new LivenessController({
       ...this.#options,

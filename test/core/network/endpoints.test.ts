@@ -9,6 +9,7 @@ const ports = [{ protocol: 'tcp', port: 80, target: 8000 }] as const
 const running = (address: string, bootId = 'boot') =>
   ({
     active: 'active',
+    sub: 'running',
     containerId: 'c',
     bootId,
     addresses: [{ address, isReady: true }],
@@ -53,12 +54,14 @@ t.test(
     const plain = {
       settings: undefined,
       forwardedPorts: ports,
-      state: { active: 'active', containerId: 'c' },
+      state: { active: 'active', sub: 'running', containerId: 'c' },
     } as const
     t.match(decide(plain), [{ address: '10.192.4.0', isReady: true }])
     t.match(decide({ ...plain, state: { ...plain.state, health: 'unhealthy' } }), [
       { isReady: false },
     ])
+    const restarting = { ...plain.state, active: 'activating', sub: 'auto-restart' } as const
+    t.match(decide({ ...plain, state: restarting }), [{ isReady: false }])
   },
 )
 

@@ -116,3 +116,17 @@ t.test('an update never takes down more instances than its parallelism allows', 
   })
   t.doesNotThrow(() => fc.assert(property, { numRuns: 300 }))
 })
+
+t.test('a restarted agent does not return to the container that it was stopping', async (t) => {
+  const machine = new TestMachine()
+  const update = { startsFirst: true, parallelism: 1, delayMs }
+  for (const hash of ['a', 'b']) {
+    machine.place('web@1.service', { hash, rules: { update } })
+    machine.settle()
+  }
+  machine.nowMs += delayMs
+  t.match(machine.reconcile(), [{ kind: 'remove' }])
+  machine.restartAgent()
+  t.match(machine.reconcile(), [{ kind: 'remove' }])
+  t.match(machine.lastResult?.unitStates.values().toArray(), [{ active: 'active' }])
+})

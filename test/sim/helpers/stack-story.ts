@@ -82,6 +82,11 @@ export class Stack {
     machine.losePower()
   }
 
+  killContainer({ engine }: SimulatedMachine, id: string): void {
+    this.#healthyMin -= 1
+    engine.killContainer(id)
+  }
+
   machineOf(unit: string): SimulatedMachine {
     return this.cluster.machineNamed(machinesRunning(this.cluster, unit)[0] ?? '')!
   }

@@ -26,10 +26,9 @@ export function stateOf(
     lastReported.containerId === unitState.containerId
   // A container keeps running, and keeps its address, while its engine does not answer.
   const isUnknown = unitState.active === 'unknown' && unitState.containerId !== ''
-  const addresses = (isUnknown ? lastReported : unitState)?.addresses?.slice(
-    0,
-    containerAddressesMax,
-  )
+  const addresses = (
+    unitState.addresses ?? (isUnknown ? lastReported?.addresses : undefined)
+  )?.slice(0, containerAddressesMax)
   return {
     v: 1,
     unit,

@@ -53,6 +53,13 @@ export class CrashLoops {
     if (!this.#queue.isEmpty) this.#task.request()
   }
 
+  /** Handles a single failure like a crash loop. */
+  retry(state: UnitStateRecord): void {
+    this.receive(state.machine as MachineId, [
+      { kind: 'state', state: { ...state, crashLoop: 'run' } },
+    ])
+  }
+
   /**
    * Records the failure and removes the placement. Does neither if another unit on the same machine names the
    * failing unit in `MachineOf=`: the other unit keeps running there, and the agent keeps trying to start the

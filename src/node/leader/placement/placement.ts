@@ -7,6 +7,7 @@ import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { crashes, machines, placements, units } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { Stored } from '../../../core/records/record.ts'
 import type {
   CrashRecord,
   PlacementRecord,
@@ -193,6 +194,11 @@ export class PlacementController {
   /** The units for which the plans so far have found no machine. The next plan changes the map. */
   get unplaced(): Plan['unplaced'] {
     return this.#unplaced ?? new Map()
+  }
+
+  /** The placements of a unit on machines other than `machine`, as of the last plan. */
+  placementsOnOtherMachines(unit: string, machine: string): readonly Stored<PlacementRecord>[] {
+    return this.#updater.placementsOnOtherMachines(unit, machine)
   }
 
   async #run(): Promise<void> {

@@ -66,9 +66,20 @@ function isInDesiredState(
   if (fence?.leaving === true) return state?.released === true
   if (desired === 'loaded' || ended !== undefined) return true
   if (state === undefined) return false
-  // A container in the overlay gets traffic only when it is ready.
-  if (state.active === 'active') return state.addresses?.some(({ isReady }) => isReady) ?? true
-  return state.active === 'inactive' && state.containerId !== ''
+  return isServing(state) || (state.active === 'inactive' && state.containerId !== '')
+}
+
+/** A container in the overlay gets traffic only when it is ready. During an update, that may be the old container. */
+const isServing = (state: UnitStateRecord): boolean =>
+  state.addresses?.some(({ isReady }) => isReady) ?? state.active === 'active'
+
+/** Whether a container of the placement runs, and is ready if it is in the overlay. */
+export async function isPlacementServing(
+  store: RecordReader,
+  placement: Stored<PlacementRecord>,
+): Promise<boolean> {
+  const state = await stateOf(store, placement)
+  return state !== undefined && isServing(state)
 }
 
 /**

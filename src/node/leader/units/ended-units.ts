@@ -14,23 +14,34 @@ import {
   units,
 } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitReport } from '../../replica/heartbeat-messages.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { isPlacementServing } from '../placement/read-unit-states.ts'
 import { UnitStateQueue } from './state-queue.ts'
 
+/** A unit has two placements while it moves. */
+export interface MovingUnits {
+  readonly otherPlacements: (unit: string, machine: string) => readonly Stored<PlacementRecord>[]
+  /** Takes the unit off the machine of `state`, and lets it try again after a pause. */
+  readonly retry: (state: UnitStateRecord) => void
+}
+
 export class EndedUnits {
+  readonly #moving: MovingUnits
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #machines: RecordView<MachineRecord, [string]>
   readonly #queue: UnitStateQueue
   readonly #task = new CoalescedTask(() => this.#run())
 
-  constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, moving: MovingUnits) {
+    this.#moving = moving
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#queue = new UnitStateQueue(context.log)
@@ -64,14 +75,8 @@ export class EndedUnits {
    * Marks the unit as ended, but only for the placement that the agent has reported, and only if the
    * unit should still run with the same content.
    */
-  async #write({
-    machine,
-    unit,
-    generation,
-    hash,
-    active,
-    message,
-  }: UnitStateRecord): Promise<void> {
+  async #write(state: UnitStateRecord): Promise<void> {
+    const { machine, unit, generation, hash, active, message } = state
     const { store, clock } = this.#context
     const settings = await readLocalRecord(store, clusterSettings, 'cluster')
     if ((settings?.value.featureLevel ?? firstFeatureLevel) < features.ended) return
@@ -83,6 +88,10 @@ export class EndedUnits {
     const isWanted = storedUnit.value.desired === 'launched' && storedUnit.value.hash === hash
     const isLeavingMachine = placement.fence?.leaving === true
     if (!isCurrent || !isWanted || placement.ended !== undefined || isLeavingMachine) return
+    const { isGlobal } = unitFileOf(storedUnit.value)
+    // A replacement that has failed must not end the unit, because the original would then be stopped.
+    if (active === 'failed' && !isGlobal && (await this.#servesElsewhere(state)))
+      return this.#moving.retry(state)
     const finalState = {
       active: active === 'failed' ? ('failed' as const) : ('inactive' as const),
       message,
@@ -92,7 +101,7 @@ export class EndedUnits {
     // on other machines, so only its placement is marked as ended. That placement keeps its `needs`, because the
     // scheduler frees them only when the unit record is marked.
     const { moving: _moving, needs, ...rest } = placement
-    const then: Operation[] = unitFileOf(storedUnit.value).isGlobal
+    const then: Operation[] = isGlobal
       ? [placements.put({ ...rest, ...(needs && { needs }), ended: finalState }, machine, unit)]
       : [
           placements.put({ ...rest, ended: finalState }, machine, unit),
@@ -103,5 +112,13 @@ export class EndedUnits {
       unchanged(storedUnit.key, storedUnit),
     ]
     await store.transact({ compare, then, otherwise: [], term: this.#leaderTerm.term })
+  }
+
+  async #servesElsewhere({ unit, machine }: UnitStateRecord): Promise<boolean> {
+    for (const other of this.#moving.otherPlacements(unit, machine)) {
+      const isReady = this.#machines.get(other.value.machine)?.value.status === 'ready'
+      if (isReady && (await isPlacementServing(this.#context.store, other))) return true
+    }
+    return false
   }
 }

@@ -11,6 +11,7 @@ import type { NodeClient } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
+import { hasEnded } from '../units/unit-row.ts'
 import { deploy, type ProjectArguments, readRevision, readState } from './project.ts'
 import { containerName, printContainers, statusText } from './ps.ts'
 
@@ -212,7 +213,7 @@ class RolloutWait {
     }
     if (restarts - (seen?.restarts ?? restarts) >= restartsMax) return 'failed'
     const mayEnd = unit.change !== 'replaced' || !this.#mustKeepRunning.has(unit.name)
-    if (!mayEnd && current.some(({ ended, active }) => ended === true && active === 'inactive')) {
+    if (!mayEnd && current.some((row) => row.active === 'inactive' && hasEnded(row))) {
       this.#problems.set(
         unit.name,
         'it has exited with 0, although its earlier version kept running',

@@ -3,8 +3,9 @@
  * drains. `npm run test:long -- stacks` runs the same story with many seeds.
  */
 import t from 'tap'
+import { readLabels } from '../../../../src/core/reconcile/labels.ts'
 import { drain, Stack, runStory } from '../../../sim/helpers/stack-story.ts'
-import { unitRows } from '../../../sim/helpers/unit-helpers.ts'
+import { request, unitRows } from '../../../sim/helpers/unit-helpers.ts'
 
 for (const seed of [1, 2]) {
   t.test(
@@ -56,6 +57,60 @@ t.test('back-to-back updates still replace one instance at a time', async (t) =>
   await stack.cluster.runFor(6000)
   const running = stack.cluster.machines.flatMap(({ engine }) => engine.running)
   t.equal(running.filter(({ labels }) => labels['version'] === 'unhealthy').length, 1)
+})
+
+t.test('a replacement that fails during a drain does not end the unit', async (t) => {
+  const stack = await Stack.start(3)
+  const { machines } = stack.cluster
+  const original = stack.machineOf('shop-web@1.service')
+  for (const { engine } of machines) engine.programOf = () => [{ kind: 'exit', code: 1 }]
+  await drain(stack.cluster, original)
+  await stack.cluster.runFor(6000)
+  t.equal(stack.machineOf('shop-web@1.service').name, original.name)
+  for (const { engine } of machines) engine.programOf = () => undefined
+  t.ok(await stack.cluster.runUntil(() => original.engine.running.length === 0, 30_000))
+})
+
+t.test(
+  'a failed start-first update does not end the unit whose old container serves',
+  async (t) => {
+    const stack = await Stack.start(3)
+    await stack.deploy('crashing', { rollsBack: false })
+    await stack.cluster.runFor(8000)
+    t.same(
+      stack.cluster.records.units.values.filter(({ ended }) => ended !== undefined),
+      [],
+    )
+  },
+)
+
+t.test('a cancelled drain keeps the old container of a paused update', async (t) => {
+  const stack = await Stack.start(3)
+  await stack.deploy('unhealthy', { rollsBack: false })
+  // If neither copy counted as running, the machine with the lower id would win.
+  const last = stack.cluster.machines.findLast(({ engine }) => engine.running.length > 0)!
+  await drain(stack.cluster, last)
+  await stack.cluster.runFor(3000)
+  await request(stack.cluster, 'POST', `/v1/machines/${last.id}/undrain`, {})
+  await stack.cluster.runFor(15_000)
+  t.same(stack.healthyVersions(), ['v1', 'v1', 'v1'])
+})
+
+t.test('a container that exits while its engine hangs gets no more traffic', async (t) => {
+  const stack = await Stack.start(3)
+  const machine = stack.machineOf('shop-web@1.service')
+  const { engine } = machine
+  const [container] = engine.running
+  const { address } = readLabels(container!.labels)!.overlay!
+  const isRouted = (): boolean =>
+    stack.cluster.machines.some(({ overlay }) =>
+      overlay.tables?.ports[0]?.backends.some((each) => each.address === address),
+    )
+  engine.hang()
+  await stack.cluster.runFor(15_000)
+  t.ok(isRouted())
+  stack.killContainer(machine, container!.id)
+  t.ok(await stack.cluster.runUntil(() => !isRouted(), 10_000))
 })
 
 t.test('an update whose image cannot be pulled is rolled back', async (t) => {
