@@ -60,7 +60,7 @@ export async function startRack(t: Test, options: RackTestOptions): Promise<Rack
   return rack
 }
 
-/** Copies the logs of the nodes and of the blank machines to `.cache/failed-racks/TEST`. */
+/** Copies the logs of the nodes, the engines and the blank machines to `.cache/failed-racks/TEST`. */
 async function saveLogs(rackName: string, test: string): Promise<void> {
   const rack = await openRack(deps, { name: rackName })
   const directory = path.join(import.meta.dirname, '../../.cache/failed-racks', test)
@@ -68,6 +68,10 @@ async function saveLogs(rackName: string, test: string): Promise<void> {
   for (const { name } of [...rack.spec.hosts, ...rack.spec.blanks]) {
     const log = await orUndefined(rack.logs(name, nodeService, savedLogLines))
     if (log !== undefined) await writeFile(path.join(directory, `${name}.log`), log)
+  }
+  for (const { name } of rack.spec.hosts) {
+    const log = await orUndefined(rack.logs(name, 'docker', savedLogLines))
+    if (log !== undefined) await writeFile(path.join(directory, `${name}.docker.log`), log)
   }
   process.stderr.write(`${test}: the logs of its machines are in ${directory}\n`)
 }

@@ -44,8 +44,10 @@ t.test('the reads per new machine do not grow with the number of bindings', asyn
     }
     return reads - before
   }
-  const first = await bindMany(0, 10)
-  await bindMany(10, 500)
+  // The first binding also starts a cleanup, which runs at most once a minute.
+  await bindMany(0, 1)
+  const first = await bindMany(1, 11)
+  await bindMany(11, 500)
   t.equal(await bindMany(500, 510), first)
   t.equal((await access.range(bindingsByAddress.range, 'local')).items.length, 510)
 })
