@@ -36,6 +36,7 @@ const [old, next, third] = images.map(({ manifest }) => rootImageOf(manifest)) a
   string,
   string,
 ]
+const binaries = ['binary', 'v2', 'v3']
 
 /** A machine with an empty disk. The cluster gives it the old image. */
 function makeMachine() {
@@ -44,13 +45,11 @@ function makeMachine() {
   const warnings: string[] = []
   const readState = (): BootState =>
     assertPresent(parseBootState(disk.contentOf('grubenv')), 'the state of the slots')
+  const configOf = (slot: SlotName): string => fromUtf8(disk.contentOf(`${slot}/slot.cfg`))
   const imageIn = (slot: SlotName | undefined): string | undefined =>
-    slot && /jangada\.sha256=(\w+)/.exec(fromUtf8(disk.contentOf(`${slot}/slot.cfg`)))?.[1]
+    slot && /jangada\.sha256=(\w+)/.exec(configOf(slot))?.[1]
   const binaryIn = (slot: SlotName | undefined): string | undefined =>
-    slot &&
-    ['binary', 'v2', 'v3'].find((binary) =>
-      fromUtf8(disk.contentOf(`${slot}/slot.cfg`)).includes(nodeBinary(utf8(binary)).sha256),
-    )
+    slot && binaries.find((binary) => configOf(slot).includes(nodeBinary(utf8(binary)).sha256))
   /** Without `runningSlot`, the machine has booted over the network. */
   const startNode = (rootImage: string, runningSlot?: SlotName, binary = 'binary'): SlotUpdates =>
     new SlotUpdates({
