@@ -13,11 +13,17 @@ import { machinesRunning, request, unitFile } from './unit-helpers.ts'
 
 type Order = 'start-first' | 'stop-first'
 
+interface StackOptions {
+  readonly order: Order
+  readonly restart: 'always' | 'no'
+}
+
 /** The version `unhealthy` fails its health check, and `crashing` exits. All others become healthy after a second. */
-const fileOf = (version: string, order: Order): string =>
+const fileOf = (version: string, { order, restart }: StackOptions): string =>
   unitFile(
     `OrderScope=cluster\nOverlayNetwork=shop:web\nServicePort=80:8000\nUpdateOrder=${order}\nUpdateDelay=1s`,
     {
+      service: `Restart=${restart}`,
       flags: `--label version=${version} --health-cmd "sleep 1; ${version !== 'unhealthy'}"`,
       ...(version === 'unpullable' && { image: 'busybox:mistyped' }),
       command: version === 'crashing' ? 'false' : '',
@@ -31,7 +37,7 @@ export class Stack {
    * faults.
    */
   checksTables = false
-  readonly #order: Order
+  readonly #options: StackOptions
   #replicas = 3
   /**
    * At least this many containers must be healthy at all times. It is 0 until they have started, and after a power
@@ -41,14 +47,14 @@ export class Stack {
   /** The values that the last check read. Most events change none of them. */
   #checkedInputs: readonly unknown[] = []
 
-  private constructor(seed: number, order: Order) {
-    this.#order = order
+  private constructor(seed: number, options: StackOptions) {
+    this.#options = options
     const invariant = () => ({ name: 'stack', always: () => this.#check() })
     this.cluster = new SimulatedCluster({ seed, invariants: [...clusterInvariants, invariant] })
   }
 
-  static async start(seed: number, order: Order = 'start-first'): Promise<Stack> {
-    const stack = new Stack(seed, order)
+  static async start(seed: number, options: Partial<StackOptions> = {}): Promise<Stack> {
+    const stack = new Stack(seed, { order: 'start-first', restart: 'always', ...options })
     if (!(await stack.cluster.start())) throw new Error('the cluster does not start')
     await stack.deploy('v1')
     await stack.waitUntilRuns('v1')
@@ -62,8 +68,8 @@ export class Stack {
     const { replicas = this.#replicas, rollsBack = true, canaryOf } = options
     this.#healthyMin = Math.max(0, this.#healthyMin - Math.max(0, this.#replicas - replicas))
     this.#replicas = replicas
-    const canary = canaryOf && { replicas: 1, otherFile: fileOf(canaryOf, this.#order) }
-    const service = { name: 'web', file: fileOf(version, this.#order), replicas, ports: [] }
+    const canary = canaryOf && { replicas: 1, otherFile: fileOf(canaryOf, this.#options) }
+    const service = { name: 'web', file: fileOf(version, this.#options), replicas, ports: [] }
     const basedOn = (await this.project())?.number ?? 0
     await request(this.cluster, 'PUT', '/v1/projects/shop', {
       services: [{ ...service, ...(canary && { canary }) }],
@@ -122,7 +128,7 @@ export class Stack {
         `wanted ${wanted.join()}, found ${this.healthyVersions().join()}; tables: ${tables.join(' | ')}`,
       )
     }
-    this.#healthyMin = this.#replicas - (this.#order === 'start-first' ? 0 : 1)
+    this.#healthyMin = this.#replicas - (this.#options.order === 'start-first' ? 0 : 1)
   }
 
   #isKnownOn(machine: SimulatedMachine, addresses: string): boolean {

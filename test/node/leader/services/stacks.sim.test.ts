@@ -32,7 +32,7 @@ t.test(
 t.test(
   'a stop-first update replaces one instance at a time, and pauses at a failure',
   async (t) => {
-    const stack = await Stack.start(4, 'stop-first')
+    const stack = await Stack.start(4, { order: 'stop-first' })
     await stack.deploy('v2')
     await stack.waitUntilRuns('v2')
     await stack.deploy('unhealthy', { rollsBack: false })
@@ -60,7 +60,7 @@ t.test('back-to-back updates still replace one instance at a time', async (t) =>
 })
 
 t.test('a replacement that fails during a drain does not end the unit', async (t) => {
-  const stack = await Stack.start(3)
+  const stack = await Stack.start(3, { restart: 'no' })
   const { machines } = stack.cluster
   const original = stack.machineOf('shop-web@1.service')
   for (const { engine } of machines) engine.programOf = () => [{ kind: 'exit', code: 1 }]
@@ -74,7 +74,7 @@ t.test('a replacement that fails during a drain does not end the unit', async (t
 t.test(
   'a failed start-first update does not end the unit whose old container serves',
   async (t) => {
-    const stack = await Stack.start(3)
+    const stack = await Stack.start(3, { restart: 'no' })
     await stack.deploy('crashing', { rollsBack: false })
     await stack.cluster.runFor(8000)
     t.same(
@@ -88,8 +88,10 @@ t.test('a cancelled drain keeps the old container of a paused update', async (t)
   const stack = await Stack.start(3)
   await stack.deploy('unhealthy', { rollsBack: false })
   // If neither copy counted as running, the machine with the lower id would win.
-  const last = stack.cluster.machines.findLast(({ engine }) => engine.running.length > 0)!
-  await drain(stack.cluster, last)
+  const { machines } = stack.cluster
+  const last = machines.findLast(({ engine }) => engine.running.length > 0)!
+  for (const machine of machines.slice(machines.indexOf(last)).toReversed())
+    await drain(stack.cluster, machine)
   await stack.cluster.runFor(3000)
   await request(stack.cluster, 'POST', `/v1/machines/${last.id}/undrain`, {})
   await stack.cluster.runFor(15_000)
@@ -97,7 +99,7 @@ t.test('a cancelled drain keeps the old container of a paused update', async (t)
 })
 
 t.test('a container that exits while its engine hangs gets no more traffic', async (t) => {
-  const stack = await Stack.start(3)
+  const stack = await Stack.start(3, { restart: 'no' })
   const machine = stack.machineOf('shop-web@1.service')
   const { engine } = machine
   const [container] = engine.running
