@@ -94,7 +94,7 @@ export class BootSlots {
    *
    * `isRunning` says that the machine runs the root image and the binary of `version`. This confirms its slot, unless the
    * machine has started from a slot with another kernel or initramfs. A slot that GRUB has abandoned after failed boots
-   * is reactivated only if it is confirmed in this way, or with `mayRetrySlot`.
+   * is reactivated only with `mayRetrySlot`: a binary may work after an upgrade, and still fail at boot.
    */
   async store(
     version: SlotVersion,
@@ -122,7 +122,7 @@ export class BootSlots {
       return 'present'
     }
     if (state.other !== undefined && (await this.#contains(state.other, version))) {
-      if (state.other === state.chosen && !mayRetrySlot && !confirms) return 'abandoned'
+      if (state.other === state.chosen && !mayRetrySlot) return 'abandoned'
       await activate(state.other)
       return 'present'
     }

@@ -233,13 +233,16 @@ t.test('a binary is stored only after its trial', async (t) => {
   t.same(readBinaries(), ['v2', 'binary'])
 })
 
-t.test('a second upgrade to a binary reactivates its abandoned slot', async (t) => {
-  const machine = await startMachine({ isFromDisk: true })
-  await machine.startNode(old, 'a', 'v2').update()
-  machine.fallBack()
-  await machine.startFromDisk().update()
-  t.same(machine.readBinaries(), ['binary', 'v2'])
-  await machine.startNode(old, 'a', 'v2').update()
-  t.same(machine.readBinaries(), ['v2', 'binary'])
-  t.same(machine.warnings, [])
-})
+t.test(
+  'a second upgrade to a binary that has failed at boot keeps the slot that boots',
+  async (t) => {
+    const machine = await startMachine({ isFromDisk: true })
+    await machine.startNode(old, 'a', 'v2').update()
+    machine.fallBack()
+    await machine.startFromDisk().update()
+    t.same(machine.readBinaries(), ['binary', 'v2'])
+    await machine.startNode(old, 'a', 'v2').update()
+    t.same(machine.readBinaries(), ['binary', 'v2'])
+    t.equal(machine.warnings.length, 1)
+  },
+)

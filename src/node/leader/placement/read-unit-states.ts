@@ -79,7 +79,7 @@ export async function isPlacementServing(
   placement: Stored<PlacementRecord>,
 ): Promise<boolean> {
   const state = await stateOf(store, placement)
-  return state !== undefined && isServing(state)
+  return state !== undefined && state.sub !== 'exited' && isServing(state)
 }
 
 /**

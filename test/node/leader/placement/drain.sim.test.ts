@@ -228,3 +228,42 @@ t.test(
     t.ok(await cluster.runUntil(() => unitsPlacedOn(cluster, machine).length === 0, timeoutMs))
   },
 )
+
+/** Starts the units, and drains the machine of the first. From then on, new containers of that unit exit with 1. */
+async function drainWithFailingReplacement(files: Readonly<Record<string, string>>) {
+  const cluster = await startCluster(3)
+  for (const [name, file] of Object.entries(files)) await startUnit(cluster, name, file)
+  await cluster.runFor(2000)
+  const [first] = Object.keys(files)
+  const original = cluster.machines.find((each) => unitsPlacedOn(cluster, each).includes(first!))!
+  const failure = { isActive: true }
+  for (const { engine } of cluster.machines) {
+    engine.programOf = ({ Labels = {} }) =>
+      failure.isActive && readLabels(Labels)?.unit === first
+        ? [{ kind: 'exit', code: 1 }]
+        : undefined
+  }
+  await drain(cluster, original)
+  await cluster.runFor(5000)
+  const isDrained = () => unitsPlacedOn(cluster, original).length === 0
+  return { cluster, original, failure, isDrained }
+}
+
+t.test('a failed replacement with a follower is tried again by the next drain', async (t) => {
+  const { cluster, original, failure, isDrained } = await drainWithFailingReplacement({
+    'web.service': unitFile('', { service: 'Restart=no' }),
+    'sidecar.service': unitFile('MachineOf=web.service'),
+  })
+  t.ok(runsOn(original, 'web.service'))
+  failure.isActive = false
+  await request(cluster, 'POST', `/v1/machines/${original.id}/undrain`, {})
+  await cluster.runFor(3000)
+  await drain(cluster, original)
+  t.ok(await cluster.runUntil(isDrained, timeoutMs))
+})
+
+t.test('a unit that has exited does not hold up a drain if its next run fails', async (t) => {
+  const file = unitFile('', { service: 'Restart=no\nRemainAfterExit=yes', command: 'true' })
+  const { isDrained } = await drainWithFailingReplacement({ 'setup.service': file })
+  t.ok(isDrained())
+})
