@@ -154,8 +154,8 @@ export class Blobs {
   }
 
   /**
-   * The digests of the used blobs that would be lost with the machine, because none of `others` has them. One of
-   * `others` that does not answer counts as empty. If the machine itself does not answer, it may have any blob.
+   * The digests of the used blobs that would be lost with the machine, because none of `others` has them. Machines
+   * that do not answer get the cautious assumption: `machine` has all blobs, and the others have none.
    */
   async findOnlyOn(machine: string, others: readonly string[]): Promise<ReadonlySet<string>> {
     const { store } = this.#options

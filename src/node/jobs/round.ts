@@ -774,7 +774,10 @@ export class JobRound {
     return { ...counted, isBlocked: true, message: cutText(problem, textMax) }
   }
 
-  /** Such a job is not `blocked`, which raises an alarm: on a busy cluster, it is normal to wait for machines. */
+  /**
+   * The status message of a job whose rate limit waits for unplaced instances; empty otherwise. The job does not count as
+   * `blocked`, because that raises an alarm, and waiting for machines is normal on a busy cluster.
+   */
   #heldBackMessage(): string {
     const [longestWaiting] = this.#instances.inPhase('unplaced')
     if (!this.#isHeldBack || longestWaiting === undefined) return ''

@@ -62,12 +62,10 @@ async function startShop(t: Test, deploy: object, options = '') {
   })
   const directory = mkdtempSync(path.join(tmpdir(), 'jangada-updates-'))
   t.teardown(() => rmSync(directory, { recursive: true }))
-  const up = async (service: object, words = '') => {
-    const file = { name: 'shop', services: { web: service } }
-    writeFileSync(path.join(directory, 'compose.yaml'), JSON.stringify(file))
+  const compose = async (words: string) => {
     let text = ''
     const print = (more: string) => void (text += more)
-    const code = await runCli(`compose up ${words}`.trim().split(' '), {
+    const code = await runCli(`compose ${words}`.trim().split(' '), {
       ...testEnvironment(path.join(directory, 'socket'), new Map()),
       ...simulatedEnvironment(cluster),
       ...{ stdout: print, stderr: print },
@@ -75,10 +73,15 @@ async function startShop(t: Test, deploy: object, options = '') {
     } as CliEnvironment)
     return { code, text }
   }
+  const up = (service: object, words = '', otherServices: object = {}) => {
+    const file = { name: 'shop', services: { web: service, ...otherServices } }
+    writeFileSync(path.join(directory, 'compose.yaml'), JSON.stringify(file))
+    return compose(`up ${words}`)
+  }
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   t.has(await up(web('v1', deploy), options), { code: 0 })
   fewestHealthy = Infinity
-  return { cluster, up, healthyVersions, fewestHealthy: () => fewestHealthy }
+  return { cluster, compose, up, healthyVersions, fewestHealthy: () => fewestHealthy }
 }
 
 for (const spread of ['--spread', '--no-spread']) {
@@ -156,4 +159,34 @@ t.test('canaries cannot follow a paused update, whose version the others would g
   t.has(await up(web('unhealthy', pauses)), { code: 1 })
   t.match(await up(web('v3', pauses), '--canary 1'), { code: 2, text: /compose rollback/ })
   t.same(healthyVersions(), ['v1', 'v1'])
+})
+
+t.test('a stopped service accepts a file that no machine can run', async (t) => {
+  const { compose, up } = await startShop(t, pauses)
+  await compose('stop web')
+  const nowhere = { ...pauses, placement: { constraints: ['node.labels.disk == tape'] } }
+  t.match((await up(web('v2', nowhere))).text, /web-1: replaced.*starts as soon as one can/s)
+})
+
+t.test('a job, or a service that another one waits for, may exit with 0', async (t) => {
+  const exits = { command: ['true'] }
+  const job = { mode: 'replicated-job', ...pauses }
+  const first = await startShop(t, job)
+  t.match(await first.up(web('v2', job, exits)), { code: 0, text: /replaced at once/ })
+
+  const one = { ...pauses, replicas: 1 }
+  const waits = { depends_on: { web: { condition: 'service_completed_successfully' } } }
+  const second = await startShop(t, one)
+  t.has(await second.up(web('v2', one, exits), '', { app: web('v1', one, waits) }), { code: 0 })
+})
+
+t.test('"--force-recreate" tries a failed start-first replacement again', async (t) => {
+  const startsFirst = { update_config: { ...timing, order: 'start-first' } }
+  const { cluster, up, healthyVersions, fewestHealthy } = await startShop(t, startsFirst)
+  for (const { engine } of cluster.machines) engine.programOf = () => [{ kind: 'exit', code: 1 }]
+  t.has(await up(web('v2', startsFirst)), { code: 1 })
+  for (const { engine } of cluster.machines) engine.programOf = () => undefined
+  t.has(await up(web('v2', startsFirst), '--force-recreate'), { code: 0 })
+  await cluster.runFor(3000)
+  t.same([healthyVersions(), fewestHealthy()], [['v2', 'v2', 'v2'], 3])
 })

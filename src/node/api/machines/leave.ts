@@ -194,7 +194,7 @@ async function countUncopiedBlobs(
   { id, status }: MachineRecord,
   rows: readonly MemberRow[],
 ): Promise<number> {
-  // Nobody can copy from a machine that the cluster has switched off.
+  // A machine that is switched off cannot send its blobs, so waiting would not help.
   if (status !== 'ready') return 0
   const stayingMembers = rows
     .map(({ machineId }) => machineId)
