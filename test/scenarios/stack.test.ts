@@ -231,44 +231,50 @@ await t.test(
   },
 )
 
-await t.test('no request fails while a service is updated, scaled and drained', async (t) => {
-  const api = projectOn(rack, 'api')
-  await api.write(
-    'compose.yaml',
-    `services:
+await t.test(
+  'no request fails while a service is updated, scaled, drained and moved',
+  async (t) => {
+    const api = projectOn(rack, 'api')
+    await api.write(
+      'compose.yaml',
+      `services:
   api:
     {${serviceDefaults}, ports: ["8083:80"],
     command: "sh -c 'echo \${WORD}-$$(hostname) >/tmp/index.html; sleep 1; \${RUN:-exec} httpd -fp 80 -h /tmp'",
     healthcheck: {test: "wget -qO- http://127.0.0.1/", interval: 1s, retries: 60},
-    deploy: {replicas: 2, placement: {constraints: [node.labels.zone == a], max_replicas_per_node: 3},
+    deploy: {replicas: 2, placement: {constraints: ["node.labels.zone == \${ZONE:-a}"], max_replicas_per_node: 3},
       update_config: {parallelism: 1, order: start-first, monitor: 1s, failure_action: rollback}}}`,
-  )
-  for (const host of ['n2', 'n3']) await jangada('metadata', host, 'zone=a')
-  await api.run('WORD=old jangada compose up')
-  t.same(await machinesOf(api, 'api'), ['n2', 'n3'])
-  for (const host of hosts) await page(host, 8083, /^old/)
-  const urls = hosts.map((host) => urlOf(host, 8083))
-  const { responses, failures } = await underLoad(
-    rack,
-    { client: 'n4', urls, rate: 20, answersFirst: 2 },
-    async () => {
-      await api.run('WORD=new jangada compose up')
-      const failed = await api.shell('WORD=broken RUN=false jangada compose up')
-      t.match(failed.stderr, /api-api@1.service has failed: exit code 1[^]*revision 2/)
-      t.match((await api.shell('jangada compose rollback')).stderr, 'has already rolled it back')
-      await api.run('jangada compose scale api=3')
-      await jangada('drain', 'n3')
-      t.same(await machinesOf(api, 'api'), ['n2', 'n2', 'n2'])
-      await api.run('jangada compose scale api=1')
-    },
-  )
-  t.same(failures, [])
-  const versions = Object.keys(responses).map((response) => response.replace(/-.*/, ''))
-  t.same(new Set(versions), new Set(['old', 'new']))
-  t.equal(versions.filter((each) => each === 'old').length, 2, 'both replicas have answered')
-  await jangada('undrain', 'n3')
-  await api.run('jangada compose down')
-})
+    )
+    for (const host of ['n2', 'n3']) await jangada('metadata', host, 'zone=a')
+    await api.run('WORD=old jangada compose up')
+    t.same(await machinesOf(api, 'api'), ['n2', 'n3'])
+    for (const host of hosts) await page(host, 8083, /^old/)
+    const urls = hosts.map((host) => urlOf(host, 8083))
+    const { responses, failures } = await underLoad(
+      rack,
+      { client: 'n4', urls, rate: 20, answersFirst: 2 },
+      async () => {
+        await api.run('WORD=new jangada compose up')
+        const failed = await api.shell('WORD=broken RUN=false jangada compose up')
+        t.match(failed.stderr, /api-api@1.service has failed: exit code 1[^]*revision 2/)
+        t.match((await api.shell('jangada compose rollback')).stderr, 'has already rolled it back')
+        await api.run('jangada compose scale api=3')
+        await jangada('drain', 'n3')
+        t.same(await machinesOf(api, 'api'), ['n2', 'n2', 'n2'])
+        await jangada('metadata', 'n1', 'zone=b')
+        await api.run('WORD=new ZONE=b jangada compose up')
+        t.same(await machinesOf(api, 'api'), ['n1', 'n1'], 'a new constraint moves all replicas')
+        await api.run('jangada compose scale api=1')
+      },
+    )
+    t.same(failures, [])
+    const versions = Object.keys(responses).map((response) => response.replace(/-.*/, ''))
+    t.same(new Set(versions), new Set(['old', 'new']))
+    t.equal(versions.filter((each) => each === 'old').length, 2, 'both replicas have answered')
+    await jangada('undrain', 'n3')
+    await api.run('jangada compose down')
+  },
+)
 
 await t.test('workers find their hub again when its machine loses power', async (t) => {
   const grid = projectOn(rack, 'grid')

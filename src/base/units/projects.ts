@@ -16,6 +16,24 @@ export function unitsOfService(
   return Array.from({ length: replicas }, (_, at) => `${project}-${name}@${at + 1}.service`)
 }
 
+interface ServiceFiles {
+  readonly name: string
+  readonly replicas: number | 'global'
+  readonly file: string
+  readonly canary?: { readonly replicas: number; readonly otherFile: string }
+}
+
+/** The file of each unit of the service, by unit name. With canaries, only the first `canary.replicas` get `file`. */
+export function filesOfService(
+  project: string,
+  service: ServiceFiles,
+): ReadonlyMap<string, string> {
+  const { file, canary } = service
+  const fileAt = (at: number): string =>
+    canary === undefined || at < canary.replicas ? file : canary.otherFile
+  return new Map(unitsOfService(project, service).map((unit, at) => [unit, fileAt(at)]))
+}
+
 /** Throws JGD_TOO_MANY if the services have more than `projectUnitsMax` units. */
 export function requireUnitCount(
   services: readonly { readonly replicas: number | 'global' }[],

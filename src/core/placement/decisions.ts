@@ -44,12 +44,25 @@ export type Decision =
       readonly machine: MachineId
       readonly reason: UnplaceReason
     }
+  /** The unit's new file cannot run on `machine`. The old container runs until it is replaced: see `displaced.ts`. */
+  | {
+      readonly kind: 'displace'
+      readonly unit: UnitName
+      readonly machine: MachineId
+      readonly reason: UnplaceReason
+    }
   | {
       readonly kind: 'unplace'
       readonly unit: UnitName
       readonly machine: MachineId
       readonly reason: UnplaceReason
     }
+
+/** A decision that takes a unit off a machine, without placing it on another one. */
+export type Removal = Exclude<Decision, { kind: 'place' | 'move' }>
+
+export const isRemoval = (decision: Decision): decision is Removal =>
+  decision.kind !== 'place' && decision.kind !== 'move'
 
 /** The number of machines that refused a unit, by kind of obstacle. */
 export type ObstacleCounts = Readonly<Partial<Record<ObstacleKind, number>>>

@@ -10,7 +10,7 @@ import { rankingFor, describeRanking } from './ranking.ts'
 import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import { drainFor } from './constraints/drain.ts'
 import { engineReady } from './constraints/engine-ready.ts'
-import { machineOfOldCopy, withoutStoppingUnits } from './constraints/fencing.ts'
+import { machineOfOldCopy, withoutLeavingPlacements } from './constraints/fencing.ts'
 import {
   describeObstacle,
   isTemporary,
@@ -51,7 +51,10 @@ export class Explainer {
 
   /** Yields often, so that the caller can do other work. `snapshot` must not change meanwhile. */
   static *fromSnapshotYielding(snapshot: Snapshot): Generator<undefined, Explainer> {
-    return new Explainer(snapshot, yield* schedulerStateYielding(withoutStoppingUnits(snapshot)))
+    return new Explainer(
+      snapshot,
+      yield* schedulerStateYielding(withoutLeavingPlacements(snapshot)),
+    )
   }
 
   /**

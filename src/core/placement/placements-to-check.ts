@@ -23,9 +23,10 @@ export const unwantedPlacements = (
   cluster: SchedulerState,
   count: number,
 ): Generator<undefined, SchedulerPlacement[]> =>
-  firstYielding(removablePlacements(cluster), count, (a, b) =>
-    a.machine === b.machine ? (a.unit < b.unit ? -1 : 1) : a.machine < b.machine ? -1 : 1,
-  )
+  firstYielding(removablePlacements(cluster), count, byMachineAndUnit)
+
+const byMachineAndUnit = (a: SchedulerPlacement, b: SchedulerPlacement): number =>
+  a.machine === b.machine ? (a.unit < b.unit ? -1 : 1) : a.machine < b.machine ? -1 : 1
 
 function* removablePlacements(cluster: SchedulerState): Generator<SchedulerPlacement> {
   const { unresolvedPlacements, stoppingPlacements, unitSets, oldCopies } = cluster
@@ -73,6 +74,19 @@ export function* placementsUnderOlderFile(
     },
   )
   return yield* sortYielding(found, (a, b) => byPlacementOrder(b.unit, a.unit))
+}
+
+/** The displaced placements that are no longer needed: their container has ended, or its replacement has taken over. */
+export function finishedDisplacements(
+  cluster: SchedulerState,
+): Generator<undefined, SchedulerPlacement[]> {
+  const finished = [...cluster.displacedPlacements].filter(({ unit: name, displaced }) => {
+    const unit = cluster.unit(name)
+    // The replacement may have failed, or its machine may have been lost, since it took over.
+    const hasReplacement = unit !== undefined && !cluster.needsMachine(unit)
+    return displaced === 'stopped' || (displaced === 'replaced' && hasReplacement)
+  })
+  return sortYielding(finished, byMachineAndUnit)
 }
 
 /** The units on these machines, those of lowest priority first. */

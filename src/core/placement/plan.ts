@@ -13,6 +13,7 @@ import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding, runWithoutYielding, sortYielding } from '../../base/concurrency/parts.ts'
 import { Availability } from './availability.ts'
 import {
+  finishedDisplacements,
   placementsPastDrainDeadline,
   placedUnitsLowestFirst,
   placementsUnderOlderFile,
@@ -24,7 +25,12 @@ import { byPlacementOrder } from './order.ts'
 import { lacksCapacity } from './constraints/capacity.ts'
 import type { Preemption } from './preemption.ts'
 import { ObstacleCache } from './index/obstacle-cache.ts'
-import { isCausedByNeighbours, obstacleAfterChange, obstacleOf } from './constraints/list.ts'
+import {
+  isCausedByNeighbours,
+  type Obstacle,
+  obstacleAfterChange,
+  obstacleOf,
+} from './constraints/list.ts'
 import { victimsOf } from './constraints/replaces.ts'
 import { bestMachineFor, lostMachineOf, newHomeAtVolume } from './search.ts'
 import { Retention } from './retention.ts'
@@ -167,6 +173,16 @@ class PlanBuilder {
     yield* this.#removeDrained()
     yield* this.#removeAfterChange()
     yield* this.#removeAllBroken()
+    yield* this.#removeFinishedDisplacements()
+  }
+
+  *#removeFinishedDisplacements(): Generator<undefined> {
+    if (this.#cluster.displacedPlacements.isEmpty) return
+    yield* forEachYielding(yield* finishedDisplacements(this.#cluster), (placement) => {
+      const { unit, machine } = placement
+      this.#decisions.push({ kind: 'unplace', unit, machine, reason: { kind: 'moved' } })
+      this.#cluster.displacedPlacements.delete(placement)
+    })
   }
 
   /** Takes the units of a group off all machines but `home`, except machines that they are leaving anyway. */
@@ -185,6 +201,7 @@ class PlanBuilder {
    * the placement that is being replaced, and any placements on lost machines.
    */
   #removeDuplicates(unit: SchedulerUnit): void {
+    this.#displaceWhereRefused(unit)
     const machineIds = [...this.#cluster.machinesOf(unit.name)].toSorted()
     if (this.#cluster.isFinished(unit)) {
       this.#removeAllBut(unit.endedOnMachine, unit, machineIds)
@@ -204,6 +221,19 @@ class PlanBuilder {
       const mayComeBack = !runsOnDestination && this.#retention.statusOf(machine) === 'lost'
       if (machine === keptMachine || machine === beingReplaced || mayComeBack) continue
       this.#unplace(unit, machine, { kind: this.#retention.removalReason(unit, machine) })
+    }
+  }
+
+  /** After a rollback in the middle of a move, the placement that stays must be one that the file allows. */
+  #displaceWhereRefused(unit: SchedulerUnit): void {
+    for (const id of [...this.#cluster.machinesOf(unit.name)].toSorted()) {
+      const changed = this.#cluster.changedPlacements.get(`${id}/${unit.name}`)
+      const state = this.#cluster.machines.get(id)
+      if (changed === undefined || state === undefined || !this.#canDisplace(unit, state)) continue
+      const obstacle =
+        obstacleAfterChange(unit, changed.previousNeeds, state, this.#cluster) ??
+        this.#findObstacle(unit, state)
+      if (obstacle !== undefined) this.#evict(unit, state, obstacle)
     }
   }
 
@@ -236,8 +266,7 @@ class PlanBuilder {
     const changedPlacements = yield* placementsUnderOlderFile(this.#cluster)
     yield* forEachYielding(changedPlacements, ({ unit, state, previousNeeds }) => {
       const obstacle = obstacleAfterChange(unit, previousNeeds, state, this.#cluster)
-      if (obstacle === undefined) return
-      this.#unplace(unit, state.machine.id, { kind: 'obstacle', obstacle })
+      if (obstacle !== undefined) this.#evict(unit, state, obstacle)
     })
   }
 
@@ -267,7 +296,7 @@ class PlanBuilder {
       yield* forEachYielding(placedUnits, ({ unit, state }) => {
         const obstacle = state.units.has(unit.name) ? this.#findObstacle(unit, state) : undefined
         if (obstacle === undefined || isCausedByNeighbours(obstacle) !== isCausedByOthers) return
-        this.#unplace(unit, state.machine.id, { kind: 'obstacle', obstacle })
+        this.#evict(unit, state, obstacle)
       })
     }
     return placedUnits.length > 0
@@ -331,9 +360,10 @@ class PlanBuilder {
     const queue = yield* this.#cluster.waitingUnits()
     for (let unit = queue.next(); unit !== undefined && !this.#isFull; unit = queue.next()) {
       const { group } = unit.rules
-      const placing =
-        group === undefined ? this.#placeAtRate(unit) : this.#placeWithGroup(unit, group)
-      if (yield* placing) hasPlaced = true
+      if (this.#cluster.displacedPlacements.waitsForTurn(unit)) this.#unplaced.delete(unit.name)
+      else if (group !== undefined)
+        hasPlaced = (yield* this.#placeWithGroup(unit, group)) || hasPlaced
+      else hasPlaced = (yield* this.#placeAtRate(unit)) || hasPlaced
       yield undefined
     }
     return hasPlaced
@@ -517,6 +547,25 @@ class PlanBuilder {
     this.#availability.recordPlaced(unit, machine)
     // Units that followed a replaced unit leave with it.
     if (unit.rules.replaces.length > 0) runWithoutYielding(this.#removeAllBroken())
+  }
+
+  /** Takes the unit off a machine that may no longer run it. In a rolling update, its old container keeps running. */
+  #evict(unit: SchedulerUnit, state: MachineState, obstacle: Obstacle): void {
+    const [machine, reason] = [state.machine.id, { kind: 'obstacle', obstacle } as const]
+    if (makesRoom(reason) || !this.#canDisplace(unit, state)) {
+      this.#unplace(unit, machine, reason)
+      return
+    }
+    this.#decisions.push({ kind: 'displace', unit: unit.name, machine, reason })
+    this.#cluster.remove(unit, machine)
+    this.#cluster.displacedPlacements.set({ unit: unit.name, machine }, 'waitsForTurn')
+  }
+
+  /** A unit with `MachineOf=` followers leaves immediately, because they cannot stay behind with its old container. */
+  #canDisplace({ name }: SchedulerUnit, { machine }: MachineState): boolean {
+    const { changedPlacements, colocatedDependents } = this.#cluster
+    if (changedPlacements.get(`${machine.id}/${name}`)?.isRollingUpdate !== true) return false
+    return [...colocatedDependents.dependentsOf(name)].length === 0
   }
 
   #unplace(unit: SchedulerUnit, machine: MachineId, reason: UnplaceReason): void {

@@ -8,7 +8,7 @@ import type { Capacity } from '../../base/units/resources.ts'
 import { describeRanking, scoreComparisonFor } from './ranking.ts'
 import type { MachineState } from './scheduler-view.ts'
 import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
-import { withoutStoppingUnits } from './constraints/fencing.ts'
+import { withoutLeavingPlacements } from './constraints/fencing.ts'
 import { obstacleOf } from './constraints/list.ts'
 import { victimsOf } from './constraints/replaces.ts'
 import type { SchedulerUnit, Snapshot } from './types.ts'
@@ -36,7 +36,7 @@ export function* planRebalanceYielding(
   snapshot: Snapshot,
   max: number,
 ): Generator<undefined, Move[]> {
-  const cluster = yield* schedulerStateYielding(withoutStoppingUnits(snapshot))
+  const cluster = yield* schedulerStateYielding(withoutLeavingPlacements(snapshot))
   const moves: Move[] = []
   let checksLeft = machineChecksMax
   for (const unit of movableUnits(snapshot, cluster)) {

@@ -11,6 +11,7 @@ import { assert, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { drainFor } from './constraints/drain.ts'
+import { DisplacedPlacements } from './displaced.ts'
 import { Groups } from './constraints/group.ts'
 import { ColocatedDependents } from './constraints/machine-of.ts'
 import { countByLabel, type Instance, subtract, type Template, Templates } from './templates.ts'
@@ -42,6 +43,7 @@ export class SchedulerState implements SchedulerView {
   readonly unresolvedPlacements = new Map<string, SchedulerPlacement>()
   /** Keyed by `machine/unit`: placements with `Fencing=stop` that wait for the agent to confirm the stop. Their units count as unplaced. */
   readonly stoppingPlacements = new Map<string, SchedulerPlacement>()
+  readonly displacedPlacements = new DisplacedPlacements()
   /** Units that were taken off a machine while their container still exists there. */
   readonly leavingUnits = new LeavingUnits()
   /** The copies of units with `Fencing=stop` that may still run on their previous machines. */
@@ -289,7 +291,7 @@ export class SchedulerState implements SchedulerView {
 
   /** Adds or updates a placement from the store. A placement that is already known changes nothing. */
   setPlacement(placement: SchedulerPlacement): void {
-    const { unit: name, machine, fence, isMoving, previousNeeds } = placement
+    const { unit: name, machine, fence, isMoving, previousNeeds, displaced } = placement
     const key = `${machine}/${name}`
     this.oldCopies.set(placement)
     if (fence?.isLeaving === true) {
@@ -297,9 +299,16 @@ export class SchedulerState implements SchedulerView {
       this.stoppingPlacements.set(key, placement)
       return
     }
+    if (displaced !== undefined) {
+      this.#dropPlacementKeepReservation(placement)
+      this.displacedPlacements.set(placement, displaced)
+      return
+    }
     this.stoppingPlacements.delete(key)
+    this.displacedPlacements.delete(placement)
+    const isRollingUpdate = placement.isRollingUpdate === true
     if (previousNeeds === undefined) this.changedPlacements.delete(key)
-    else this.changedPlacements.set(key, { unit: name, machine, previousNeeds })
+    else this.changedPlacements.set(key, { unit: name, machine, previousNeeds, isRollingUpdate })
     const wasMoving = this.movingPlacements.has(name, machine)
     this.movingPlacements.set(name, machine, isMoving === true)
     this.#resolvePlacement(placement)
@@ -334,6 +343,7 @@ export class SchedulerState implements SchedulerView {
   forget(name: UnitName, machine: MachineId, options = { freesCapacity: false }): void {
     this.unresolvedPlacements.delete(`${machine}/${name}`)
     this.stoppingPlacements.delete(`${machine}/${name}`)
+    this.displacedPlacements.delete({ unit: name, machine })
     this.movingPlacements.set(name, machine, false)
     const unit = this.machines.get(machine)?.units.get(name)
     if (unit !== undefined) this.remove(unit, machine, options)
@@ -363,6 +373,8 @@ export class SchedulerState implements SchedulerView {
   /** Places the unit on the machine. The caller has checked that no rule forbids it. */
   place(unit: SchedulerUnit, state: MachineState): void {
     assert(!state.units.has(unit.name), 'a unit is placed on a machine once')
+    if (!this.displacedPlacements.isEmpty)
+      this.displacedPlacements.delete({ unit: unit.name, machine: state.machine.id })
     this.#attach(unit, state)
   }
 

@@ -74,6 +74,7 @@ export class Scheduler {
    * The placements for which the next plan needs to know whether the unit runs, or has stopped:
    * - placements of units that are on several machines, except global units
    * - placements of units that have to stop before they start elsewhere
+   * - displaced placements
    * - placements of units with `MinAvailable=`, while a unit moves or needs capacity
    */
   placementsToCheck(): readonly PlacementRef[] {
@@ -87,7 +88,7 @@ export class Scheduler {
     const placements = [...units].flatMap(({ name }) =>
       [...this.#cluster.machinesOf(name)].map((machine) => ({ unit: name, machine })),
     )
-    return [...placements, ...stoppingPlacements.values()]
+    return [...placements, ...stoppingPlacements.values(), ...this.#cluster.displacedPlacements]
   }
 
   /** False when the last plan has found that more capacity would not help the unit. */
@@ -107,6 +108,7 @@ export class Scheduler {
     const isReplacementAwaited = onSeveralMachines.some(({ name }) =>
       [...this.machinesOf(name)].some(isReady),
     )
+    if (!this.#cluster.displacedPlacements.isEmpty) return true
     return stoppingPlacements.size > 0 || movingPlacements.size > 0 || isReplacementAwaited
   }
 

@@ -74,7 +74,17 @@ export interface ChangedPlacement {
   readonly machine: MachineId
   /** The needs with which the unit was placed, before its file changed. */
   readonly previousNeeds: Needs
+  readonly isRollingUpdate: boolean
 }
+
+/**
+ * The stages of a displaced placement (`displaced.ts`):
+ * - `waitsForTurn`: other instances are updated first.
+ * - `hasTurn`: the unit may be placed on another machine.
+ * - `replaced`: the new container has taken over.
+ * - `stopped`: the old container has ended before that.
+ */
+export type Displacement = 'waitsForTurn' | 'hasTurn' | 'replaced' | 'stopped'
 
 export interface SchedulerPlacement {
   readonly unit: UnitName
@@ -96,6 +106,9 @@ export interface SchedulerPlacement {
    * checked as for a new unit. Undefined if the file is the same.
    */
   readonly previousNeeds?: Needs
+  /** The new file is part of a rolling update. Only together with `previousNeeds`. */
+  readonly isRollingUpdate?: true
+  readonly displaced?: Displacement
   /** Only for a unit that must never run twice; see `constraints/fencing.ts`. */
   readonly fence?: {
     /**

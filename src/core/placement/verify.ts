@@ -11,12 +11,12 @@ import { assertNever, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { drainFor } from './constraints/drain.ts'
-import { oldCopiesIn, withoutStoppingUnits } from './constraints/fencing.ts'
+import { isLeaving, oldCopiesIn, withoutLeavingPlacements } from './constraints/fencing.ts'
 import { ReplacesRelation } from './constraints/replaces.ts'
 import type { ReservingUnit } from './scheduler-view.ts'
 import type { GroupContents, MachineContents } from './constraints/constraint.ts'
 import { allConstraints } from './constraints/list.ts'
-import type { Decision } from './decisions.ts'
+import { type Decision, isRemoval, type Removal } from './decisions.ts'
 import type {
   SchedulerLeavingUnit,
   SchedulerMachine,
@@ -86,7 +86,7 @@ function* clusterIn(snapshot: Snapshot): Generator<undefined, Cluster> {
   yield* forEachYielding(snapshot.machines, (machine) => machines.set(machine.id, machine))
   yield* forEachYielding(snapshot.units, (unit) => units.set(unit.name, unit))
   yield* forEachYielding(
-    withoutStoppingUnits(snapshot).placements,
+    withoutLeavingPlacements(snapshot).placements,
     ({ unit: name, machine, isMoving }) => {
       const unit = units.get(name)
       if (unit === undefined) return
@@ -167,7 +167,7 @@ function* planViolations(
       if (decision.kind !== 'move' || !decision.keepsOldPlacement)
         unitsByMachine.get(from)?.delete(decision.unit)
     }
-    if (decision.kind === 'unplace' || decision.kind === 'stopFirst') continue
+    if (isRemoval(decision)) continue
     const unit = assertPresent(units.get(decision.unit), 'the unit of a decision')
     const machine = machines.get(decision.machine)
     if (machine === undefined || !unit.wanted) {
@@ -213,6 +213,9 @@ function* afterPlanYielding(
         placements.set(keyOf(unit, machine), { unit, machine, fence })
         break
       }
+      case 'displace':
+        placements.set(keyOf(unit, machine), { unit, machine, displaced: 'waitsForTurn' })
+        break
       case 'move':
         if (decision.keepsOldPlacement) {
           const from = decision.from
@@ -231,7 +234,7 @@ function* afterPlanYielding(
   const removed = yield* newlyLeaving(snapshot, decisions)
   yield* forEachYielding([...(snapshot.leaving ?? []), ...removed], (each) => {
     const placement = placements.get(keyOf(each.unit, each.machine))
-    if (placement === undefined || placement.fence?.isLeaving === true) leaving.push(each)
+    if (placement === undefined || isLeaving(placement)) leaving.push(each)
   })
   return { ...snapshot, placements: [...placements.values()], leaving }
 }
@@ -241,7 +244,6 @@ function* newlyLeaving(
   { units, machines }: Snapshot,
   decisions: readonly Decision[],
 ): Generator<undefined, SchedulerLeavingUnit[]> {
-  const isRemoval = ({ kind }: Decision): boolean => kind === 'unplace' || kind === 'stopFirst'
   if (!decisions.some(isRemoval)) return []
   const ready = new Set(machines.flatMap(({ id, status }) => (status === 'ready' ? [id] : [])))
   const needsOf = new Map<UnitName, SchedulerUnit['needs']>()
@@ -250,8 +252,8 @@ function* newlyLeaving(
   yield* forEachYielding(decisions, (decision) => {
     const { unit, machine } = decision
     const needs = needsOf.get(unit)
-    const isLeaving = isRemoval(decision) && needs !== undefined && ready.has(machine)
-    if (isLeaving) leaving.push({ unit, machine, needs })
+    if (isRemoval(decision) && needs !== undefined && ready.has(machine))
+      leaving.push({ unit, machine, needs })
   })
   return leaving
 }
@@ -309,7 +311,7 @@ class LeavingReservations {
   }
 
   recordDecision(
-    { unit, machine, reason }: Exclude<Decision, { kind: 'place' | 'move' }>,
+    { unit, machine, reason }: Removal,
     unitsThere: ReadonlyMap<UnitName, ReservingUnit> | undefined,
   ): void {
     // A preempted or replaced unit makes room for a unit that the same plan places on the machine.
@@ -423,7 +425,7 @@ function* groupsIn(snapshot: Snapshot, cluster: Cluster): Generator<undefined, G
   if (groups.isEmpty) return groups
   yield* forEachYielding(snapshot.volumes ?? [], ({ name }) => groups.recordedVolumes.add(name))
   yield* forEachYielding(
-    withoutStoppingUnits(snapshot).placements,
+    withoutLeavingPlacements(snapshot).placements,
     ({ unit: name, machine: id }) => {
       const [unit, machine] = [cluster.units.get(name), cluster.machines.get(id)]
       if (unit && machine && canStay(unit, machine, cluster)) groups.stay(name, id)
@@ -445,7 +447,7 @@ function* volumesIn(
     if (unit.needs.volumes !== undefined) users.set(unit.name, unit)
   })
   yield* forEachYielding(
-    withoutStoppingUnits(snapshot).placements,
+    withoutLeavingPlacements(snapshot).placements,
     ({ unit: name, machine, previousNeeds }) => {
       const unit = users.get(name)
       if (unit?.needs.volumes === undefined || machines.get(machine)?.status !== 'ready') return

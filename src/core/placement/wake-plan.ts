@@ -5,7 +5,7 @@
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
-import { withoutStoppingUnits } from './constraints/fencing.ts'
+import { withoutLeavingPlacements } from './constraints/fencing.ts'
 import { obstacleOf } from './constraints/list.ts'
 import type { ObstacleCounts, Plan } from './decisions.ts'
 import { ObstacleCache } from './index/obstacle-cache.ts'
@@ -98,7 +98,7 @@ const withoutDelays = (snapshot: Snapshot, starting: ReadonlySet<MachineId>): Sn
     const isStarting = starting.has(machine.id) && machine.status === 'ready' && !machine.power
     return machine.power === 'waking' || isStarting ? asWoken(machine) : machine
   }),
-  placements: withoutStoppingUnits(snapshot).placements.map(
+  placements: withoutLeavingPlacements(snapshot).placements.map(
     ({ fence: _fence, ...placement }) => placement,
   ),
   leaving: [],

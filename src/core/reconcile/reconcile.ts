@@ -284,6 +284,7 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
   }
   const surplus = view.containers.filter((each) => isRunning(each) && each !== view.current)
   const postponed =
+    waitForMove(view, surplus) ??
     pullNewImageFirst(view, desired, surplus, nowMs) ??
     updateInTurn(view, localUnits, nowMs) ??
     startBesideOldContainer(view, desired, localUnits, nowMs)
@@ -306,6 +307,15 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
 /** Keeps a failing unit on this machine: the leader takes a unit away when its agent reports a crash loop. */
 const withoutCrashLoop = ({ crashLoop: _crashLoop, ...unitState }: UnitState): UnitState =>
   unitState
+
+/** Keeps the old container of a displaced unit running, unless it is unhealthy. The leader then removes the placement. */
+function waitForMove(view: UnitView, running: readonly OwnedContainer[]): Decision | undefined {
+  if (view.desired?.isDisplaced !== true || view.current !== undefined) return undefined
+  const reason = 'waits until another machine runs the new file'
+  if (awaitsTurn(view)) return { unitState: unitStates.waitingForTurn(view, reason) }
+  if (running.length === 0) return { unitState: unitStates.waiting(view, reason) }
+  return removeContainers(view, running, unitStates.stopping(view, 'replaced'))
+}
 
 /** Keeps the container of a changed unit running until it is the unit's turn in a rolling update. */
 function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision | undefined {

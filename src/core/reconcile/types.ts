@@ -78,6 +78,8 @@ export interface DesiredUnit {
    * The unit must stop on this machine permanently. Its placement is deleted afterwards. This is never undone.
    */
   readonly isLeaving?: boolean
+  /** This machine may not run the file with `hash`. An old container keeps running, but no new one is started. */
+  readonly isDisplaced?: boolean
   /**
    * The unit has ended permanently, under this placement or an earlier one. It runs again only when a user
    * starts it.

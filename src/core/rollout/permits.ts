@@ -23,6 +23,8 @@ export interface Instance {
   /** How long the caller has observed `isReady` to be true. Undefined while it is false. */
   readonly readyForMs: number | undefined
   readonly hasCompleted: boolean
+  /** The machine may not run the new file, so the replacement is an instance on another machine. */
+  readonly isDisplaced?: boolean
 }
 
 export interface OrderedUnit extends LaunchedUnit {
@@ -83,21 +85,41 @@ export function decidePermits(
     const unavailable = sameFile
       .filter(({ unit, instance, needsTurn }) => !needsTurn && !isAvailable(unit, instance))
       .map(({ unit }) => unit)
+      // A displaced instance and its replacement share one turn.
+      .filter((unit, at, all) => unit !== all[at - 1] || !isMoving(unit))
       .concat(unplaced.filter((unit) => wasRemovedAfterTurn(unit, hash)))
       .map(({ name }) => name)
     for (const candidate of sameFile.filter(({ needsTurn }) => needsTurn)) {
       const { name, update } = candidate.unit
+      if (isMoving(candidate.unit) && unavailable.includes(name)) continue
       if (unavailable.length < (update?.parallelism ?? Infinity)) unavailable.push(name)
       else candidate.wait = turnAfter(unavailable[0] === name ? undefined : unavailable[0])
     }
   }
-  const decided = candidates.map(({ unit: { name, hash }, instance: { machine }, wait }) => {
-    return { v: 1 as const, unit: name, machine, hash, ...(wait && { wait }) }
+  const decided = candidates.map(({ unit, instance: { machine, isDisplaced }, wait }) => {
+    const replaced = isDisplaced === true && isReplaced(unit) && ({ isReplaced: true } as const)
+    return {
+      v: 1 as const,
+      unit: unit.name,
+      machine,
+      hash: unit.hash,
+      ...(wait && { wait }),
+      ...replaced,
+    }
   })
   // A unit that is moving and has no machine keeps its permit, so that it does not wait for its dependencies again.
   const kept = unplaced.flatMap(({ hash, permits }) => permits.filter((each) => each.hash === hash))
   return [...decided, ...kept]
 }
+
+const isMoving = ({ instances }: OrderedUnit): boolean =>
+  instances.some(({ isDisplaced }) => isDisplaced === true)
+
+/** With start-first, the replacement on another machine must have been ready for `delayMs`. Otherwise it only has to exist. */
+const isReplaced = ({ instances, update }: OrderedUnit): boolean =>
+  instances.some(({ isDisplaced, readyForMs = -1 }) => {
+    return isDisplaced !== true && (update?.startsFirst !== true || readyForMs >= update.delayMs)
+  })
 
 /**
  * Whether the scheduler has taken the instance off its machine since its turn, as it does after a crash loop. Such an

@@ -174,7 +174,7 @@ export class PlacedUnits implements RangeCopy {
   #desiredUnit(unit: string): DesiredUnit {
     const name = unitName(unit)
     const stored = this.#placementOf(name) as Stored<PlacementRecord>
-    const { hash, desired: desiredState, fence, ended, desiredRevision } = stored.value
+    const { hash, desired: desiredState, fence, ended, desiredRevision, displaced } = stored.value
     const isLeaving = fence?.leaving === true
     const file = this.#files.get(name)
     const fileState = file?.hash === hash ? file.fileState : ({ kind: 'reading' } as const)
@@ -187,6 +187,7 @@ export class PlacedUnits implements RangeCopy {
         ? { launchRevision: desiredRevision ?? stored.createRevision }
         : { stopRevision: isLeaving ? undefined : desiredRevision }),
       isLeaving,
+      ...(displaced && { isDisplaced: true }),
       ended,
       fileState,
     }

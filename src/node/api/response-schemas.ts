@@ -142,6 +142,9 @@ export const unitRowSchema = namedSchema(
     ),
     imageDigest: Type.Optional(string('The id of the image. A tag may differ between machines.')),
     isHostUnit: flag('The systemd of the machine runs the unit.'),
+    isDisplaced: flag(
+      'An update moves the unit to another machine. This row shows its old container.',
+    ),
     containerId: Type.Optional(string("For a host unit, this is systemd's invocation id.")),
     sinceMs: Type.Optional(time('When the unit entered this state.')),
     message: string(

@@ -177,7 +177,7 @@ function reservedOf({ placements, units }: ClusterRecords): ReadonlyMap<string, 
   for (const { value } of placements) {
     const unit = units.get(value.unit)
     if (unit === undefined || unit.ended !== undefined) continue
-    const { needs } = unitFileOf(unit)
+    const needs = value.displaced ? (value.needs ?? noNeeds) : unitFileOf(unit).needs
     const sum = sums.get(value.machine) ?? noNeeds
     sums.set(value.machine, {
       memoryBytes: sum.memoryBytes + needs.memoryBytes,
@@ -226,8 +226,13 @@ export function* unitRowsYielding(
         rows.push(stoppingRow(records, unit, machine))
       }
     }
-    if (rows.length === rowsBefore) {
-      rows.push(unplacedRow(unit, records.crashes.get(unit.name), volumeText(records, unit)))
+    const crash = records.crashes.get(unit.name)
+    const hasFailedReplacement =
+      crash?.hash === unit.hash &&
+      unitPlacements.length > 0 &&
+      unitPlacements.every(({ value }) => value.displaced === true)
+    if (rows.length === rowsBefore || hasFailedReplacement) {
+      rows.push(unplacedRow(unit, crash, volumeText(records, unit)))
     }
     const job = jobOfUnit(records, unit.name)
     if (job !== undefined) rows.push(...rows.splice(rowsBefore).map((row) => ({ ...row, job })))
@@ -389,6 +394,7 @@ function placedRow(
     return { ...common, active: 'inactive', sub: 'waiting', restarts: 0, message }
   }
   const row = stateRow(records, unit, state)
+  if (placement.value.displaced === true) return { ...row, isDisplaced: true }
   const waitsForEngine = engineIsDown && row.active === 'activating' && row.message === ''
   return waitsForEngine ? { ...row, message: silentEngineMessage } : row
 }

@@ -11,6 +11,7 @@ import { forEachYielding } from '../../base/concurrency/parts.ts'
 import type { Changes } from '../../core/placement/scheduler.ts'
 import type { Decision } from '../../core/placement/decisions.ts'
 import type {
+  Displacement,
   SchedulerLeavingUnit,
   SchedulerMachine,
   SchedulerPlacement,
@@ -33,7 +34,7 @@ import {
   toSchedulerPlacement,
   withHistory,
 } from './scheduler-items.ts'
-import { schedulerUnitOf } from './unit-files.ts'
+import { movesInTurn, schedulerUnitOf } from './unit-files.ts'
 
 /** Finds the records that affect placement. */
 export interface RecordLookup {
@@ -59,6 +60,8 @@ export interface LeaderKnowledge {
    * move.
    */
   isStuck(placement: PlacementRecord): boolean
+  /** The stage of a displaced placement, from its permit and its unit state. */
+  displacementOf(placement: PlacementRecord): Displacement
   /** Whether the unit is left out of planning, because an earlier plan for it would have broken a rule. */
   isExcluded(unit: string): boolean
 }
@@ -262,6 +265,10 @@ export class SchedulerInput {
     // learn of the placement, so the unit stays where it is.
     if (unit === undefined && record !== undefined && record.desired !== 'inactive')
       return undefined
+    if (this.isDisplaced(placement)) {
+      const [name, machine] = [unitName(placement.unit), machineId(placement.machine)]
+      return { unit: name, machine, displaced: this.#displacementOf(placement) }
+    }
     const usesFencing = unit?.rules.fencing === 'stop'
     const isFenced = usesFencing || placement.fence !== undefined
     return toSchedulerPlacement(placement, {
@@ -269,20 +276,45 @@ export class SchedulerInput {
       usesFencing,
       hasStopped: isFenced && this.#leader?.hasStopped(placement) === true,
       isStuck: this.#leader?.isStuck(placement) === true,
+      // Without a leader, a plan is a preview. It shows where the units end up, not the turns on the way there.
+      isRollingUpdate: this.#leader !== undefined && this.#canWaitForTurn(placement),
       wallMs,
     })
   }
 
+  /** False if the record's mark is outdated, for example because the unit has since been stopped, or has a newer file. */
+  isDisplaced(placement: PlacementRecord): boolean {
+    if (placement.displaced === undefined) return false
+    return (
+      this.#records.unit(placement.unit)?.hash === placement.hash && this.#canWaitForTurn(placement)
+    )
+  }
+
+  /** Whether the placement's container could keep running while its unit waits for a turn to move. */
+  #canWaitForTurn({ unit, machine: id, fence }: PlacementRecord): boolean {
+    const [record, machine] = [this.#records.unit(unit), this.#machines.get(id)]
+    if (record === undefined || fence !== undefined || !movesInTurn(record)) return false
+    return this.#units.has(unit) && machine?.status === 'ready' && machine.drain !== 'now'
+  }
+
+  /** A drain does not wait for an update: it moves all units at once, and each keeps running until it is replaced. */
+  #displacementOf(placement: PlacementRecord): Displacement {
+    const stage = this.#leader?.displacementOf(placement) ?? 'hasTurn'
+    const isDraining = this.#machines.get(placement.machine)?.drain === 'replacing'
+    return stage === 'waitsForTurn' && isDraining ? 'hasTurn' : stage
+  }
+
   /**
    * The capacity that a unit still reserves on a machine that it should leave: the unit was destroyed, was
-   * told to stop, or was taken off the machine, and its container is not gone yet.
+   * told to stop, is displaced, or was taken off the machine, and its container is not gone yet.
    */
   #leavingAt(
     machine: string,
     unit: string,
     placement: PlacementRecord | undefined,
   ): SchedulerLeavingUnit | undefined {
-    const isLeaving = placement?.fence?.leaving === true || !this.#units.has(unit)
+    const isDisplaced = placement !== undefined && this.isDisplaced(placement)
+    const isLeaving = isDisplaced || placement?.fence?.leaving === true || !this.#units.has(unit)
     const needs =
       (isLeaving ? placement?.needs : undefined) ?? this.#records.leaving(machine, unit)?.needs
     return needs && { unit: unitName(unit), machine: machineId(machine), needs }

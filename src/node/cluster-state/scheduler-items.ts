@@ -25,17 +25,29 @@ export interface PlacementContext {
    * it.
    */
   readonly isStuck: boolean
+  /** See `SchedulerPlacement.isRollingUpdate`. */
+  readonly isRollingUpdate: boolean
   readonly wallMs: number
 }
 
 export function toSchedulerPlacement(
-  { unit, machine, fence, moving, needs, hash, ended: endedInPlacement }: PlacementRecord,
-  { unitRecord, usesFencing, hasStopped, isStuck, wallMs }: PlacementContext,
+  {
+    unit,
+    machine,
+    fence,
+    moving,
+    needs,
+    hash,
+    displaced,
+    ended: endedInPlacement,
+  }: PlacementRecord,
+  { unitRecord, usesFencing, hasStopped, isStuck, isRollingUpdate, wallMs }: PlacementContext,
 ): SchedulerPlacement {
   // The placement still records that the unit has ended, but an operator has started the unit again. An ended
   // unit reserves nothing, so the unit needs capacity again.
   const isStartedAgain = endedInPlacement !== undefined && unitRecord?.ended === undefined
-  const hasChanged = unitRecord !== undefined && (unitRecord.hash !== hash || isStartedAgain)
+  const hasChanged =
+    unitRecord !== undefined && (unitRecord.hash !== hash || isStartedAgain || displaced === true)
   const shouldMove = isStuck || (moving !== undefined && moving.untilMs > wallMs)
   const isMoving = shouldMove && unitRecord?.ended === undefined
   const placement = {
@@ -43,6 +55,7 @@ export function toSchedulerPlacement(
     machine: machineId(machine),
     ...(isMoving && { isMoving }),
     ...(hasChanged && { previousNeeds: needs ?? noNeeds }),
+    ...(hasChanged && isRollingUpdate && { isRollingUpdate }),
   }
   if (fence === undefined && !usesFencing) return placement
   const isLeaving = fence?.leaving === true

@@ -137,6 +137,22 @@ function toUnitFile(parsed: ParseResult): UnitFile {
 export const noLongerNeedsMachine = (unit: UnitRecord): boolean =>
   unit.ended !== undefined && unitFileOf(unit).job === undefined
 
+/**
+ * Whether an update that forces the unit off its machine moves it at its turn (`core/placement/displaced.ts`). That needs
+ * turns across the cluster, and a unit that may run twice and can move alone.
+ */
+export function movesInTurn(unit: UnitRecord): boolean {
+  const { order, rules } = unitFileOf(unit)
+  if (order?.update === undefined || rules === undefined) return false
+  const movesAlone = !rules.global && rules.group === undefined && rules.machineOf.length === 0
+  return (
+    movesAlone &&
+    rules.fencing !== 'stop' &&
+    unit.desired === 'launched' &&
+    unit.ended === undefined
+  )
+}
+
 export function forgetUnitFile(name: string): void {
   parsedFiles.delete(name)
 }

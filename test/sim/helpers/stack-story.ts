@@ -18,17 +18,25 @@ interface StackOptions {
   readonly restart: 'always' | 'no'
 }
 
-/** The version `unhealthy` fails its health check, and `crashing` exits. All others become healthy after a second. */
-const fileOf = (version: string, { order, restart }: StackOptions): string =>
-  unitFile(
-    `OrderScope=cluster\nOverlayNetwork=shop:web\nServicePort=80:8000\nUpdateOrder=${order}\nUpdateDelay=1s`,
+const commands: Readonly<Record<string, string>> = { crashing: 'false', exiting: 'true' }
+
+/**
+ * The version `unhealthy` fails its health check, `crashing` exits with 1, and `exiting` with 0. All others become healthy
+ * after a second. A version such as `v2-on-hdd` needs a machine with the label `disk=hdd`.
+ */
+function fileOf(version: string, { order, restart }: StackOptions): string {
+  const [kind = '', disk] = version.split('-on-')
+  const constraint = disk === undefined ? '' : `\nMachineMetadata=disk=${disk}`
+  return unitFile(
+    `OrderScope=cluster\nOverlayNetwork=shop:web\nServicePort=80:8000\nUpdateOrder=${order}\nUpdateDelay=1s${constraint}`,
     {
       service: `Restart=${restart}`,
-      flags: `--label version=${version} --health-cmd "sleep 1; ${version !== 'unhealthy'}"`,
-      ...(version === 'unpullable' && { image: 'busybox:mistyped' }),
-      command: version === 'crashing' ? 'false' : '',
+      flags: `--label version=${version} --health-cmd "sleep 1; ${kind !== 'unhealthy'}"`,
+      ...(kind === 'unpullable' && { image: 'busybox:mistyped' }),
+      command: commands[kind] ?? '',
     },
   )
+}
 
 export class Stack {
   readonly cluster: SimulatedCluster
@@ -198,13 +206,17 @@ const faults: readonly ((stack: Stack, machine: SimulatedMachine) => () => void)
   },
 ]
 
+const versionsInPlace = ['v2', 'v3', 'unhealthy', 'crashing']
+/** Most of these updates move some or all of the instances to other machines. */
+export const versionsThatMove = ['v2-on-hdd', 'v3-on-ssd', 'unhealthy-on-hdd', 'crashing-on-ssd']
+
 /** Deploys good and bad versions, each with a fault in the middle of its update. Throws when an invariant breaks. */
-export async function runStory(seed: number): Promise<void> {
+export async function runStory(seed: number, versions = versionsInPlace): Promise<void> {
   const stack = await Stack.start(seed)
   const { cluster } = stack
   const random = cluster.random.fork()
   let good = 'v1'
-  for (const version of random.shuffle(['v2', 'v3', 'unhealthy', 'crashing'])) {
+  for (const version of random.shuffle(versions)) {
     await stack.deploy(version)
     if (version.startsWith('v')) good = version
     await cluster.runFor(random.integer(0, 4000))

@@ -1,6 +1,6 @@
 /**
  * A unit that is not global has at most one placement at every revision. Placements that the unit is leaving
- * do not count: they are on a draining or lost machine, or are marked as moving, and are removed when the
+ * do not count: they are on a draining or lost machine, or are marked as moving or displaced, and are removed when the
  * replacement runs.
  */
 import { placements } from '../../../src/core/records/keyspace.ts'
@@ -30,9 +30,14 @@ export function onePlacement({ records }: SimulatedCluster): Invariant {
           unit.endedOnMachine !== undefined &&
           records.placements.items.get(placements.key(machine, unit.name))?.value.moving !==
             undefined
+        const isDisplaced = (machine: string): boolean =>
+          records.placements.items.get(placements.key(machine, unit.name))?.value.displaced === true
         const places = all.filter(
           ({ machine, isMoving }) =>
-            !machinesToLeave.has(machine) && isMoving !== true && !wasMoving(machine),
+            !machinesToLeave.has(machine) &&
+            isMoving !== true &&
+            !wasMoving(machine) &&
+            !isDisplaced(machine),
         )
         const machineIds = places.map(({ machine }) => machine.slice(-2)).join(' and ')
         assertHolds(

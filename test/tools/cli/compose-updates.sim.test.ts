@@ -115,24 +115,65 @@ t.test('a service that exits with 0 is rolled back, unless it had ended before',
   t.has(await up(once('v4')), { code: 0 }, 'a migration may run again')
 })
 
-t.test('an update that would take all replicas off their machines changes nothing', async (t) => {
+t.test(
+  '"up" refuses a file that fits nowhere, and moves the replicas of one that fits elsewhere',
+  async (t) => {
+    const on = (disk: string) => ({
+      ...rollsBack,
+      placement: { constraints: [`node.labels.disk == ${disk}`] },
+    })
+    const { cluster, compose, up, healthyVersions, fewestHealthy } = await startShop(t, on('ssd'))
+    const countsByMachine = () => cluster.machines.map(({ engine }) => engine.running.length)
+    t.match(await up(web('v2', on('sdd'))), { code: 1, text: /no machine could run web-1.*sdd/s })
+    const tooLarge = { ...on('ssd'), resources: { reservations: { memory: '512G' } } }
+    t.match(await up(web('v2', tooLarge)), { code: 1, text: /no machine could run web-1/ })
+
+    t.has(await up(web('v2', on('hdd'))), { code: 0 })
+    t.same(
+      [healthyVersions(), countsByMachine()],
+      [
+        ['v2', 'v2', 'v2'],
+        [0, 3, 0],
+      ],
+    )
+    t.has(await compose('rollback'), { code: 0 })
+    t.same([healthyVersions(), countsByMachine()[1]], [['v1', 'v1', 'v1'], 0])
+    t.equal(fewestHealthy(), 3)
+  },
+)
+
+t.test('replicas keep running if a file that "up" could not check fits nowhere', async (t) => {
+  const { up, compose, healthyVersions, fewestHealthy } = await startShop(t, rollsBack)
+  await up(web('v1', rollsBack), '', { other: { image: 'busybox:jangada' } })
+  const tooLarge = { ...rollsBack, resources: { reservations: { memory: '512G' } } }
+  const { code, text } = await up(web('v2', tooLarge), '--remove-orphans')
+  t.not(code, 0)
+  t.match(text, /no machine can run web-1.*of memory.*old container keeps running/s)
+  t.has(await compose('rollback'), { code: 0 })
+  t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])
+})
+
+t.test('"up" reports a replacement that fails on its new machine', async (t) => {
+  const startsFirst = { update_config: { ...timing, order: 'start-first' } }
   const on = (disk: string) => ({
-    ...rollsBack,
+    ...startsFirst,
     placement: { constraints: [`node.labels.disk == ${disk}`] },
   })
-  const { up, healthyVersions, fewestHealthy } = await startShop(t, on('ssd'))
-  t.match(await up(web('v2', on('sdd'))), { code: 1, text: /no machine could run web-1.*sdd/s })
-  const tooLarge = { ...on('ssd'), resources: { reservations: { memory: '512G' } } }
-  t.match(await up(web('v2', tooLarge)), { code: 1, text: /no machine could run web-1/ })
-  t.match(await up(web('v2', on('hdd'))), { code: 1, text: /all containers of web.*--canary/s })
+  const { up, fewestHealthy } = await startShop(t, on('ssd'))
+  const result = await up(web('v2', on('hdd'), { command: ['false'] }))
+  t.match(result, { code: 1, text: /web-1 has failed/ })
   t.equal(fewestHealthy(), 3)
+})
 
-  t.match(await up(web('v2', on('hdd')), '--canary 1'), {
-    code: 0,
-    text: /warning: web-1 must move/,
+t.test('"up" refuses to move all replicas of a project on one machine at once', async (t) => {
+  const on = (disk: string) => ({
+    ...pauses,
+    placement: { constraints: [`node.labels.disk == ${disk}`] },
   })
-  t.has(await up(web('v2', on('hdd'))), { code: 0 })
-  t.same(healthyVersions(), ['v2', 'v2', 'v2'])
+  const { up, fewestHealthy } = await startShop(t, on('ssd'), '--no-spread')
+  const result = await up(web('v2', on('hdd')), '--no-spread')
+  t.match(result, { code: 1, text: /all containers of web/ })
+  t.equal(fewestHealthy(), 3)
 })
 
 t.test('a replica that cannot leave a draining machine does not prevent an update', async (t) => {

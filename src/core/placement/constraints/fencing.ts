@@ -103,10 +103,14 @@ export function oldCopiesIn({ machines, placements }: Snapshot): OldCopies {
   return copies
 }
 
-/** The snapshot as the rules see it: a unit that is being stopped permanently has no placement. */
-export const withoutStoppingUnits = (snapshot: Snapshot): Snapshot =>
-  snapshot.placements.some(({ fence }) => fence?.isLeaving)
-    ? { ...snapshot, placements: snapshot.placements.filter(({ fence }) => !fence?.isLeaving) }
+/** Whether the placement remains only because an old container may still run. */
+export const isLeaving = ({ fence, displaced }: SchedulerPlacement): boolean =>
+  fence?.isLeaving === true || displaced !== undefined
+
+/** The snapshot as the rules see it: without displaced placements, and those whose unit is being stopped permanently. */
+export const withoutLeavingPlacements = (snapshot: Snapshot): Snapshot =>
+  snapshot.placements.some(isLeaving)
+    ? { ...snapshot, placements: snapshot.placements.filter((each) => !isLeaving(each)) }
     : snapshot
 
 /**

@@ -113,5 +113,7 @@ export const permitSchema = Type.Object({
       message: text,
     }),
   ),
+  /** Only for a displaced placement: a container on another machine has taken over, so the old one may stop. */
+  isReplaced: Type.Optional(Type.Literal(true)),
 })
 export type PermitRecord = Type.Static<typeof permitSchema>

@@ -74,6 +74,11 @@ export const placementSchema = Type.Object({
   desiredRevision: Type.Optional(count),
   /** The unit should move away once a replacement runs. If none is found by `untilMs`, the unit stays. */
   moving: Type.Optional(Type.Object({ untilMs: timeMs })),
+  /**
+   * The machine may not run the file with `hash`. The agent keeps the old container, and starts no new one. `needs` are
+   * those of the old file.
+   */
+  displaced: Type.Optional(Type.Literal(true)),
   /** Present when the unit must never run twice. */
   fence: Type.Optional(
     Type.Object({

@@ -4,6 +4,7 @@
  */
 import { JangadaError } from '../../../base/errors.ts'
 import {
+  filesOfService,
   requireUnitCount,
   templateOfService,
   unitsOfService,
@@ -117,9 +118,11 @@ const unitsOf = (
 ): ReadonlyMap<string, ServiceRecord> =>
   new Map(
     services.flatMap((service) => {
-      const [own = service, other = own] = versionsOf(service)
-      const isCanary = (at: number): boolean => at < (service.canary?.replicas ?? Infinity)
-      return unitsOfService(project, service).map((name, at) => [name, isCanary(at) ? own : other])
+      const versions = new Map(versionsOf(service).map((version) => [version.file, version]))
+      return [...filesOfService(project, service)].map(([name, file]) => [
+        name,
+        versions.get(file) ?? service,
+      ])
     }),
   )
 

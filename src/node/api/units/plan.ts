@@ -14,7 +14,12 @@ import {
   Explainer,
 } from '../../../core/placement/explain.ts'
 import { planYielding } from '../../../core/placement/plan.ts'
-import type { Decision, Plan } from '../../../core/placement/decisions.ts'
+import {
+  type Decision,
+  isRemoval,
+  type Plan,
+  type Removal,
+} from '../../../core/placement/decisions.ts'
 import type { Snapshot } from '../../../core/placement/types.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { unitHash, unitTextBytesMax } from '../../../core/units/syntax/options.ts'
@@ -302,11 +307,11 @@ function changesOf(
 ): PlanRow[] {
   const rows: PlanRow[] = []
   const nameOf = namesOf(records)
-  const removals = new Map<string, Extract<Decision, { kind: 'unplace' | 'stopFirst' }>>()
+  const removals = new Map<string, Removal>()
   for (const decision of decisions) {
     const { unit, machine } = decision
     const key = keyOf(units, decision)
-    if (decision.kind === 'unplace' || decision.kind === 'stopFirst') {
+    if (isRemoval(decision)) {
       removals.set(key, decision)
       continue
     }

@@ -102,6 +102,10 @@ export class PlacementEvents {
     }
     const { reason } = decision
     const leaves = { message: `${unit} leaves ${name}: ${causeOfRemoval(reason)}`, unit, machine }
+    if (decision.kind === 'displace') {
+      const message = `${unit} will leave ${name} at its turn in the update: ${causeOfRemoval(reason)}`
+      return { kind: 'unit.moving', severity: 'info', message, unit, machine }
+    }
     if (reason.kind === 'preempted')
       return { ...leaves, kind: 'unit.preempted', severity: 'warning' }
     const isReplaced = reason.kind === 'obstacle' && reason.obstacle.kind === 'replaced'

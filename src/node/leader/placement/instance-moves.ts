@@ -3,7 +3,7 @@
  * The rest of the plan is committed at once.
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
-import type { Decision } from '../../../core/placement/decisions.ts'
+import { type Decision, isRemoval } from '../../../core/placement/decisions.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
@@ -100,5 +100,3 @@ export class InstanceMoves {
     return record?.desired === 'launched' && unitFileOf(record).job !== undefined
   }
 }
-
-const isRemoval = ({ kind }: Decision): boolean => kind === 'unplace' || kind === 'stopFirst'

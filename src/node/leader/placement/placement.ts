@@ -87,6 +87,8 @@ interface GuardedPlan {
   readonly firstWrites: readonly GuardedWrites[]
   /** False if the plan ended early because it reached the decision limit. */
   readonly isComplete: boolean
+  /** The revision of the unit records that the plan was made from. */
+  readonly unitsRevision: number
 }
 
 /** The plan verifier has found a violation in a plan. No part of that plan is committed. */
@@ -303,7 +305,8 @@ export class PlacementController {
     if (signal.aborted) return
     const unitStates = await this.#readUnitStates()
     if (signal.aborted) return
-    const { decisions, guards, firstWrites, isComplete } = await this.#makePlan(unitStates)
+    const plan = await this.#makePlan(unitStates)
+    const { decisions, guards, firstWrites, isComplete } = plan
     this.#resources.startPlan()
     for (const writes of writeChunks(firstWrites)) {
       if (!(await this.#commit(writes))) return
@@ -325,7 +328,7 @@ export class PlacementController {
         return
       }
     }
-    const updates = await slices.runToEnd(this.#placementUpdates(decisions))
+    const updates = await slices.runToEnd(this.#placementUpdates(plan))
     for (const writes of writeChunks(updates)) {
       if (!(await this.#commit(writes))) return
       if (updater.hasNewlyLostMachine) {
@@ -370,14 +373,15 @@ export class PlacementController {
     this.#planTask.request()
   }
 
-  /** The updates of placements that `decisions` do not change. */
-  *#placementUpdates(
-    decisions: readonly Decision[],
-  ): Generator<undefined, readonly GuardedWrites[]> {
+  /** The updates of placements that the plan's decisions do not change. */
+  *#placementUpdates({
+    decisions,
+    unitsRevision,
+  }: GuardedPlan): Generator<undefined, readonly GuardedWrites[]> {
     const changedKeys = new Set<string>()
     yield* forEachYielding(decisions, (decision) => changedKeys.add(placementKeyOf(decision)))
     return yield* this.#updater.placementUpdates((placement) =>
-      this.#planWrites.computeUpdate(placement, changedKeys),
+      this.#planWrites.computeUpdate(placement, changedKeys, unitsRevision),
     )
   }
 
@@ -439,7 +443,8 @@ export class PlacementController {
     const firstWrites = yield* this.#planWrites.writesToMoveStuckUnits(decisions)
     // If all decisions are postponed, the next plan would be the same.
     const isAllPostponed = postponedMs < Infinity && decisions.length === 0
-    return { decisions, guards, firstWrites, isComplete: plan.isComplete || isAllPostponed }
+    const isComplete = plan.isComplete || isAllPostponed
+    return { decisions, guards, firstWrites, isComplete, unitsRevision: this.#units.revision ?? 0 }
   }
 
   *#verify(decisions: readonly Decision[], wallMs: number): Generator<undefined> {

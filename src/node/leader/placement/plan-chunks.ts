@@ -11,7 +11,7 @@ import type { GuardedWrites } from './resource-records.ts'
  * operations. A `place` decision has two operations and three compares, and one more of each for every volume
  * of its unit. Events get the operations that are left.
  */
-const operationCosts = { place: 2, unplace: 4, stopFirst: 4, move: 6 } as const
+const operationCosts = { place: 2, unplace: 4, stopFirst: 4, displace: 4, move: 6 } as const
 /**
  * The limit for the values in one transaction. It is well below `maxTransactionBytes` in
  * `core/store/types.ts`, because keys and events are added.

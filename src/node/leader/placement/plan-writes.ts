@@ -10,7 +10,7 @@ import type {
   FinalStateRecord,
   UnitRecord,
 } from '../../../core/records/schemas/unit.ts'
-import type { Decision } from '../../../core/placement/decisions.ts'
+import type { Decision, Removal } from '../../../core/placement/decisions.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
@@ -22,23 +22,22 @@ import type { GuardedWrites } from './resource-records.ts'
 import { placementKeyOf, placementKeysOf } from '../../cluster-state/placement-keys.ts'
 import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 
+type PlacementLookup = Pick<
+  SchedulerUpdater,
+  'placementsOnOtherMachines' | 'stuckPlacementsOnOtherMachines' | 'isDisplaced'
+>
+
 export class PlanWrites {
   readonly #context: ControllerContext
   readonly #records: SchedulerRecords
   readonly #fences: Fences
-  readonly #updater: () => Pick<
-    SchedulerUpdater,
-    'placementsOnOtherMachines' | 'stuckPlacementsOnOtherMachines'
-  >
+  readonly #updater: () => PlacementLookup
 
   constructor(
     context: ControllerContext,
     records: SchedulerRecords,
     fences: Fences,
-    updater: () => Pick<
-      SchedulerUpdater,
-      'placementsOnOtherMachines' | 'stuckPlacementsOnOtherMachines'
-    >,
+    updater: () => PlacementLookup,
   ) {
     this.#updater = updater
     this.#context = context
@@ -52,6 +51,7 @@ export class PlanWrites {
     const unitGuard = unchangedIn(this.#records.units, unit)
     switch (decision.kind) {
       case 'stopFirst':
+      case 'displace':
         return [unitGuard]
       case 'unplace':
         return [
@@ -120,32 +120,51 @@ export class PlanWrites {
               ],
         }
       }
-      case 'place':
-      case 'move': {
-        const resourceWrites = this.#records.resources.writesForPlacement(
-          unit,
-          machine,
-          this.needsOf(unit),
-        )
-        const compare = [
-          ...guards,
-          unchanged(placements.key(machine, unit), undefined),
-          ...resourceWrites.compare,
-        ]
-        const then = [
-          placements.put(this.#record(unit, machine), machine, unit),
-          ...resourceWrites.then,
-        ]
-        if (decision.kind === 'move') {
-          const oldPlacement = this.#records.placements.get(decision.from, unit)
-          compare.push(unchanged(placements.key(decision.from, unit), oldPlacement))
-          then.push(...this.#oldPlacementWrites(decision, oldPlacement))
+      case 'displace': {
+        const placement = this.#records.placements.get(machine, unit)
+        const hash = this.#records.units.get(unit)?.value.hash
+        const record = placement && hash !== undefined && displacedRecord(placement.value, hash)
+        return {
+          compare: [unchanged(placements.key(machine, unit), placement), ...guards],
+          then: record ? [placements.put(record, machine, unit)] : [],
         }
-        return { compare, then }
       }
+      case 'place':
+      case 'move':
+        return this.#placementWrites(decision, guards)
       default:
         return assertNever(decision)
     }
+  }
+
+  #placementWrites(
+    decision: Exclude<Decision, Removal>,
+    guards: readonly Compare[],
+  ): GuardedWrites {
+    const { unit, machine } = decision
+    // A displaced unit is updated on its old machine if the obstacle there has cleared.
+    const existing = this.#records.placements.get(machine, unit)
+    const displaced = existing?.value.displaced === true ? existing : undefined
+    const resourceWrites = this.#records.resources.writesForPlacement(
+      unit,
+      machine,
+      this.needsOf(unit),
+    )
+    const compare = [
+      ...guards,
+      unchanged(placements.key(machine, unit), displaced),
+      ...resourceWrites.compare,
+    ]
+    const then = [
+      placements.put(this.#record(unit, machine, displaced?.value), machine, unit),
+      ...resourceWrites.then,
+    ]
+    if (decision.kind === 'move') {
+      const oldPlacement = this.#records.placements.get(decision.from, unit)
+      compare.push(unchanged(placements.key(decision.from, unit), oldPlacement))
+      then.push(...this.#oldPlacementWrites(decision, oldPlacement))
+    }
+    return { compare, then }
   }
 
   /**
@@ -221,15 +240,20 @@ export class PlanWrites {
 
   /**
    * The write that adapts a placement to its changed unit. Undefined when there is nothing to write.
-   * `changedKeys`: the placements that the plan's decisions change.
+   * `changedKeys`: the placements that the plan's decisions change. `plannedRevision`: the revision of the unit records
+   * that the plan has seen.
    */
   computeUpdate(
     placement: Stored<PlacementRecord>,
     changedKeys: ReadonlySet<string>,
+    plannedRevision: number,
   ): GuardedWrites | undefined {
-    const { machine, unit, desired, hash, fence } = placement.value
+    const { machine, unit, desired, hash, fence, displaced } = placement.value
     const item = this.#records.units.get(unit)
     if (item === undefined || item.value.desired === 'inactive') return undefined
+    // The next plan must first check that the machine may run the new file.
+    if (item.modRevision > plannedRevision) return undefined
+    if (this.#updater().isDisplaced(placement.value)) return undefined
     if (fence?.leaving === true || changedKeys.has(placementKeyOf(placement.value)))
       return undefined
     const [name, id] = [unitName(unit), machineId(machine)]
@@ -242,6 +266,7 @@ export class PlanWrites {
       needsOfRecord(item.value),
     )
     const isSame =
+      displaced === undefined &&
       item.value.desired === desired &&
       item.value.hash === hash &&
       isSameFinalState(this.#finalStateOf(item.value, placement.value), placement.value.ended)
@@ -300,6 +325,11 @@ export class PlanWrites {
     const item = this.#records.units.get(unit)
     return item && needsOfRecord(item.value)
   }
+}
+
+function displacedRecord(old: PlacementRecord, hash: string): PlacementRecord {
+  const { ended: _ended, moving: _moving, ...kept } = old
+  return { ...kept, desired: 'launched', hash, displaced: true }
 }
 
 function needsOfRecord(unit: UnitRecord): Needs {

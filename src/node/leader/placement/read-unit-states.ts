@@ -1,7 +1,8 @@
 /** Reads the unit states that the next plan depends on. */
-import { generationOf, states } from '../../../core/records/keyspace.ts'
+import { generationOf, permits, states } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import type { Displacement } from '../../../core/placement/types.ts'
 import type { TimeSlices } from '../../../ports/time-slices.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
 
@@ -24,6 +25,8 @@ export interface PlacementState {
    * answered.
    */
   readonly isWaiting: boolean
+  /** Undefined unless the placement is displaced. */
+  readonly displacement?: Displacement | undefined
 }
 
 export async function readUnitStates(
@@ -42,10 +45,24 @@ export async function readUnitStates(
       isWaiting,
       isInDesiredState: isInDesiredState(placement.value, state),
       isDown: isUnitDown(state),
+      displacement:
+        placement.value.displaced && (await displacementOf(store, placement.value, state)),
     })
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
   return unitStates
+}
+
+async function displacementOf(
+  store: RecordReader,
+  { machine, unit, hash }: PlacementRecord,
+  state: UnitStateRecord | undefined,
+): Promise<Displacement> {
+  if (state?.hash === hash && state.sub === 'waiting' && state.containerId === '') return 'stopped'
+  const permit = (await readLocalRecord(store, permits, machine, unit))?.value
+  if (permit?.hash !== hash) return 'waitsForTurn'
+  if (permit.isReplaced === true) return 'replaced'
+  return permit.wait === undefined ? 'hasTurn' : 'waitsForTurn'
 }
 
 /** The state that the agent reported for this placement, and not for an earlier one. */
@@ -70,8 +87,9 @@ function isInDesiredState(
 }
 
 /** A container in the overlay gets traffic only when it is ready. During an update, that may be the old container. */
-const isServing = (state: UnitStateRecord): boolean =>
-  state.addresses?.some(({ isReady }) => isReady) ?? state.active === 'active'
+const isServing = ({ addresses, active, sub, containerId }: UnitStateRecord): boolean =>
+  addresses?.some(({ isReady }) => isReady) ??
+  (active === 'active' || (sub === 'waiting' && containerId !== ''))
 
 /** Whether a container of the placement runs, and is ready if it is in the overlay. */
 export async function isPlacementServing(

@@ -78,6 +78,7 @@ export class SchedulerUpdater {
       drainLeftMs: (machine, deadline) => drains.leftMs(machine, deadline),
       hasStopped: (placement) => this.#hasStopped(placement),
       isStuck: (placement) => this.#isStuck(placement),
+      displacementOf: (placement) => this.#stateOf(placement)?.displacement ?? 'waitsForTurn',
       isExcluded: (unit) =>
         excludedUnits.has(unit) && excludedUnits.get(unit) === units.get(unit)?.modRevision,
     })
@@ -146,6 +147,10 @@ export class SchedulerUpdater {
     const state = this.#stateOf(placement)
     if (placement.fence?.leaving === true && state?.isInDesiredState === true) return true
     return this.#fences.hasStopped(placement, state?.isFileHashReported === true)
+  }
+
+  isDisplaced(placement: PlacementRecord): boolean {
+    return this.#input.isDisplaced(placement)
   }
 
   /** The placements of a unit on machines other than `machine`. */

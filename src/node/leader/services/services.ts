@@ -33,7 +33,7 @@ import { describeContainer } from './descriptions.ts'
 import { OwnedRecords } from './owned-records.ts'
 
 const retryMs = 100
-/** The polling interval while a unit waits for its turn. `UpdateDelay=` can expire without any record changing. */
+/** The polling interval while a unit waits for its turn or its replacement. `UpdateDelay=` can expire without any record changing. */
 const turnCheckMs = 250
 /** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
 const pauseFactor = 3
@@ -153,7 +153,10 @@ export class OverlayAndPermitController {
     await this.#endpoints.write(endpoints)
     await this.#permits.write(permits)
     this.#timer?.cancel()
-    if (!signal.aborted && permits.some(({ wait }) => wait?.kind === 'turn'))
+    const isUpdating =
+      permits.some(({ wait }) => wait?.kind === 'turn') ||
+      permits.some(({ machine, unit }) => views.placements.get(machine, unit)?.value.displaced)
+    if (!signal.aborted && isUpdating)
       this.#timer = clock.after(turnCheckMs, () => this.#task.request())
     await sleep(clock, computedMs * pauseFactor, signal)
   }
@@ -281,12 +284,14 @@ export class OverlayAndPermitController {
     const { machine } = placement
     const state = states.get(machine, name)?.value
     const hasCompleted = placement.hash === hash && placement.ended?.active === 'inactive'
-    if (!isReady(state, hash)) return { machine, state, hasCompleted, readyForMs: undefined }
+    const isDisplaced = placement.hash === hash && placement.displaced === true
+    const instance = { machine, state, hasCompleted, isDisplaced }
+    if (!isReady(state, hash)) return { ...instance, readyForMs: undefined }
     const nowMs = this.#context.clock.monotonicMs()
     const key = `${machine}/${name}/${state?.containerId}`
     const sinceMs = this.#readySinceMs.get(key) ?? nowMs
     readySinceMs.set(key, sinceMs)
-    return { machine, state, hasCompleted, readyForMs: nowMs - sinceMs }
+    return { ...instance, readyForMs: nowMs - sinceMs }
   }
 }
 

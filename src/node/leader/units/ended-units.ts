@@ -90,8 +90,7 @@ export class EndedUnits {
     if (!isCurrent || !isWanted || placement.ended !== undefined || isLeavingMachine) return
     const { isGlobal } = unitFileOf(storedUnit.value)
     // A replacement that has failed must not end the unit, because the original would then be stopped.
-    if (active === 'failed' && !isGlobal && (await this.#servesElsewhere(state)))
-      return this.#moving.retry(state)
+    if (!isGlobal && (await this.#isFailedReplacement(state))) return this.#moving.retry(state)
     const finalState = {
       active: active === 'failed' ? ('failed' as const) : ('inactive' as const),
       message,
@@ -114,8 +113,10 @@ export class EndedUnits {
     await store.transact({ compare, then, otherwise: [], term: this.#leaderTerm.term })
   }
 
-  async #servesElsewhere({ unit, machine }: UnitStateRecord): Promise<boolean> {
+  /** In a rolling update, a replacement has failed even if it exits with 0, because the old container still runs. */
+  async #isFailedReplacement({ unit, machine, active }: UnitStateRecord): Promise<boolean> {
     for (const other of this.#moving.otherPlacements(unit, machine)) {
+      if (active !== 'failed' && other.value.displaced !== true) continue
       const isReady = this.#machines.get(other.value.machine)?.value.status === 'ready'
       if (isReady && (await isPlacementServing(this.#context.store, other))) return true
     }

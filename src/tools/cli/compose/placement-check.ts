@@ -1,9 +1,9 @@
 /**
- * The scheduler stops a container immediately if its new file does not let it stay on its machine, without waiting for its
- * turn in a rolling update. So `up` asks for a plan first, and refuses a deployment that would take a service down.
+ * `up` asks for a plan first. It refuses a deployment after which no machine could run a container that runs now. It also
+ * guards groups: they leave a machine immediately if a new file does not let them stay, without waiting for their turn.
  */
 import { JangadaError } from '../../../base/errors.ts'
-import { unitsOfService } from '../../../base/units/projects.ts'
+import { filesOfService, unitsOfService } from '../../../base/units/projects.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import type { ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import type { PlanRow } from '../../../node/api/response-schemas.ts'
@@ -20,7 +20,7 @@ interface Change {
 /** Resolves with warnings. Rejects with JGD_CONFLICT. */
 export async function checkPlacement(
   node: NodeClient,
-  { name: project, services }: ProjectPlan,
+  { name: project, services, isSpread }: ProjectPlan,
   { before, after, running }: Change,
 ): Promise<readonly string[]> {
   const [oldFiles, newFiles] = [filesByUnit(project, before), filesByUnit(project, after)]
@@ -31,7 +31,7 @@ export async function checkPlacement(
     .map(([name, file]) => ({ name, file }))
   if (!units.some(({ name }) => running.has(name))) return []
   const { rows } = await node.planUnits({ units, replace: true })
-  return services.flatMap(({ name, update }) => {
+  return services.flatMap(({ name, update, group }) => {
     const replicas = before.find((each) => each.name === name)?.replicas ?? 0
     const own = unitsOfService(project, { name, replicas }).filter((unit) => running.has(unit))
     const rowsWith = (change: PlanRow['change']): readonly PlanRow[] =>
@@ -40,8 +40,9 @@ export async function checkPlacement(
     const stopped = new Set(rowsWith('stop').map(({ unit }) => unit))
     const waiting = rowsWith('wait').find(({ unit }) => stopped.has(unit))
     if (waiting !== undefined) throw noMachineError(project, name, waiting)
+    const movesInTurn = isSpread && group === undefined
     const moves =
-      update === undefined
+      update === undefined || movesInTurn
         ? []
         : rowsWith('move').filter(({ unit }) => newFiles.get(unit) !== oldFiles.get(unit))
     if (moves.length > 1 && moves.length === own.length) throw allMoveError(name)
@@ -56,14 +57,7 @@ const filesByUnit = (
   project: string,
   services: readonly ServiceRecord[],
 ): ReadonlyMap<string, string> =>
-  new Map(
-    services.flatMap(({ canary, file, ...service }) =>
-      unitsOfService(project, service).map((unit, at) => [
-        unit,
-        canary === undefined || at < canary.replicas ? file : canary.otherFile,
-      ]),
-    ),
-  )
+  new Map(services.flatMap((service) => [...filesOfService(project, service)]))
 
 const noMachineError = (
   project: string,
@@ -83,6 +77,6 @@ const allMoveError = (service: string): JangadaError =>
     'JGD_CONFLICT',
     `all containers of ${service} must move to other machines, and would stop at the same time`,
     {
-      hint: `move some of them first with --canary; or first run: jangada compose stop ${service}`,
+      hint: `first run: jangada compose stop ${service}`,
     },
   )

@@ -172,14 +172,7 @@ class RolloutWait {
         unchangedMs >= steadyAfterMs
       )
         return { code: 0 }
-      const unplaced = waiting.find(({ rows }) =>
-        rows.every(({ machine, sub }) => machine === null || sub === 'lost'),
-      )
-      if (
-        unplaced !== undefined &&
-        unchangedMs >= unplacedMsMax &&
-        (await this.#explain(unplaced.unit))
-      )
+      if (unchangedMs >= unplacedMsMax && (await this.#reportUnplaceable(waiting)))
         return { code: noMachineCode }
       if (waiting[0] !== undefined && unchangedMs >= this.#args['wait-timeout'] * 1000)
         return this.#giveUp(waiting[0].unit, 'is not ready in time')
@@ -242,6 +235,22 @@ class RolloutWait {
       `${containerName(this.#project, name)} ${what}: ${status.replace(/^failed: /, '')}\n`,
     )
     return { code: 1, failed: service }
+  }
+
+  /** Resolves with true if it has printed why no machine may run one of the units. */
+  async #reportUnplaceable(
+    waiting: readonly { readonly unit: DeployedUnit; readonly rows: readonly UnitRow[] }[],
+  ): Promise<boolean> {
+    const unplaced = waiting.find(({ rows }) =>
+      rows.every(({ machine, sub }) => machine === null || sub === 'lost'),
+    )
+    if (unplaced !== undefined) return this.#explain(unplaced.unit)
+    const displaced = waiting.find(({ rows }) => rows.every(({ isDisplaced }) => isDisplaced))
+    if (displaced === undefined || !(await this.#explain(displaced.unit))) return false
+    this.#args.environment.stderr(
+      'its old container keeps running; to go back: jangada compose rollback\n',
+    )
+    return true
   }
 
   /** Prints why no machine may run the unit. Prints nothing and resolves with false if the obstacle is temporary. */

@@ -2220,6 +2220,8 @@ export interface ProjectRow {
     imageDigest?: string
     /** The systemd of the machine runs the unit. */
     isHostUnit?: true
+    /** An update moves the unit to another machine. This row shows its old container. */
+    isDisplaced?: true
     /** For a host unit, this is systemd's invocation id. */
     containerId?: string
     /** When the unit entered this state. In Unix milliseconds. */
@@ -3174,6 +3176,8 @@ export interface UnitRow {
   imageDigest?: string
   /** The systemd of the machine runs the unit. */
   isHostUnit?: true
+  /** An update moves the unit to another machine. This row shows its old container. */
+  isDisplaced?: true
   /** For a host unit, this is systemd's invocation id. */
   containerId?: string
   /** When the unit entered this state. In Unix milliseconds. */

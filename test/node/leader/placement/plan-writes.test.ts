@@ -33,6 +33,7 @@ t.test(
     const updater = {
       placementsOnOtherMachines,
       stuckPlacementsOnOtherMachines: placementsOnOtherMachines,
+      isDisplaced: () => false,
     }
     const planWrites = new PlanWrites(
       { clock, entropy } as unknown as ControllerContext,

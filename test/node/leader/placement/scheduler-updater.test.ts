@@ -338,7 +338,7 @@ class TestCluster {
     if (count < decisions.length) return
     const changedKeys = new Set(decisions.map(placementKeyOf))
     const outdated = updater.placementUpdates((placement) =>
-      planWrites.computeUpdate(placement, changedKeys),
+      planWrites.computeUpdate(placement, changedKeys, Infinity),
     )
     for (const { then } of runWithoutYielding(outdated)) this.#write(...then)
   }

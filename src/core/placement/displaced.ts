@@ -1,0 +1,41 @@
+/**
+ * A placement is *displaced* when a rolling update gives its unit a file that the machine may not run. The old container
+ * keeps running there, and keeps the reservation of the old file. For all other rules the unit has left the machine.
+ * At its turn in the update, the unit is placed like a new one. The displaced placement is removed last.
+ * See docs/decisions/updates-move-replicas-in-turn.md.
+ */
+import type { MachineId, UnitName } from '../../base/ids.ts'
+import type { Displacement, SchedulerPlacement, SchedulerUnit } from './types.ts'
+
+type PlacementRef = Pick<SchedulerPlacement, 'unit' | 'machine'>
+
+export class DisplacedPlacements {
+  /** Invariant: no inner map is empty. */
+  readonly #byUnit = new Map<UnitName, Map<MachineId, Displacement>>()
+
+  get isEmpty(): boolean {
+    return this.#byUnit.size === 0
+  }
+
+  set({ unit, machine }: PlacementRef, stage: Displacement): void {
+    const stages = this.#byUnit.get(unit) ?? new Map<MachineId, Displacement>()
+    this.#byUnit.set(unit, stages.set(machine, stage))
+  }
+
+  delete({ unit, machine }: PlacementRef): void {
+    const stages = this.#byUnit.get(unit)
+    if (stages?.delete(machine) === true && stages.size === 0) this.#byUnit.delete(unit)
+  }
+
+  /** Whether the unit must not get a new machine yet. */
+  waitsForTurn({ name }: SchedulerUnit): boolean {
+    const stages = this.isEmpty ? undefined : this.#byUnit.get(name)
+    return stages?.values().every((stage) => stage === 'waitsForTurn') === true
+  }
+
+  *[Symbol.iterator](): Generator<PlacementRef & { readonly displaced: Displacement }> {
+    for (const [unit, stages] of this.#byUnit) {
+      for (const [machine, displaced] of stages) yield { unit, machine, displaced }
+    }
+  }
+}

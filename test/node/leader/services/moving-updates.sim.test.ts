@@ -1,0 +1,114 @@
+/**
+ * Rolling updates whose new file forces instances onto other machines. `Stack` checks at every event that enough instances
+ * are healthy. The machine m2 has the label `disk=hdd`, and the others have `disk=ssd`.
+ */
+import t from 'tap'
+import { drain, runStory, Stack, versionsThatMove } from '../../../sim/helpers/stack-story.ts'
+import { unitRows } from '../../../sim/helpers/unit-helpers.ts'
+
+t.setTimeout(300_000)
+
+const displacedUnits = ({ cluster }: Stack): string[] =>
+  cluster.records.placements.values.flatMap(({ unit, displaced }) => (displaced ? unit : []))
+
+const runningCount = ({ cluster }: Stack): number =>
+  cluster.machines.flatMap(({ engine }) => engine.running).length
+
+async function startOnSsd(options: Parameters<typeof Stack.start>[1] = {}): Promise<Stack> {
+  const stack = await Stack.start(3, options)
+  await stack.deploy('v1-on-ssd')
+  await stack.waitUntilRuns('v1-on-ssd')
+  return stack
+}
+
+t.test('updates that move instances keep all of them healthy under faults', async (t) => {
+  await t.resolves(runStory(1, versionsThatMove))
+})
+
+t.test('instances move one at a time, and no request reaches a stopping container', async (t) => {
+  const stack = await startOnSsd()
+  stack.checksTables = true
+  await stack.deploy('v2-on-hdd')
+  let mostPlacements = 0
+  await stack.cluster.runUntil(() => {
+    mostPlacements = Math.max(mostPlacements, stack.cluster.records.placements.values.length)
+    return stack.healthyVersions().every((version) => version === 'v2-on-hdd')
+  }, 60_000)
+  t.equal(mostPlacements, 4)
+  await t.resolves(stack.waitUntilRuns('v2-on-hdd'))
+})
+
+t.test('a stop-first update that fails on the new machine stops only one instance', async (t) => {
+  const stack = await startOnSsd({ order: 'stop-first' })
+  await stack.deploy('unhealthy-on-hdd', { rollsBack: false })
+  await stack.cluster.runFor(10_000)
+  t.same(stack.healthyVersions(), ['v1-on-ssd', 'v1-on-ssd'])
+})
+
+t.test('a replacement that exits with 0 does not end the old container', async (t) => {
+  const stack = await startOnSsd({ restart: 'no' })
+  await stack.deploy('exiting-on-hdd', { rollsBack: false })
+  await stack.cluster.runFor(10_000)
+  t.same(stack.healthyVersions(), ['v1-on-ssd', 'v1-on-ssd', 'v1-on-ssd'])
+})
+
+t.test('the old containers outlast restarts of all nodes while no machine fits', async (t) => {
+  const stack = await startOnSsd()
+  const ids = () =>
+    stack.cluster.machines.flatMap(({ engine }) => engine.running.map(({ id }) => id))
+  const before = ids()
+  await stack.deploy('v2-on-tape', { rollsBack: false })
+  await stack.cluster.runFor(2000)
+  t.match(await unitRows(stack.cluster, 'shop-web@2.service'), [
+    { isDisplaced: true, message: /keeps running until another machine runs the new file/ },
+  ])
+  for (const machine of stack.cluster.machines) {
+    machine.crash()
+    machine.startIfStopped()
+    await stack.cluster.runFor(2000)
+  }
+  await stack.deploy('v1-on-ssd')
+  await stack.waitUntilRuns('v1-on-ssd')
+  t.same([ids(), displacedUnits(stack)], [before, []])
+})
+
+t.test('an instance whose old container has died leaves its machine', async (t) => {
+  const stack = await startOnSsd()
+  await stack.deploy('v2-on-tape', { rollsBack: false })
+  await stack.cluster.runFor(2000)
+  const machine = stack.machineOf('shop-web@3.service')
+  stack.killContainer(machine, machine.engine.running[0]!.id)
+  await stack.cluster.runFor(3000)
+  t.same([displacedUnits(stack).length, runningCount(stack)], [2, 2])
+})
+
+t.test('an instance is updated in place if its machine gets the label meanwhile', async (t) => {
+  const stack = await startOnSsd()
+  await stack.deploy('v2-on-tape')
+  await stack.cluster.runFor(2000)
+  const machine = stack.machineOf('shop-web@1.service')
+  machine.crash()
+  Object.assign(machine.spec.metadata, { disk: 'tape' })
+  machine.startIfStopped()
+  await t.resolves(stack.waitUntilRuns('v2-on-tape'))
+})
+
+t.test('a drain moves an instance that waits for its turn in a paused update', async (t) => {
+  const stack = await startOnSsd()
+  await stack.deploy('unhealthy-on-hdd', { rollsBack: false })
+  await stack.cluster.runFor(3000)
+  await drain(stack.cluster, stack.machineOf('shop-web@3.service'))
+  await stack.cluster.runFor(3000)
+  t.equal((await unitRows(stack.cluster, 'shop-web@3.service')).length, 2)
+  t.equal(stack.healthyVersions().length, 3)
+})
+
+t.test('a further update in the middle of a move completes', async (t) => {
+  for (const next of ['v3-on-hdd', 'v3-on-ssd']) {
+    const stack = await startOnSsd()
+    await stack.deploy('v2-on-hdd', { rollsBack: false })
+    await stack.cluster.runUntil(() => stack.healthyVersions().includes('v2-on-hdd'), 30_000)
+    await stack.deploy(next)
+    await t.resolves(stack.waitUntilRuns(next))
+  }
+})
