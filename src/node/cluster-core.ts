@@ -707,7 +707,13 @@ export class ClusterCore {
       startJobs: (...args) => this.#startJobs(...args),
       mayMoveInstance: (...args) => this.jobs.mayMove(...args),
       createPowerController: (context, leaderTerm, placement) =>
-        new PowerController({ ...this.#options.power, context, leaderTerm, placement }).afterPlan,
+        new PowerController({
+          ...this.#options.power,
+          context,
+          leaderTerm,
+          placement,
+          jobs: this.jobs,
+        }).afterPlan,
       startSchedules: (...args) => new ScheduleController(...args),
       machineId: this.#options.machineId,
       memberMachines: () => this.#memberMachines(),

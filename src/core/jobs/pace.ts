@@ -38,6 +38,8 @@ export const mayResume = (parallel: number, { placed, unplaced }: InstanceCounts
 const catchUpMs = 100
 /** The scheduler places an instance within this time, unless the instance has to wait for a machine. */
 const placementMsMax = 1000
+/** Longer than a boot. Machines for the starts of a longer time would be idle for long, because the rate still applies. */
+const dueMsMax = 300_000
 
 /** Spaces starts evenly. All times are monotonic. */
 export class StartRate {
@@ -58,6 +60,12 @@ export class StartRate {
   /** Waiting instances all start at once when a machine has room. So only the starts of `placementMsMax` may wait. */
   allowsMore({ unplaced }: Pick<InstanceCounts, 'unplaced'>): boolean {
     return unplaced * this.#intervalMs < placementMsMax
+  }
+
+  /** The number of starts that have become due, but that `allowsMore` refuses, `waitedMs` after the last start. */
+  countHeldBack(counts: Pick<InstanceCounts, 'unplaced'>, waitedMs: number): number {
+    if (this.allowsMore(counts)) return 0
+    return Math.floor(Math.min(waitedMs, dueMsMax) / this.#intervalMs)
   }
 
   /** Call this when an instance gets a machine. If it had to wait, the interval to the next start begins now. */

@@ -27,11 +27,20 @@ const triesMax = 4 * wakesMax
  */
 const kindsMax = 1024
 
+/** Instances that a job with a rate creates only when its waiting instances have a machine. */
+export interface HeldBackUnits {
+  /** A waiting instance of the job. The plan assumes that the others have the same rules and needs. */
+  readonly like: UnitName
+  readonly names: readonly UnitName[]
+}
+
 export interface WakeInput {
   /** Machines that were woken a moment ago. They are expected to take units, even if their engines do not answer yet. */
   readonly starting: ReadonlySet<MachineId>
   /** Machines that are off, and cannot be woken now. */
   readonly unreachable: ReadonlySet<MachineId>
+  /** These units count as waiting. */
+  readonly heldBack: readonly HeldBackUnits[]
 }
 
 export interface WakePlan {
@@ -44,9 +53,11 @@ export interface WakePlan {
 /** Global units wake no machine. Yields where the caller can do other work; `snapshot` must not change meanwhile. */
 export function* wakePlanYielding(
   snapshot: Snapshot,
-  { starting, unreachable }: WakeInput,
+  { starting, unreachable, heldBack }: WakeInput,
 ): Generator<undefined, WakePlan> {
-  const cluster = yield* schedulerStateYielding(withoutDelays(snapshot, starting))
+  const cluster = yield* schedulerStateYielding(
+    withoutDelays(withHeldBackUnits(snapshot, heldBack), starting),
+  )
   const unplaced = new Map<UnitName, ObstacleCounts>()
   const state = { cluster, obstacleCache: new ObstacleCache(cluster), unplaced }
   const planAgain = () => planFrom(state, { runStates: new Map(), movesMax: undefined })
@@ -87,6 +98,18 @@ const targetsOf = ({ decisions }: Plan, cluster: SchedulerState): Set<MachineId>
       .filter(({ kind, unit }) => (kind === 'place' || kind === 'move') && !isGlobal(cluster, unit))
       .map(({ machine }) => machine),
   )
+
+function withHeldBackUnits(snapshot: Snapshot, heldBack: readonly HeldBackUnits[]): Snapshot {
+  if (heldBack.length === 0) return snapshot
+  const units = new Map(snapshot.units.map((unit) => [unit.name, unit]))
+  for (const { like, names } of heldBack) {
+    const example = units.get(like)
+    // Copies would join the example's group, which might then fit on no machine.
+    if (example === undefined || example.rules.group !== undefined) continue
+    for (const name of names) if (!units.has(name)) units.set(name, { ...example, name })
+  }
+  return { ...snapshot, units: [...units.values()] }
+}
 
 /**
  * Predicts the cluster in a few minutes if no further machine is woken: woken machines are ready, stopping containers

@@ -4,6 +4,7 @@ import { describeError, JangadaError } from '../../base/errors.ts'
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { sumOf } from '../../base/collections/sum.ts'
 import type { InstanceReport } from '../../core/jobs/results.ts'
+import type { HeldBackUnits } from '../../core/placement/wake-plan.ts'
 import type { JobRecord, JobStatusRecord } from '../../core/records/schemas/job.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -69,6 +70,11 @@ export class JobController {
   /** See `MayMoveInstance`. A job that is not loaded yet has no reports, but ready machines may have them. */
   mayMove(unit: string, options: { readonly awaitsReport: boolean }): boolean {
     return this.#roundOf(unit)?.mayMove(unit, options) ?? !options.awaitsReport
+  }
+
+  /** See `JobRound.heldBack`. */
+  heldBackUnits(): readonly HeldBackUnits[] {
+    return [...this.#active].flatMap(({ round }) => round?.heldBack ?? [])
   }
 
   #roundOf(unit: string): JobRound | undefined {

@@ -4,6 +4,7 @@ import { JangadaError } from '../../base/errors.ts'
 import { jobLimits } from '../../base/units/jobs.ts'
 import { sumOf } from '../../base/collections/sum.ts'
 import { type InstanceReport, instanceReportSchema } from '../../core/jobs/results.ts'
+import type { HeldBackUnits } from '../../core/placement/wake-plan.ts'
 import type { JobReports } from '../agent/job-instances.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
@@ -49,6 +50,11 @@ export class Jobs implements JobReports {
   /** See `MayMoveInstance`. */
   mayMove(unit: string, options: { readonly awaitsReport: boolean }): boolean {
     return this.#controller?.mayMove(unit, options) ?? true
+  }
+
+  /** See `JobRound.heldBack`. */
+  heldBackUnits(): readonly HeldBackUnits[] {
+    return this.#controller?.heldBackUnits() ?? []
   }
 
   /**

@@ -5,7 +5,7 @@
  * drops this object and loads a new one, as a new leader does. Only reports are lost then, and agents repeat them.
  */
 import { describeError, isJangadaError } from '../../base/errors.ts'
-import type { Revision } from '../../base/ids.ts'
+import { type Revision, unitName } from '../../base/ids.ts'
 import {
   instanceName,
   instanceStateHoldMs,
@@ -26,6 +26,7 @@ import {
   retryDelayMs,
 } from '../../core/jobs/results.ts'
 import { FinishedRows, toRanges } from '../../core/jobs/rows.ts'
+import type { HeldBackUnits } from '../../core/placement/wake-plan.ts'
 import {
   type JobHistoryRecord,
   type JobInterruptionRecord,
@@ -236,6 +237,27 @@ export class JobRound {
 
   get hasRoomForReports(): boolean {
     return this.queuedBytes < queuedBytesMax
+  }
+
+  /** The new instances that are due, and that only the rate holds back while others wait for a machine. */
+  get heldBack(): HeldBackUnits | undefined {
+    const { counts, rows } = this.#instances
+    const nextRow = this.#nextRow
+    const newest = [...this.#instances.inPhase('unplaced')].at(-1)
+    if (newest === undefined || nextRow === undefined) return undefined
+    const { total, done, failed, isBlocked } = this.status
+    if (isBlocked === true) return undefined
+    const { name, spec } = this.#job
+    const batch = spec.batch ?? 1
+    const rowsLeft = total - done - failed - sumOf(Object.values(rows), (count) => count)
+    const length = Math.min(
+      this.#rate.countHeldBack(counts, this.#context.clock.monotonicMs() - newest.sinceMs),
+      newInstancesAllowed(this.#parallel, counts),
+      Math.ceil(rowsLeft / batch),
+    )
+    if (length <= 0) return undefined
+    const names = Array.from({ length }, (_, at) => instanceName(name, nextRow + at * batch))
+    return { like: unitName(newest.unit), names: names.map(unitName) }
   }
 
   /** Call this when a report must wait on its machine, because the leader has no room for it. */

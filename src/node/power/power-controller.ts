@@ -3,6 +3,7 @@
  * machines off. `core/power` and `core/placement/wake-plan.ts` decide. Everything that the next leader needs is
  * in the field `power` of the machines.
  */
+import { sumOf } from '../../base/collections/sum.ts'
 import { describeError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
 import type { WakeSenders } from '../../core/power/wake-senders.ts'
@@ -12,6 +13,7 @@ import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { defaults } from '../../core/records/settings.ts'
 import { sleep } from '../../ports/clock.ts'
 import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
+import type { Jobs } from '../jobs/jobs.ts'
 import type { PlacementController } from '../leader/placement/placement.ts'
 import { PowerFactsReader } from './facts.ts'
 import { PowerRecords, type StoredMachine } from './power-records.ts'
@@ -35,6 +37,7 @@ const concurrentStepsMax = 32
 
 export interface PowerControllerOptions extends ShutdownsOptions, WakesOptions {
   readonly placement: Pick<PlacementController, 'records' | 'unplaced'>
+  readonly jobs: Pick<Jobs, 'heldBackUnits'>
 }
 
 export class PowerController {
@@ -142,19 +145,21 @@ export class PowerController {
 
   /** Resolves with the running machines that will get a waiting unit, or with undefined if they are not known yet. */
   async #wakeForWaitingUnits(canSwitchAny: boolean): Promise<ReadonlySet<MachineId> | undefined> {
-    const { context, placement } = this.#options
+    const { context, placement, jobs } = this.#options
     const nowMs = context.clock.monotonicMs()
-    const demand = wakeDemand(placement.unplaced, placement.records.units, this.#machines)
-    if (demand === undefined) {
+    const waiting = wakeDemand(placement.unplaced, placement.records.units, this.#machines)
+    if (waiting === undefined) {
       this.#waitingSinceMs = undefined
       return new Set()
     }
     this.#waitingSinceMs ??= nowMs
     if (!canSwitchAny || nowMs - this.#waitingSinceMs < waitBeforeWakeMs) return undefined
+    const heldBack = jobs.heldBackUnits()
+    const demand = `${waiting}/${sumOf(heldBack, ({ names }) => names.length)}`
     const last = this.#lastPlan
     if (demand === last.demand && nowMs - last.endMs < samePlanMs) return last.reserved
     if (nowMs - last.endMs < pausePerPlanTime * last.tookMs) return undefined
-    const { reserved } = await this.#wakes.planAndBegin()
+    const { reserved } = await this.#wakes.planAndBegin(heldBack)
     const endMs = context.clock.monotonicMs()
     this.#lastPlan = { endMs, tookMs: endMs - nowMs, demand, reserved }
     return reserved

@@ -2,7 +2,11 @@
 import { type MachineId, machineId, type UnitName } from '../../base/ids.ts'
 import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import type { WakeSenders } from '../../core/power/wake-senders.ts'
-import { type WakePlan, wakePlanYielding } from '../../core/placement/wake-plan.ts'
+import {
+  type HeldBackUnits,
+  type WakePlan,
+  wakePlanYielding,
+} from '../../core/placement/wake-plan.ts'
 import { nextWakeStep } from '../../core/power/next-step.ts'
 import { WakeBackoff } from '../../core/power/wake-backoff.ts'
 import { admissions, machines } from '../../core/records/keyspace.ts'
@@ -64,13 +68,14 @@ export class Wakes {
   }
 
   /** Marks the machines that the waiting units need as `waking`. `advance` sends the packets. */
-  async planAndBegin(): Promise<WakePlan> {
+  async planAndBegin(heldBack: readonly HeldBackUnits[]): Promise<WakePlan> {
     const { context, leaderTerm } = this.#options
     const { clock } = context
     const snapshot = await snapshotOf(await readClusterWithFiles(context), clock)
     const input = {
       starting: unexpired(this.#startingUntilMs, clock.monotonicMs()),
       unreachable: unexpired(this.#unreachableUntilMs, clock.monotonicMs()),
+      heldBack,
     }
     const slices = new TimeSlices(clock, leaderTerm.signal)
     const plan = await slices.runToEnd(wakePlanYielding(snapshot, input))

@@ -21,7 +21,7 @@ const planOf = (snapshot: Partial<Snapshot>, input: Partial<WakeInput> = {}) =>
   runWithoutYielding(
     wakePlanYielding(
       { machines: [], units: [], placements: [], ...snapshot },
-      { starting: new Set(), unreachable: new Set(), ...input },
+      { starting: new Set(), unreachable: new Set(), heldBack: [], ...input },
     ),
   )
 const woken = (...args: Parameters<typeof planOf>): number[] =>
@@ -37,6 +37,17 @@ t.test('only as many machines are woken as the waiting units fill', async (t) =>
   t.same(woken({ machines: [...machines, large], units: needing(2, 7) }), [5])
   const farm = range(2 * wakesMax).map((n) => off(n))
   t.equal(woken({ machines: farm, units: needing(4, 100) }).length, wakesMax)
+})
+
+t.test('held-back instances wake machines like the instance that waits', async (t) => {
+  const machines = range(4).map((n) => off(n))
+  const [like, ...names] = needing(4, 3).map(({ name }) => name)
+  const heldBack = [{ like: like!, names }]
+  t.same(woken({ machines, units: needing(4, 1) }, { heldBack }), [1, 2, 3])
+  t.same(woken({ machines, units: needing(5, 1) }, { heldBack }), [], 'too large for all')
+  t.same(woken({ machines }, { heldBack }), [], 'the instance was deleted meanwhile')
+  const inGroup = unit(like!, { group: 'row-1' }, true, { memoryBytes: 4 * gib })
+  t.same(woken({ machines, units: [inGroup] }, { heldBack }), [1], 'a group does not grow')
 })
 
 t.test('the rules of the units choose the machines', async (t) => {

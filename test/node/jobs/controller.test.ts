@@ -3,6 +3,7 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import { features } from '../../../src/core/records/features.ts'
 import { jobPacks, placements, systemPrefix, units } from '../../../src/core/records/keyspace.ts'
+import type { JobSpec } from '../../../src/core/records/schemas/job.ts'
 import { prefixEnd } from '../../../src/core/records/record.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
@@ -392,6 +393,20 @@ t.test('a job says when its rate holds rows back behind waiting instances', asyn
     t.has(farm.status, { state: 'running', message: '' })
     t.has(await farm.finish(), { state: 'succeeded', done: rows })
   }
+})
+
+t.test('the held-back instances are those that are due, within five minutes', async (t) => {
+  const heldBackAfter = async (waitMs: number, rows: number, spec: Partial<JobSpec>) => {
+    const farm = new Farm(3)
+    farm.fillMachines(2 * waitMs)
+    await farm.start(rows, { parallel: 50, ...spec })
+    await farm.time.runFor(waitMs)
+    return farm.heldBack.map((name) => Number(/@(\d+)/.exec(name)?.[1]))
+  }
+  t.same(await heldBackAfter(3500, 100, { ratePerSecond: 1 }), [2, 3, 4])
+  t.same(await heldBackAfter(9000, 25, { ratePerSecond: 1, batch: 10 }), [11, 21], 'no more rows')
+  t.same(await heldBackAfter(900_000, 100, { ratePerSecond: 0.01 }), [2, 3, 4])
+  t.same(await heldBackAfter(3500, 100, {}), [], 'without a rate, the instances exist and wait')
 })
 
 t.test('a job tolerates the allowed failures, and starts no new rows beyond them', async (t) => {

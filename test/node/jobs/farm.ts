@@ -135,6 +135,11 @@ export class Farm {
     })
   }
 
+  /** The names of the instances that the rate holds back. */
+  get heldBack(): readonly string[] {
+    return this.#leader.controller.heldBackUnits().flatMap(({ names }) => names)
+  }
+
   #elect() {
     const abort = new AbortController()
     const electedMs = this.clock.monotonicMs()

@@ -8,7 +8,7 @@ import { callApi } from '../../support/call-api.ts'
 import { configOf, eventMessages, timeoutMs, votersOf } from '../../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
-import { jobFile, range, startJob, waitForJob } from '../../sim/helpers/job-helpers.ts'
+import { jobFile, range, startCount, startJob, waitForJob } from '../../sim/helpers/job-helpers.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
 import { SimulatedProgram } from '../../sim/ports/program.ts'
 import { sha256Of } from '../../sim/system-images.ts'
@@ -206,6 +206,34 @@ t.test('a job wakes the farm, and short rows keep a machine on until the job end
     [2, 2],
   )
 })
+
+t.test(
+  'a job with a rate wakes machines for the rows that are due, and keeps its rate',
+  async (t) => {
+    const { cluster, farm } = await startFarm(8, 4)
+    for (const machine of farm) {
+      machine.power.bootMs = 12_000
+      await powerOff(cluster, machine)
+    }
+    await waitUntilOff(cluster, ...farm)
+    const file = jobFile('sleep 600', '--memory 1200m', 'MachineMetadata=pool=farm')
+    await startJob(cluster, 'load', { file, table: range(8), parallel: 3, ratePerSecond: 0.25 })
+    await cluster.runFor(3500)
+    t.equal((await eventMessages(cluster, 'machine.waking')).length, 1, 'only one row is due')
+    await waitUntil(cluster, 'a machine has booted', () => farm.some(({ hasPower }) => hasPower))
+    t.equal((await eventMessages(cluster, 'machine.waking')).length, 3)
+
+    const startsMs: number[] = []
+    for (const count of [1, 2, 3]) {
+      await waitUntil(cluster, 'a row starts', () => startCount(cluster) >= count)
+      startsMs.push(cluster.time.nowMs)
+    }
+    const gapsMs = startsMs.slice(1).map((atMs, at) => atMs - startsMs[at]!)
+    t.ok(Math.min(...gapsMs) > 3500, `no burst: ${gapsMs.join(', ')} ms`)
+    await cluster.runFor(10_000)
+    t.equal(statuses(cluster, farm), 'ready ready ready off', '--parallel limits the machines')
+  },
+)
 
 t.test('a unit that arrives just before an idle power-off keeps the machine on', async (t) => {
   const { cluster, farm } = await startFarm(3, 1)
