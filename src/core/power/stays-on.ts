@@ -14,7 +14,7 @@ export interface PowerFacts {
   readonly isMember: boolean
   /** The name of a running job that needs this machine: without it, fewer than two machines could store results. */
   readonly job?: string | undefined
-  readonly upgrade: Pick<UpgradeRecord, 'state' | 'absent'> | undefined
+  readonly upgrade: Pick<UpgradeRecord, 'state' | 'absent' | 'missedBinary'> | undefined
   /** The machine has the binary of `upgrade`. */
   readonly isUpgraded: boolean
   /** After a boot, the machine would wait until an operator admits it. */
@@ -58,8 +58,10 @@ export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
     return { text: `the job ${job} needs it for the second copy of its results`, hint }
   }
   // A completed upgrade continues for the machines that were absent, as soon as they are back.
-  const wasAbsent = upgrade?.state === 'done' && upgrade.absent.includes(machine.id)
-  const isCatchingUp = wasAbsent && machine.status === 'ready' && !isUpgraded
+  const wasAbsent = upgrade?.absent.includes(machine.id) === true && !isUpgraded
+  const hasMissedBinary = upgrade?.missedBinary?.absent.includes(machine.id) === true
+  const isCatchingUp =
+    upgrade?.state === 'done' && machine.status === 'ready' && (wasAbsent || hasMissedBinary)
   if (upgrade?.state !== 'running' && !isCatchingUp) return undefined
   return { text: 'an upgrade is running', hint: 'wait until it ends: jangada upgrade status' }
 }

@@ -1,6 +1,7 @@
 /** Applies an operator's request to the upgrade record, or refuses it with a hint about what to do next. */
 import { JangadaError } from '../../base/errors.ts'
 import type { Release, UpgradeRecord } from '../records/schemas/upgrade.ts'
+import { inheritMissedBinary } from './missed-binary.ts'
 
 export interface UpgradeConditions {
   /** The feature level of the cluster. */
@@ -37,9 +38,11 @@ export function startUpgrade(
   const from = earlier === undefined || current?.state === 'done' ? running : earlier
   const attempt = (current?.attempt ?? 0) + 1
   const { backUntilMs = 0 } = current ?? {}
+  const missedBinary = image === undefined ? undefined : current && inheritMissedBinary(current)
   return {
     v: 1,
     ...(image !== undefined && { image, backUntilMs }),
+    ...(missedBinary !== undefined && { missedBinary }),
     to,
     from,
     state: 'running',
@@ -123,8 +126,9 @@ function findReboot({ state, machine, turn, absent }: UpgradeRecord) {
 }
 
 /** The machine that may be replacing its binary. It keeps its turn, or a second node would restart at the same time. */
-function findReplacingMachine({ image, state, machine, absent }: UpgradeRecord) {
-  if (image !== undefined || state === 'failed' || machine === undefined) return undefined
+function findReplacingMachine({ image, state, machine, absent, missedBinary }: UpgradeRecord) {
+  if (image !== undefined) return missedBinary?.machine
+  if (state === 'failed' || machine === undefined) return undefined
   return state === 'done' && !absent.includes(machine) ? undefined : machine
 }
 

@@ -173,12 +173,13 @@ export class MachineUpgrade {
     throw lastError
   }
 
-  /** Serves only the old and new binaries of the current upgrade, because the caller may be a stolen worker. */
+  /** Serves only the binaries that the current upgrade names, because the caller may be a stolen worker. */
   async *#read(body: unknown): AsyncGenerator<Uint8Array> {
     const { sha256 } = checkProgramRead(body)
     const { program, store, clock, signal } = this.#options
     const upgrade = await readLocalRecord(store(), upgrades, 'current')
-    const isPartOfUpgrade = [upgrade?.value.to, upgrade?.value.from].some(
+    const { to, from, missedBinary } = upgrade?.value ?? {}
+    const isPartOfUpgrade = [to, from, missedBinary?.to].some(
       (release) => release?.sha256 === sha256,
     )
     const stored = isPartOfUpgrade ? await program.find(sha256) : undefined

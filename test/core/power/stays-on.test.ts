@@ -37,6 +37,9 @@ t.test('an empty machine stays on while the cluster needs it, or it would lose d
   const missed = { state: 'done' as const, absent: [own.id] }
   t.match(why({ upgrade: missed }), 'upgrade')
   t.equal(why({ upgrade: missed, isUpgraded: true }), undefined)
+  const to = { sha256: '', size: 1, version: '0.2.0', featureLevel: 1 }
+  const missedBinary = { to, attempt: 1, source: '', absent: [...missed.absent] }
+  t.match(why({ upgrade: { state: 'done', absent: [], missedBinary } }), 'upgrade')
 })
 
 t.test('the last Wake-on-LAN sender and the last boot node of a link stay on', async (t) => {

@@ -23,8 +23,9 @@ import { SimulatedCluster } from '../../sim/cluster.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { jobFile, startCount, startJob, waitForJob } from '../../sim/helpers/job-helpers.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
+import { SimulatedProgram } from '../../sim/ports/program.ts'
 import { SimulatedSystem } from '../../sim/ports/running-system.ts'
-import { type FakeSystemImage, fakeSystemImage } from '../../sim/system-images.ts'
+import { type FakeSystemImage, fakeSystemImage, sha256Of } from '../../sim/system-images.ts'
 import {
   machinesRunning,
   request,
@@ -77,7 +78,7 @@ async function startCluster({
 async function upload(
   cluster: SimulatedCluster,
   path: string,
-  { archive, sha256 }: FakeSystemImage,
+  { archive, sha256 }: Pick<FakeSystemImage, 'archive' | 'sha256'>,
 ): Promise<void> {
   async function* body(): AsyncGenerator<Uint8Array> {
     yield archive
@@ -376,6 +377,70 @@ t.test('a binary upgrade ends a drain left over from an image upgrade', async (t
   const record = { v: 1 as const, to, from: to, source: worker.id, ...progress, ...times }
   await write(cluster, upgrades.put(record, 'current'))
   t.ok(await cluster.runUntil(() => recordOf(cluster, worker).drain === undefined, 5000))
+})
+
+const nextBinary = { archive: filled(4), sha256: sha256Of(filled(4)) }
+const hasNextBinary = ({ program }: SimulatedMachine): boolean =>
+  program!.sha256 === nextBinary.sha256
+
+/** The worker is lost while the other machines get `nextBinary`. */
+async function startWithMissedBinary(seed: number, netbooted: readonly number[]) {
+  const prepare = ({ machines: all, time }: SimulatedCluster): void => {
+    for (const machine of all) machine.program = new SimulatedProgram(machine, time, filled(3))
+  }
+  const cluster = await startCluster({ seed, size: 5, netbooted, prepare })
+  const worker = cluster.machines[4]!
+  worker.losePower()
+  await cluster.runUntil(() => recordOf(cluster, worker).status === 'lost', timeoutMs)
+  await upload(cluster, '/v1/upgrade?size=100&interval=0&', nextBinary)
+  await waitFor(cluster, 'done')
+  return { cluster, worker }
+}
+
+t.test('a machine that has missed a binary and then an image gets both', async (t) => {
+  const { cluster, worker } = await startWithMissedBinary(44, [3, 4])
+  await startUpgrade(cluster)
+  await waitFor(cluster, 'done')
+  // This node received the binary from the operator, so the worker has to copy it from another one.
+  cluster.machines[0]!.program!.find = async () => undefined
+  worker.restorePower()
+  const hasBoth = () => hasNextBinary(worker) && runsRootImage(nextRoot)(worker)
+  t.ok(await cluster.runUntil(hasBoth, upgradeTimeoutMs))
+  const upgrade = () => upgrades.read(cluster.records.get(upgrades.key('current'))!)!.value
+  const isOver = () => upgrade().missedBinary === undefined && upgrade().absent.length === 0
+  t.ok(await cluster.runUntil(isOver, timeoutMs))
+  t.same(await eventMessages(cluster, 'upgrade.incomplete'), [])
+  t.match((await getUpgradeStatus(cluster)).upgrade, { image: 'jangada', state: 'done' })
+})
+
+t.test('a machine does not get a missed binary while another machine reboots', async (t) => {
+  const { cluster, worker } = await startWithMissedBinary(45, [3])
+  const standby = cluster.machines[3]!
+  systemOf(standby).staysOff = true
+  await startUpgrade(cluster)
+  t.ok(await cluster.runUntil(() => systemOf(standby).reboots > 0, upgradeTimeoutMs))
+  worker.restorePower()
+  await cluster.runFor(10_000)
+  t.notOk(hasNextBinary(worker))
+  standby.restorePower()
+  t.ok(await cluster.runUntil(() => hasNextBinary(worker), upgradeTimeoutMs))
+  await waitFor(cluster, 'done')
+})
+
+t.test('a missed binary that fails raises one alarm, and is not tried again', async (t) => {
+  const { cluster, worker } = await startWithMissedBinary(46, [3])
+  await startUpgrade(cluster)
+  await waitFor(cluster, 'done')
+  worker.program!.stageError = new JangadaError('JGD_DISK_FULL', 'no space')
+  worker.restorePower()
+  await cluster.runFor(15_000)
+  t.same((await eventMessages(cluster, 'upgrade.failed')).length, 1)
+  t.match(await eventMessages(cluster, 'upgrade.failed'), [/JGD_DISK_FULL.*with its file.*m5$/])
+  t.match((await getUpgradeStatus(cluster)).upgrade, { state: 'done' })
+
+  worker.program!.stageError = undefined
+  await upload(cluster, '/v1/upgrade?size=100&interval=0&', nextBinary)
+  t.ok(await cluster.runUntil(() => hasNextBinary(worker), upgradeTimeoutMs))
 })
 
 t.test('a file that changes only the initramfs is refused, and is not stored', async (t) => {

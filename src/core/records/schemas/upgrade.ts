@@ -31,6 +31,20 @@ const turnSchema = Type.Union([
 ])
 export type ImageTurn = Type.Static<typeof turnSchema>
 
+const absentSchema = Type.Array(hexId, { maxItems: 4096 })
+
+/** The rest of a completed upgrade of the binary (`core/upgrade/missed-binary.ts`). The fields come from its record. */
+const missedBinarySchema = Type.Object({
+  to: releaseSchema,
+  attempt: count,
+  source: hexId,
+  /** The machines that still need the binary. Never empty. */
+  absent: absentSchema,
+  /** The machine that may be replacing its binary. It is in `absent`. */
+  machine: Type.Optional(hexId),
+})
+export type MissedBinary = Type.Static<typeof missedBinarySchema>
+
 /** `/jangada/upgrade/current`: the most recent upgrade. The leader drives it. */
 export const upgradeSchema = Type.Object({
   v: version,
@@ -59,7 +73,9 @@ export const upgradeSchema = Type.Object({
   /** Incremented when an operator continues the upgrade. A failed machine retries only when it sees a higher number. */
   attempt: count,
   /** Machines that were lost when an operator last continued. They get the release when they come back. */
-  absent: Type.Array(hexId, { maxItems: 4096 }),
+  absent: absentSchema,
+  /** Set only for image upgrades, while machines have not got the binary of the last binary upgrade. */
+  missedBinary: Type.Optional(missedBinarySchema),
   /** The machine that got the file from the operator. */
   source: hexId,
   /** The pause between two machines, which gives problems with the new release time to appear. */

@@ -361,15 +361,15 @@ async function changeUpgrade(
 }
 
 /**
- * The cluster records only one upgrade. So an upgrade of something else ends the wait of a completed upgrade for its
- * absent machines.
+ * The cluster records only one upgrade. So an upgrade of something else ends the wait of a completed image upgrade
+ * for its absent machines. For the binary, see `core/upgrade/missed-binary.ts`.
  */
 async function reportMissedMachines(
   context: ApiContext,
   replaced: UpgradeRecord | undefined,
   { image }: UpgradeRecord,
 ): Promise<readonly Operation[]> {
-  if (replaced === undefined || replaced.image === image) return []
+  if (replaced?.image === undefined || replaced.image === image) return []
   const names = (await readRows(context, replaced)).flatMap(({ id, name, isUpgraded }) =>
     !isUpgraded && replaced.absent.includes(id) ? [name] : [],
   )

@@ -9,12 +9,17 @@ import { cutText } from '../../../base/text/text.ts'
 import type { MemberRecord } from '../../../core/records/schemas/cluster.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import type { UpgradedRecord, UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
+import type {
+  MissedBinary,
+  UpgradedRecord,
+  UpgradeRecord,
+} from '../../../core/records/schemas/upgrade.ts'
 import { machines, members, upgradedMachines, upgrades } from '../../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../../core/records/record.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { silentMsMax } from '../../../core/upgrade/image-turn.ts'
 import { findTargetImage, renamesAtCompletion } from '../../../core/upgrade/image-versions.ts'
+import { keepAbsent, nextForMissedBinary } from '../../../core/upgrade/missed-binary.ts'
 import { nextUpgradeStep, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
 import {
   completeUpgrade,
@@ -40,6 +45,12 @@ const waitMs = 1000
 const reportObstacleAfterMs = 10 * 60_000
 /** The maximum number of sources for the release: enough for all members. The upgrading machine tries them in turn. */
 const sourcesMax = 16
+
+const failedEvent = {
+  kind: 'upgrade.failed',
+  severity: 'alarm',
+  code: 'JGD_UPGRADE_FAILED',
+} as const
 
 interface Views {
   readonly machines: RecordView<MachineRecord, [string]>
@@ -93,12 +104,20 @@ export class UpgradeController {
 
   /** Resolves to false while there is nothing to do. */
   async #continue(upgrade: Stored<UpgradeRecord>): Promise<boolean> {
-    const { state, absent } = upgrade.value
-    const isOver = state === 'done' && absent.length === 0
-    if (isOver || state === 'paused' || state === 'failed') return false
+    const { state, absent, missedBinary } = upgrade.value
+    const isOver = state === 'done' && absent.length === 0 && missedBinary === undefined
+    if (isOver || state === 'paused' || state === 'failed') {
+      this.#lastResponse = undefined
+      return false
+    }
     const all = await this.#readMachines(upgrade.value)
     if (all === undefined) return true
     if ((await this.#cleanUp(upgrade, all)) || (await this.#addOffMachinesToAbsent(upgrade, all)))
+      return true
+    if (
+      missedBinary !== undefined &&
+      (await this.#continueMissedBinary(upgrade, missedBinary, all))
+    )
       return true
     const step = nextUpgradeStep(upgrade.value, all)
     switch (step.kind) {
@@ -275,16 +294,29 @@ export class UpgradeController {
 
   async #upgrade(
     upgrade: Stored<UpgradeRecord>,
-    { id, name }: UpgradeMachine,
+    machine: UpgradeMachine,
     all: readonly UpgradeMachine[],
   ): Promise<void> {
-    const { clock } = this.#options.context
+    const { id } = machine
     if (upgrade.value.machine !== id || upgrade.value.reason !== '') {
       // A new leader must know whose turn it is before the machine changes anything.
       await this.#write(upgrade, { machine: id, reason: '' })
       return
     }
-    const { to, attempt, source } = upgrade.value
+    // Read before the request, because the machine may reboot after its response.
+    const bootId = this.#views?.machines.get(id)?.value.bootId ?? ''
+    const response = await this.#requestBinary(upgrade.value, machine, all)
+    if (response.state === 'failed') await this.#fail(upgrade, id, response.reason)
+    if (response.state === 'done') await this.#recordUpgraded(upgrade, id, bootId)
+  }
+
+  /** A machine that does not answer counts as `working`, and after `silentMsMax` as `failed`. */
+  async #requestBinary(
+    { to, attempt, source }: Pick<UpgradeRecord, 'to' | 'attempt' | 'source'>,
+    { id, name }: UpgradeMachine,
+    all: readonly UpgradeMachine[],
+  ): Promise<UpgradeResponse> {
+    const { clock } = this.#options.context
     if (this.#lastResponse?.machine !== id || this.#lastResponse.attempt !== attempt)
       this.#lastResponse = { machine: id, attempt, atMs: clock.monotonicMs() }
     // Workers are not used as sources: a restricted worker cannot read the record that says which binary it may send.
@@ -293,22 +325,55 @@ export class UpgradeController {
     const candidates = [...others.filter((each) => each.isUpgraded), ...others]
     const sources = [...new Set([source, ...candidates.map((each) => each.id)])]
     const request = { sha256: to.sha256, size: to.size, attempt }
-    // Read before the request, because the machine may reboot after its response.
-    const bootId = this.#views?.machines.get(id)?.value.bootId ?? ''
-    let response: UpgradeResponse
     try {
-      response = await this.#options.upgradeMachine(machineId(id), {
+      const response = await this.#options.upgradeMachine(machineId(id), {
         ...request,
         sources: sources.filter((each) => each !== id).slice(0, sourcesMax),
       })
+      this.#lastResponse.atMs = clock.monotonicMs()
+      return { ...response, reason: `${name}: ${response.reason}` }
     } catch (error) {
-      if (clock.monotonicMs() - this.#lastResponse.atMs < silentMsMax) return
-      await this.#fail(upgrade, id, `${name} does not answer: ${describeError(error)}`)
-      return
+      const isOverdue = clock.monotonicMs() - this.#lastResponse.atMs >= silentMsMax
+      const reason = `${name} does not answer: ${describeError(error)}`
+      return { state: isOverdue ? 'failed' : 'working', reason }
     }
-    this.#lastResponse.atMs = clock.monotonicMs()
-    if (response.state === 'failed') await this.#fail(upgrade, id, `${name}: ${response.reason}`)
-    if (response.state === 'done') await this.#recordUpgraded(upgrade, id, bootId)
+  }
+
+  /** Resolves to false if no machine can get the binary now. The image upgrade then continues. */
+  async #continueMissedBinary(
+    upgrade: Stored<UpgradeRecord>,
+    missed: MissedBinary,
+    all: readonly UpgradeMachine[],
+  ): Promise<boolean> {
+    const { context } = this.#options
+    const { missedBinary: _missed, ...record } = upgrade.value
+    const write = async (missedBinary?: MissedBinary, ...operations: Operation[]) => {
+      const value = { ...record, ...(missedBinary && { missedBinary }) }
+      await this.#transact(upgrade, value, { operations })
+      return true
+    }
+    const names = new Map(all.map(({ id, name }) => [id, name]))
+    const inCluster = keepAbsent(missed, (id) => names.has(id))
+    if (inCluster?.absent.length !== missed.absent.length) return write(inCluster)
+    const machine = nextForMissedBinary(upgrade.value, missed, all)
+    if (machine === undefined) {
+      this.#lastResponse = undefined
+      return false
+    }
+    const { id } = machine
+    if (missed.machine !== id) {
+      const isTooEarly = this.#isTooEarly({ ...record, machine: id })
+      return isTooEarly || write({ ...missed, machine: id })
+    }
+    const { state, reason } = await this.#requestBinary(missed, machine, all)
+    if (state === 'working') return true
+    this.#upgradedMs = context.clock.monotonicMs()
+    if (state === 'done') return write(keepAbsent(missed, (each) => each !== id))
+    // As in any upgrade, no other machine gets the binary after a failure.
+    const message =
+      `the upgrade to ${describeTarget(missed)} has stopped: ${reason}. ` +
+      `Next: correct this, and repeat the upgrade with its file. It has not reached ${missed.absent.map((each) => names.get(each)).join(', ')}`
+    return write(undefined, putEvent(context, { ...failedEvent, message, machine: id }))
   }
 
   async #recordUpgraded(upgrade: Stored<UpgradeRecord>, id: string, bootId: string): Promise<void> {
@@ -325,9 +390,8 @@ export class UpgradeController {
     const message =
       `the ${what} to ${describeTarget(upgrade.value)} has stopped: ${reason}. ` +
       `Next: correct this and run ${describeNextCommands(upgrade.value)}`
-    const event = { kind: 'upgrade.failed', severity: 'alarm', code: 'JGD_UPGRADE_FAILED' } as const
     await this.#write(upgrade, { state: 'failed', reason: cutText(reason, textMax) }, [
-      putEvent(this.#options.context, { ...event, message, machine }),
+      putEvent(this.#options.context, { ...failedEvent, message, machine }),
     ])
   }
 

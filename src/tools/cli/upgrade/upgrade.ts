@@ -97,19 +97,18 @@ const start = defineCommand({
   },
 })
 
-/** Warns if the last upgrade still waits for machines, and an upgrade of `image` (or the binary) would end this wait. */
+/** Warns if the last image upgrade still waits for machines, and an upgrade of `image` (or the binary) would end this wait. */
 function describeMissedMachines(
   { upgrade, machines }: UpgradeResponse,
   image: string | undefined,
 ): readonly string[] {
-  if (upgrade?.state !== 'done' || upgrade.image === image) return []
+  if (upgrade?.state !== 'done' || upgrade.image === undefined || upgrade.image === image) return []
   const names = machines.flatMap(({ name, status, isUpgraded }) =>
     status === 'ready' || isUpgraded ? [] : [name],
   )
   if (names.length === 0) return []
-  const what = upgrade.image === undefined ? 'release' : `the image ${upgrade.image}`
   return [
-    `warning: the upgrade to ${what} ${upgrade.to.version} has not reached ${names.join(', ')}, and this upgrade ends it`,
+    `warning: the upgrade to the image ${upgrade.image} ${upgrade.to.version} has not reached ${names.join(', ')}, and this upgrade ends it`,
     'next: bring these machines back first, or repeat that upgrade when they are back',
   ]
 }

@@ -1,0 +1,47 @@
+/**
+ * The cluster records only the last upgrade. So the record of an image upgrade also lists the machines that were lost
+ * or off during the last upgrade of the binary. They get that binary when they are back.
+ *
+ * A missed image needs no such list, because a machine gets the image with a later boot.
+ */
+import type { MissedBinary, UpgradeRecord } from '../records/schemas/upgrade.ts'
+import { nextUpgradeStep, type UpgradeMachine } from './next-step.ts'
+
+/** What an image upgrade takes over from the upgrade that it replaces. */
+export function inheritMissedBinary(replaced: UpgradeRecord): MissedBinary | undefined {
+  const { image, missedBinary, to, attempt, source, absent, machine } = replaced
+  if (image !== undefined) return missedBinary
+  return keepAbsent({ to, attempt, source, absent, ...(machine && { machine }) }, () => true)
+}
+
+/** Undefined if no machine is left. */
+export function keepAbsent(
+  { machine, ...missed }: MissedBinary,
+  isKept: (id: string) => boolean,
+): MissedBinary | undefined {
+  const absent = missed.absent.filter(isKept)
+  if (absent.length === 0) return undefined
+  return { ...missed, absent, ...(machine && absent.includes(machine) && { machine }) }
+}
+
+/**
+ * The machine that gets the missed binary now, if any. It goes before the next machine of the image upgrade, but never
+ * interrupts a turn. `machines`: as for `nextUpgradeStep` of the image upgrade.
+ */
+export function nextForMissedBinary(
+  upgrade: UpgradeRecord,
+  missed: MissedBinary,
+  machines: readonly UpgradeMachine[],
+): UpgradeMachine | undefined {
+  if (upgrade.state !== 'running' && upgrade.state !== 'done') return undefined
+  const imageStep = nextUpgradeStep(upgrade, machines)
+  const hasTurn = imageStep.kind === 'upgrade' && imageStep.machine.id === upgrade.machine
+  if (hasTurn && upgrade.turn !== undefined) return undefined
+  const needsBinary = new Set(missed.absent)
+  const step = nextUpgradeStep(
+    // The image upgrade does not wait for its absent machines, so neither does the binary.
+    { ...missed, state: 'done', absent: [...missed.absent, ...upgrade.absent] },
+    machines.map((each) => ({ ...each, isSkipped: false, isUpgraded: !needsBinary.has(each.id) })),
+  )
+  return step.kind === 'upgrade' ? step.machine : undefined
+}

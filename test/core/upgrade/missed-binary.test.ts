@@ -1,0 +1,63 @@
+import t from 'tap'
+import type { UpgradeRecord } from '../../../src/core/records/schemas/upgrade.ts'
+import { nextForMissedBinary } from '../../../src/core/upgrade/missed-binary.ts'
+import type { UpgradeMachine } from '../../../src/core/upgrade/next-step.ts'
+import { completeUpgrade, revertUpgrade, startUpgrade } from '../../../src/core/upgrade/requests.ts'
+
+const release = (digit: string) => ({
+  ...{ version: digit, featureLevel: 5 },
+  ...{ size: 1, sha256: digit.repeat(64) },
+})
+const conditions = { featureLevel: 5, lost: [] }
+
+function start(current: UpgradeRecord | undefined, digit: string, image?: string): UpgradeRecord {
+  const request = {
+    to: release(digit),
+    running: release('0'),
+    source: 'a',
+    intervalMs: 0,
+    nowMs: 1,
+  }
+  return startUpgrade(current, { ...request, ...(image && { image }) }, conditions)
+}
+
+const binary = { ...completeUpgrade(start(undefined, '1'), 1), absent: ['b'] }
+const image = start(binary, '2', 'jangada')
+
+const worker = (id: string, changes: Partial<UpgradeMachine> = {}): UpgradeMachine => ({
+  ...{ id, name: id, status: 'ready', role: 'worker' },
+  ...{ isBehind: false, isEngineReachable: true, isUpgraded: false },
+  ...changes,
+})
+
+t.test('image upgrades keep the missed binary, and a binary upgrade ends it', async (t) => {
+  const missed = { to: binary.to, attempt: binary.attempt, source: 'a', absent: ['b'] }
+  t.same(image.missedBinary, missed)
+  t.same(revertUpgrade(image, conditions, 2).missedBinary, missed)
+  t.same(start(completeUpgrade(image, 2), '3', 'other').missedBinary, missed)
+  t.equal(start(completeUpgrade(image, 2), '3').missedBinary, undefined)
+  t.equal(start({ ...binary, absent: [] }, '2', 'jangada').missedBinary, undefined)
+})
+
+t.test('a machine that is replacing its binary keeps its turn in the next upgrades', async (t) => {
+  const later = start({ ...binary, machine: 'b' }, '2', 'jangada')
+  t.equal(later.missedBinary?.machine, 'b')
+  t.equal(start(completeUpgrade(later, 2), '3').machine, 'b')
+})
+
+t.test(
+  'a machine gets the missed binary between turns, while the others are healthy',
+  async (t) => {
+    const next = (changes: Partial<UpgradeRecord>, a = worker('a'), b = worker('b')) =>
+      nextForMissedBinary({ ...image, ...changes }, image.missedBinary!, [a, b])?.id
+    t.equal(next({}), 'b')
+    t.equal(next({}, worker('a'), worker('b', { isSkipped: true })), 'b', 'it needs no image')
+    t.equal(next({}, worker('a'), worker('b', { status: 'lost' })), undefined)
+    t.equal(next({ state: 'paused' }), undefined)
+    const draining = { machine: 'a', turn: { stage: 'drain' } } as const
+    t.equal(next(draining), undefined)
+    const lost = worker('a', { status: 'lost' })
+    t.equal(next({}, lost), undefined)
+    t.equal(next({ ...draining, state: 'done', absent: ['a'] }, lost), 'b', 'a is absent')
+  },
+)
