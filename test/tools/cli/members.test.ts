@@ -15,6 +15,7 @@ import {
   votingPreferences,
 } from '../../../src/core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../../src/core/records/schemas/cluster.ts'
+import type { ApiContext } from '../../../src/node/api/context.ts'
 import type { MemberReport, QuorumReport } from '../../../src/node/leader/voters/quorum-report.ts'
 import { ids, machine, placement } from '../../node/api/fixture.ts'
 import { type TestCluster, makeTestCluster } from './fixture.ts'
@@ -55,11 +56,15 @@ const settingsAt = (cluster: TestCluster, changes: Partial<ClusterSettingsRecord
   )
 
 /** n1, n2 and n3 vote as members 1 to 3, at feature level 2. */
-async function threeVoters(t: Test, report?: QuorumReport): Promise<TestCluster> {
-  const cluster = await makeTestCluster(
-    t,
-    report === undefined ? {} : { quorum: () => Promise.resolve(report) },
-  )
+async function threeVoters(
+  t: Test,
+  report?: QuorumReport,
+  apiChanges: Partial<ApiContext> = {},
+): Promise<TestCluster> {
+  const cluster = await makeTestCluster(t, {
+    ...(report !== undefined && { quorum: () => Promise.resolve(report) }),
+    ...apiChanges,
+  })
   const { store } = cluster.node
   const all = [ids.n1, ids.n2, ids.n3]
   store.put(
@@ -288,6 +293,42 @@ t.test('only --confirm-off releases a fenced unit whose stop was not reported', 
   const command = /elsewhere: jangada (.*)/.exec(out)![1]!
   t.match(await jangada(command), { code: 0, out: /^n4 has left the cluster\nnext, on n4/ })
   t.notOk(isPlaced())
+})
+
+t.test('leave says how many files it waits for, and that Ctrl-C keeps the machine', async (t) => {
+  const uncopied = new Set(['a', 'b'])
+  const blobs = { findOnlyOn: async () => uncopied } as unknown as NonNullable<ApiContext['blobs']>
+  const cluster = await threeVoters(t, undefined, { blobs })
+  const { jangada, node } = cluster
+  node.store.put(
+    settingsAt(cluster, { featureLevel: binaryFeatureLevel }),
+    machine(machineId('4'.repeat(32)), 'n4', { featureLevel: binaryFeatureLevel }),
+  )
+  const waiting = (files: string): string =>
+    `n4: waiting until another member has copied ${files} of jobs and projects; --force would not wait\n`
+
+  const stop = new AbortController()
+  const interrupted = await jangada('leave n4', {
+    signal: stop.signal,
+    sleep: async () => stop.abort(),
+  })
+  t.equal(interrupted.code, 130)
+  t.match(interrupted.out, waiting('2 files'))
+  t.equal(
+    interrupted.err,
+    'interrupted; n4 is drained, and stays in the cluster\nnext: jangada leave n4\n',
+  )
+  t.match((await node.ask('GET', '/v1/machines')).value.machines[3], { status: 'ready' })
+
+  const copiedWhileWaiting = ['', 'a', '', 'b']
+  const sleep = async (): Promise<void> => void uncopied.delete(copiedWhileWaiting.shift() ?? '')
+  const { code, out } = await jangada('leave n4', { sleep })
+  t.equal(code, 0)
+  t.equal(
+    out.slice(out.indexOf('n4: waiting'), out.indexOf('n4: its key is removed')),
+    waiting('2 files') + waiting('1 file'),
+    'each count is printed once',
+  )
 })
 
 t.test('a demotion that leaves fewer voters needs --force', async (t) => {

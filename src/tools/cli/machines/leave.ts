@@ -142,11 +142,11 @@ async function removeMachine(
     if (!json && progress !== lastProgress)
       environment.printLines(`${response.name}: ${progress}\n`)
     lastProgress = progress
+    await environment.sleep(pollMs)
     if (environment.signal.aborted) {
       environment.stderr(interruptionLines(response))
       return response
     }
-    await environment.sleep(pollMs)
     try {
       response = await node.removeMachine(response.id, request)
       failures = 0
