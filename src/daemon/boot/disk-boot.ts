@@ -13,7 +13,7 @@ import { repeatedArguments } from '../../core/disk-boot/slot.ts'
 import type { NodeBinary } from '../../node/assets/image-copies.ts'
 import { BootSlots } from '../../node/disk-boot/boot-slots.ts'
 import type { SlotImages } from '../../node/disk-boot/slot-images.ts'
-import { SlotUpdates } from '../../node/disk-boot/slot-updates.ts'
+import { SlotUpdates, type SlotUpdatesOptions } from '../../node/disk-boot/slot-updates.ts'
 import { readTrial } from '../../node/upgrade/trial.ts'
 import { embeddedAsset } from '../../platform/assets.ts'
 import { runCommand } from '../../platform/commands.ts'
@@ -70,7 +70,7 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
   })
   const mac = await bootCardMac()
   let binary: NodeBinary | undefined
-  return new SlotUpdates({
+  return createSlotUpdates({
     ...options,
     slots,
     rootImage,
@@ -78,6 +78,15 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
     kernelArguments: repeatedArguments((await readTextIfExists('/proc/cmdline')) ?? ''),
     machineArguments: () => ownArguments(mac, options),
     binary: async () => (binary ??= await ownBinary(options)),
+  })
+}
+
+/** The slots get no binary that is on trial according to the state directory. */
+export function createSlotUpdates(
+  options: Omit<SlotUpdatesOptions, 'isOnTrial'> & Pick<DiskBootOptions, 'stateDirectory'>,
+): SlotUpdates {
+  return new SlotUpdates({
+    ...options,
     isOnTrial: async (sha256) => {
       const trial = await readTrial(directoryDisk(options.stateDirectory))
       return trial?.state === 'trial' && trial.sha256 === sha256
