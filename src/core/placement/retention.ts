@@ -1,5 +1,5 @@
 /** Decides which placements of a unit stay and which are removed, while a plan is made. */
-import type { MachineId } from '../../base/ids.ts'
+import type { MachineId, UnitName } from '../../base/ids.ts'
 import { drainFor } from './constraints/drain.ts'
 import { hasVolumes } from './constraints/group.ts'
 import type { SchedulerState } from './scheduler-state.ts'
@@ -42,28 +42,40 @@ export class Retention {
   /**
    * The machine that the unit leaves once it runs on `destination`. Undefined if the unit runs on `destination`
    * already, or no longer runs on the machine that it leaves. A group leaves when all its units run on `destination`.
+   * A unit with `MachineOf=` also waits for its peers, because it could not return if their replacements failed.
    */
   placementToReplace(
     unit: SchedulerUnit,
     destination: MachineId,
     machineIds: readonly MachineId[],
   ): MachineId | undefined {
-    if (this.isRunning(unit, destination) && this.#hasGroupArrived(unit, destination))
-      return undefined
-    return this.#awaitsReplacementOn(unit, machineIds)
+    const hasArrived =
+      this.isRunning(unit, destination) &&
+      this.#companionsOf(unit).every((other) => this.#hasArrived(other, destination))
+    return hasArrived ? undefined : this.#awaitsReplacementOn(unit, machineIds)
   }
 
-  /** False while any unit of the group is waiting on its old machine and is not yet running on `destination`. */
-  #hasGroupArrived({ rules: { group } }: SchedulerUnit, destination: MachineId): boolean {
-    if (group === undefined) return true
-    return this.#cluster.groups
-      .membersOf(group)
-      .every(
-        (member) =>
-          this.isRunning(member, destination) ||
-          this.#awaitsReplacementOn(member, [...this.#cluster.machinesOf(member.name)]) ===
-            undefined,
-      )
+  /** The members of the unit's group, or the units that it follows, directly or through other units. */
+  #companionsOf({ rules: { group, machineOf } }: SchedulerUnit): readonly SchedulerUnit[] {
+    if (group !== undefined) return this.#cluster.groups.membersOf(group)
+    const names = new Set(machineOf)
+    const peers: SchedulerUnit[] = []
+    for (const name of names) {
+      const peer = this.#cluster.unit(name as UnitName)
+      // A global unit never leaves a draining machine.
+      if (peer === undefined || peer.rules.global) continue
+      peers.push(peer)
+      for (const further of peer.rules.machineOf) names.add(further)
+    }
+    return peers
+  }
+
+  /** False while the unit is waiting on its old machine and is not yet running on `destination`. */
+  #hasArrived(unit: SchedulerUnit, destination: MachineId): boolean {
+    return (
+      this.isRunning(unit, destination) ||
+      this.#awaitsReplacementOn(unit, [...this.#cluster.machinesOf(unit.name)]) === undefined
+    )
   }
 
   #awaitsReplacementOn(

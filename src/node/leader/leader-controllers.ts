@@ -11,7 +11,7 @@ import { sleep } from '../../ports/clock.ts'
 import type { LeaderHeartbeatHandler } from '../replica/heartbeat-relay.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
-import { CrashLoops } from './placement/crash-loops.ts'
+import { CrashLoops, type OtherPlacements } from './placement/crash-loops.ts'
 import { Housekeeping } from './housekeeping.ts'
 import { ImageHolders } from './image-holders.ts'
 import type { MayMoveInstance } from './placement/instance-moves.ts'
@@ -152,6 +152,9 @@ export class LeaderControllers {
     }
   }
 
+  readonly #otherPlacements: OtherPlacements = (...args) =>
+    this.#placement?.placementsOnOtherMachines(...args) ?? []
+
   async #start(): Promise<void> {
     const { context, term, connections, peerPort } = this.#options
     const { signal } = this.#abort
@@ -160,10 +163,10 @@ export class LeaderControllers {
     if (signal.aborted) return
     const leaderTerm: LeaderTerm = { term, electedMs, signal }
     const states = new UnitStates(context, leaderTerm)
-    const crashLoops = new CrashLoops(context, leaderTerm)
+    const crashLoops = new CrashLoops(context, leaderTerm, this.#otherPlacements)
     const conditions = new MachineConditions(context, leaderTerm)
     const endedUnits = new EndedUnits(context, leaderTerm, {
-      otherPlacements: (...args) => this.#placement?.placementsOnOtherMachines(...args) ?? [],
+      otherPlacements: this.#otherPlacements,
       retry: (state) => crashLoops.retry(state),
     })
     const clocks = new MemberClocks({ ...this.#options, clock: context.clock }, electedMs)

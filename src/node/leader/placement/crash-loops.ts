@@ -34,7 +34,11 @@ import { UnitStateQueue } from '../units/state-queue.ts'
 
 const eventTextMax = 1024
 
+/** The placements of a unit on all machines but one. */
+export type OtherPlacements = (unit: string, machine: string) => readonly Stored<PlacementRecord>[]
+
 export class CrashLoops {
+  readonly #otherPlacements: OtherPlacements
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #queue: UnitStateQueue
@@ -42,7 +46,12 @@ export class CrashLoops {
     this.#queue.handleAll(this.#leaderTerm.signal, (state) => this.#handleCrashLoop(state)),
   )
 
-  constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
+  constructor(
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+    otherPlacements: OtherPlacements,
+  ) {
+    this.#otherPlacements = otherPlacements
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#queue = new UnitStateQueue(context.log)
@@ -53,7 +62,7 @@ export class CrashLoops {
     if (!this.#queue.isEmpty) this.#task.request()
   }
 
-  /** Handles a single failure like a crash loop. */
+  /** Handles the single failure of a replacement like a crash loop. `state` is `final`. */
   retry(state: UnitStateRecord): void {
     this.receive(state.machine as MachineId, [
       { kind: 'state', state: { ...state, crashLoop: 'run' } },
@@ -63,7 +72,7 @@ export class CrashLoops {
   /**
    * Records the failure and removes the placement. Does neither if another unit on the same machine names the
    * failing unit in `MachineOf=`: the other unit keeps running there, and the agent keeps trying to start the
-   * failing one.
+   * failing one. The agent does not start a failed replacement again, so that one leaves with its followers.
    */
   async #handleCrashLoop(state: UnitStateRecord): Promise<void> {
     const { machine, unit, hash } = state
@@ -74,17 +83,26 @@ export class CrashLoops {
     // The agent has already been told to stop the unit, for this failure or for another reason. Do not count
     // the failure twice.
     if (placement.value.fence?.leaving === true) return
-    if (await this.#isNeededByAnother(machine, unit)) return
+    const followers = await this.#followersOf(machine, unit)
+    // A follower without a second placement would stop, and could not return to a draining machine.
+    const mayStop = ({ value }: Stored<PlacementRecord>): boolean =>
+      state.final === true && this.#otherPlacements(value.unit, machine).length > 0
+    if (!followers.every(mayStop)) return
     const nowMs = clock.wallMs()
     const previousCrash = await readLocalRecord(store, crashes, unit)
     const kind = state.crashLoop ?? 'run'
     const failure = { machine: machine as MachineId, hash, kind, message: state.message }
     const newCrash = afterCrash(unit, previousCrash?.value, failure, nowMs)
+    const leaving = [placement, ...followers]
+    const removals = await Promise.all(leaving.map((each) => this.#removePlacement(each, nowMs)))
     await store.transact({
-      compare: [unchanged(placement.key, placement), unchanged(crashes.key(unit), previousCrash)],
+      compare: [
+        ...leaving.map((each) => unchanged(each.key, each)),
+        unchanged(crashes.key(unit), previousCrash),
+      ],
       then: [
         crashes.put(newCrash, unit),
-        ...(await this.#removePlacement(placement, nowMs)),
+        ...removals.flat(),
         await this.#crashEvent(placement.value, newCrash, nowMs),
       ],
       otherwise: [],
@@ -127,15 +145,19 @@ export class CrashLoops {
     })
   }
 
-  async #isNeededByAnother(machine: string, unit: string): Promise<boolean> {
+  /** The placements on the machine whose units follow `unit`, directly or through other units. */
+  async #followersOf(machine: string, unit: string): Promise<readonly Stored<PlacementRecord>[]> {
     const { store } = this.#context
-    for (const { value } of await listRecords(store, placements, 'local', { under: [machine] })) {
-      const other = value.unit
-      if (other === unit) continue
-      const record = await readLocalRecord(store, units, other)
-      const file = record && unitFileOf(record.value)
-      if (file?.rules?.machineOf.includes(unit) === true) return true
+    const peersByUnit = new Map<string, readonly string[]>()
+    const placed = await listRecords(store, placements, 'local', { under: [machine] })
+    for (const { value } of placed) {
+      const record = await readLocalRecord(store, units, value.unit)
+      peersByUnit.set(value.unit, (record && unitFileOf(record.value).rules?.machineOf) ?? [])
     }
-    return false
+    const names = new Set([unit])
+    for (const name of names) {
+      for (const [other, peers] of peersByUnit) if (peers.includes(name)) names.add(other)
+    }
+    return placed.filter(({ value }) => value.unit !== unit && names.has(value.unit))
   }
 }

@@ -14,20 +14,20 @@ import {
   units,
 } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import type { Stored } from '../../../core/records/record.ts'
-import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitReport } from '../../replica/heartbeat-messages.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import type { OtherPlacements } from '../placement/crash-loops.ts'
 import { isPlacementServing } from '../placement/read-unit-states.ts'
 import { UnitStateQueue } from './state-queue.ts'
 
 /** A unit has two placements while it moves. */
 export interface MovingUnits {
-  readonly otherPlacements: (unit: string, machine: string) => readonly Stored<PlacementRecord>[]
+  readonly otherPlacements: OtherPlacements
   /** Takes the unit off the machine of `state`, and lets it try again after a pause. */
   readonly retry: (state: UnitStateRecord) => void
 }

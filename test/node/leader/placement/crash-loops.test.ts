@@ -33,7 +33,7 @@ async function leaderOf(level: number = binaryFeatureLevel) {
   const { term } = node.store.leadership
   const leaderTerm = { term, electedMs: 0, signal: new AbortController().signal }
   const context = node.context as unknown as ControllerContext
-  const loops = new CrashLoops(context, leaderTerm)
+  const loops = new CrashLoops(context, leaderTerm, () => [])
   const place = (unit: string, changes: Partial<PlacementRecord> = {}): void =>
     node.store.put(placement(unit, ids.n1, changes))
   /**

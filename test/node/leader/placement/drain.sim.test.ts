@@ -262,8 +262,42 @@ t.test('a failed replacement with a follower is tried again by the next drain', 
   t.ok(await cluster.runUntil(isDrained, timeoutMs))
 })
 
+t.test('a failed replacement is tried again, and its followers keep running', async (t) => {
+  const files = {
+    'web.service': unitFile('', { service: 'Restart=no' }),
+    'sidecar.service': unitFile('MachineOf=web.service'),
+    'logger.service': unitFile('MachineOf=sidecar.service'),
+  }
+  const { cluster, original, failure, isDrained } = await drainWithFailingReplacement(files)
+  const allRunOn = (machine: SimulatedMachine): boolean =>
+    Object.keys(files).every((name) => runsOn(machine, name))
+  t.notOk(await cluster.runUntil(() => !allRunOn(original), 10_000), 'the originals keep running')
+  failure.isActive = false
+  t.ok(await cluster.runUntil(isDrained, timeoutMs))
+  t.ok(cluster.machines.some((each) => each !== original && allRunOn(each)))
+})
+
+t.test('a failed replacement does not stop the only copy of a follower', async (t) => {
+  const { cluster } = await drainWithFailingReplacement({
+    'web.service': unitFile('', { service: 'Restart=no' }),
+    'db.service': unitFile('MachineOf=web.service\nFencing=stop'),
+  })
+  const isDown = (): boolean => !cluster.machines.some((each) => runsOn(each, 'db.service'))
+  t.notOk(await cluster.runUntil(isDown, 20_000))
+})
+
 t.test('a unit that has exited does not hold up a drain if its next run fails', async (t) => {
   const file = unitFile('', { service: 'Restart=no\nRemainAfterExit=yes', command: 'true' })
   const { isDrained } = await drainWithFailingReplacement({ 'setup.service': file })
   t.ok(isDrained())
+})
+
+t.test('a unit that follows a global unit leaves a draining machine', async (t) => {
+  const cluster = await startCluster(3)
+  await startUnit(cluster, 'proxy.service', unitFile('Global=true'))
+  await startUnit(cluster, 'web.service', unitFile('MachineOf=proxy.service'))
+  await cluster.runFor(2000)
+  const original = cluster.machines.find((each) => runsOn(each, 'web.service'))!
+  await drain(cluster, original)
+  t.ok(await cluster.runUntil(() => !runsOn(original, 'web.service'), timeoutMs))
 })
