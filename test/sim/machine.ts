@@ -26,6 +26,7 @@ import type { HostMemory, KernelResource } from '../../src/ports/host/host.ts'
 import { SimulatedClock, wallMsAtZero } from './ports/clock.ts'
 import { SimulatedDisk } from './ports/disk/disk.ts'
 import { SimulatedEngine } from './ports/engine/engine.ts'
+import { SimulatedNetworks } from './ports/engine/networks.ts'
 import { connectEngine, type ContainerStop } from './ports/engine/engine-connection.ts'
 import { seededEntropy } from './ports/entropy.ts'
 import type { RoleCeiling } from '../../src/base/machines/role-ceiling.ts'
@@ -89,6 +90,7 @@ export class SimulatedMachine {
   readonly spec: MachineSpec
   readonly disk: SimulatedDisk
   readonly engine: SimulatedEngine
+  readonly networks = new SimulatedNetworks((name) => this.engine.usesNetwork(name))
   readonly fencer: SimulatedFencer
   readonly systemd: SimulatedSystemd
   readonly power: SimulatedPower
@@ -237,6 +239,7 @@ export class SimulatedMachine {
         onStop: (stop) => this.#environment.onContainerStop({ ...stop, machine: this }),
       }),
       hostUnits: this.systemd.connect(() => this.#untilRunning(newProcess)),
+      networks: this.networks,
       archives: this.engine.imageStore.archives(clock),
       fencer: this.fencer.connect(
         clock,

@@ -53,7 +53,7 @@ import { type LogSink, noMetrics, logTo, renderSamples } from './ports/logs-and-
 import { simulatedBroadcasts } from './ports/network/broadcasts.ts'
 import type { SocketServer } from '../../src/ports/engine/cluster-socket.ts'
 import { PeerImages, type PeerImagesOptions } from '../../src/node/peer-images/peer-images.ts'
-import { noBlobs, SimulatedNetworks } from './ports/engine/networks.ts'
+import { noBlobs, type SimulatedNetworks } from './ports/engine/networks.ts'
 import { noVolumes } from './ports/engine/volumes.ts'
 import type { SimulatedOverlay } from './ports/overlay.ts'
 import { SimulatedStreams, type SimulatedEndpoints } from './ports/network/streams.ts'
@@ -75,6 +75,7 @@ export interface ProcessOptions {
   readonly hostUnits: HostUnits
   readonly socketServer: SocketServer
   readonly overlay: SimulatedOverlay
+  readonly networks: SimulatedNetworks
   readonly secretFiles: SecretFiles
   readonly resultDirectories: ResultDirectories
   readonly endpoints: SimulatedEndpoints
@@ -459,7 +460,7 @@ export class SimulatedProcess {
   #makeAgent(core: ClusterCore, files: IdentityFiles, key: KeyPair): Agent {
     const { machine, disk, clock, entropy, containers, featureLevel, system } = this.#options
     return new Agent({
-      networks: new SimulatedNetworks(),
+      networks: this.#options.networks,
       volumes: noVolumes,
       socketServer: this.#options.socketServer,
       overlay: this.#options.overlay,

@@ -66,15 +66,6 @@ export function changesNetwork(before: string, after: string): boolean {
   return networksOf(after).some(([line, name]) => (earlier.get(name) ?? line) !== line)
 }
 
-type ServiceFiles = readonly { readonly name: string; readonly file: string }[]
-
-/** The services whose rolling update would never end, because their old containers block a network change. */
-export const blockedUpdates = (before: ServiceFiles, after: ServiceFiles): string[] =>
-  after.flatMap(({ name, file }) => {
-    const earlier = before.find((each) => each.name === name)?.file ?? ''
-    return file.includes('\nUpdateParallelism=') && changesNetwork(earlier, file) ? name : []
-  })
-
 /**
  * `up --force-recreate` changes the file of a service, as `kubectl rollout restart` does, so that the containers are
  * replaced as in any update. The line continues the last section of the file.

@@ -32,6 +32,8 @@ export interface Ownership {
   readonly fenceGraceMs?: number
   /** The container's address in the overlay, and the networks on which it may look up names. */
   readonly overlay?: { readonly address: string; readonly networks: readonly string[] }
+  /** The settings of the container's networks, by name. Only networks that an agent has created are listed. */
+  readonly networks?: ReadonlyMap<string, string>
 }
 
 const forEver = 'infinity'
@@ -70,8 +72,19 @@ export function writeLabels(owner: Ownership): Record<string, string> {
     'jangada.stop-grace-ms': String(owner.stop.graceMs ?? forEver),
     'jangada.fence-grace-ms': String(owner.fenceGraceMs ?? ''),
     ...overlayLabels(owner.overlay),
+    ...networkLabels(owner.networks),
   }
 }
+
+/** This label is written when the networks exist, after the other labels. It has one line for each network. */
+export const networkLabels = (networks: Ownership['networks']): Record<string, string> => ({
+  'jangada.networks': [...(networks ?? [])].map((each) => each.join(' ')).join('\n'),
+})
+
+const readNetworks = (text: string): ReadonlyMap<string, string> =>
+  new Map(
+    text.matchAll(/^(\S+) ([^\n]*)/gm).map(([, name = '', settings = '']) => [name, settings]),
+  )
 
 /** These labels are written when the container gets its address, after the other labels. */
 export const overlayLabels = (overlay: Ownership['overlay']): Record<string, string> => ({
@@ -116,6 +129,7 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
   const engineInstance = labels[engineInstanceLabel] ?? ''
   const address = labels['jangada.overlay-address'] ?? ''
   const networks = labels['jangada.overlay-networks']?.split(',') ?? []
+  const networksText = labels['jangada.networks'] ?? ''
   return {
     clusterId,
     unit: unit as UnitName,
@@ -125,6 +139,7 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
     restarts,
     stop: { before: before.split(',').filter(Boolean), signal: signal || undefined, graceMs },
     ...(parseIpv4(address) !== undefined && { overlay: { address, networks } }),
+    ...(networksText !== '' && { networks: readNetworks(networksText) }),
     ...(engineInstance !== '' && { engineInstance }),
     ...(fenceGraceMs === undefined ? {} : { fenceGraceMs }),
   }

@@ -35,6 +35,7 @@ import {
   type UnitView,
   markEngineDown,
 } from './history.ts'
+import { mustLeaveNetwork } from './network-change.ts'
 import { missingPermit, unmetCondition } from './start-conditions.ts'
 import { addressesOf, earlierContainer } from './start-first.ts'
 import { finalStateDelayMs, remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
@@ -286,8 +287,10 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
   const postponed =
     waitForMove(view, surplus) ??
     pullNewImageFirst(view, desired, surplus, nowMs) ??
-    updateInTurn(view, localUnits, nowMs) ??
-    startBesideOldContainer(view, desired, localUnits, nowMs)
+    (mustLeaveNetwork(view, localUnits)
+      ? undefined
+      : (updateInTurn(view, localUnits, nowMs) ??
+        startBesideOldContainer(view, desired, localUnits, nowMs)))
   if (postponed !== undefined) return postponed
   if (surplus.length > 0) {
     return removeContainers(

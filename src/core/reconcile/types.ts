@@ -43,6 +43,8 @@ export interface UnitRules {
   readonly update?: UpdateRule | undefined
   /** With `cluster`, the leader applies `startConditions` and `update.parallelism`, and the unit needs a permit. */
   readonly orderScope?: OrderScope
+  /** The settings that the unit requires of the networks that it creates, by name; see `network-change.ts`. */
+  readonly networks?: ReadonlyMap<string, string>
   /** The container name in the unit file. The `links` of other units refer to it. */
   readonly containerName?: string | undefined
   /** Names of containers that must run on this machine first. */

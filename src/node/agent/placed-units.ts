@@ -23,6 +23,7 @@ import type { Log } from '../../ports/log.ts'
 import { type RangeCopy, follow } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
+import { requiredNetworks } from './resources/networks.ts'
 
 /** Time between two reads of a unit that is missing in the store or differs from its placement. */
 const readAgainAfterMs = 200
@@ -310,6 +311,7 @@ const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
   restartsUnhealthy: spec.restartsUnhealthy,
   containerName: spec.containerName,
   links: spec.links,
+  networks: requiredNetworks(spec),
   startConditions: spec.startConditions,
   update: spec.update,
   orderScope: spec.orderScope,

@@ -155,6 +155,8 @@ export class TestMachine {
   ): string {
     this.#ids += 1
     const id = `container-${this.#ids}`
+    const { fileState } = this.#desired.get(unit) ?? {}
+    const networks = fileState?.kind === 'ready' ? fileState.rules.networks : undefined
     this.containers.push({
       id,
       name: containerName(unit, (labels.generation ?? 5) as Generation),
@@ -170,6 +172,7 @@ export class TestMachine {
           ? {}
           : { engineInstance: String(this.engineInstance) }),
         restarts: labels.restarts ?? 0,
+        ...(networks && { networks }),
         stop: { before: [], signal: 'SIGINT', graceMs: 1234 },
       }),
       state: 'running',

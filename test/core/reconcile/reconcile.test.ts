@@ -249,6 +249,7 @@ const optionalLabels = [
   'jangada.engine-instance',
   'jangada.overlay-address',
   'jangada.overlay-networks',
+  'jangada.networks',
   'jangada.fence-grace-ms',
 ]
 

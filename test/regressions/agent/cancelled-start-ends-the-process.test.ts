@@ -43,7 +43,7 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     clusterSocket: { addToContainer: (container) => container, link: async () => undefined },
     jobInstances: { addToContainer: async (container) => container },
     keptVolumes: { addToContainer: async (container) => container },
-    networks: { create: () => Promise.resolve() },
+    networks: { create: () => Promise.resolve(), addToContainer: async (container) => container },
     isStoppingContainers: () => false,
     onStuck: () => undefined,
     beforeRemoval: () => Promise.resolve(),

@@ -73,8 +73,8 @@ async function startShop(t: Test, deploy: object, options = '') {
     } as CliEnvironment)
     return { code, text }
   }
-  const up = (service: object, words = '', otherServices: object = {}) => {
-    const file = { name: 'shop', services: { web: service, ...otherServices } }
+  const up = (service: object, words = '', otherServices: object = {}, networks = {}) => {
+    const file = { name: 'shop', services: { web: service, ...otherServices }, networks }
     writeFileSync(path.join(directory, 'compose.yaml'), JSON.stringify(file))
     return compose(`up ${words}`)
   }
@@ -231,3 +231,47 @@ t.test('"--force-recreate" tries a failed start-first replacement again', async 
   await cluster.runFor(3000)
   t.same([healthyVersions(), fewestHealthy()], [['v2', 'v2', 'v2'], 3])
 })
+
+const changedNetwork = { default: { labels: { changed: 'yes' } } }
+
+t.test('"up" and "rollback" stop all replicas if the settings of a network change', async (t) => {
+  const { cluster, compose, up, healthyVersions, fewestHealthy } = await startShop(
+    t,
+    pauses,
+    '--no-spread',
+  )
+  const { networks } = cluster.machines.find(({ engine }) => engine.running.length > 0)!
+  const state = async () => [healthyVersions(), (await networks.list())[0]?.labels['changed']]
+  await up(web('v2', pauses))
+  t.has(await compose('rollback'), { code: 0 })
+  t.equal(fewestHealthy(), 2, 'other rollbacks are rolling updates')
+  t.has(await up(web('v3', pauses), '', {}, changedNetwork), { code: 0 })
+  t.same(await state(), [['v3', 'v3', 'v3'], 'yes'])
+  t.has(await compose('rollback'), { code: 0 })
+  t.same(await state(), [['v1', 'v1', 'v1'], undefined])
+})
+
+t.test('a change of a network stops no replica while the new image is missing', async (t) => {
+  const { up, fewestHealthy } = await startShop(t, rollsBack, '--no-spread')
+  const mistyped = web('v2', rollsBack, { image: 'busybox:mistyped' })
+  t.match(await up(mistyped, '', {}, changedNetwork), { code: 1, text: /goes back/ })
+  t.equal(fewestHealthy(), 3)
+})
+
+for (const order of ['stop-first', 'start-first']) {
+  t.test(`an automatic rollback restores the settings of a network (${order})`, async (t) => {
+    const deploy = { update_config: { monitor: '10s', order, failure_action: 'rollback' } }
+    const { cluster, up, healthyVersions } = await startShop(t, deploy, '--no-spread')
+    const runs = (version: string) => () =>
+      healthyVersions().join() === [version, version, version].join()
+    await up(web('v2', deploy), '--no-wait', {}, changedNetwork)
+    t.ok(await cluster.runUntil(runs('v2'), 10_000))
+    const { engine, networks } = cluster.machines.find((each) => each.engine.running.length > 0)!
+    engine.setHealth(engine.running[0]!.id, { status: 'unhealthy', output: '' })
+    t.ok(await cluster.runUntil(runs('v1'), 30_000))
+    t.same(
+      (await networks.list()).map(({ labels }) => labels['changed']),
+      [undefined],
+    )
+  })
+}

@@ -228,20 +228,6 @@ t.test('"up --force-recreate" replaces a service that has not changed', async (t
 
 const withLabel = (value: string): string => `\nnetworks: {default: {labels: {a: ${value}}}}`
 
-t.test('"up" and "rollback" stop all replicas if the settings of a network change', async (t) => {
-  const { write, compose } = await shop(t)
-  const rolling = 'db: {image: "db:1", deploy: {replicas: 2, update_config: {parallelism: 1}}}'
-  write(rolling, withLabel('one'))
-  await compose('up --no-spread')
-  write(rolling, withLabel('two'))
-  const restarted = { code: 0, err: /db-1: stopped\ndb-2: stopped/ }
-  t.match(await compose('up'), restarted)
-  t.match(await compose('rollback'), restarted)
-  write(rolling.replace('db:1', 'db:2'), withLabel('one'))
-  await compose('up')
-  t.notMatch((await compose('rollback')).err, 'stopped', 'other rollbacks are rolling updates')
-})
-
 t.test('"up SERVICE" refuses to change a network that another service uses', async (t) => {
   const { write, compose, jangada } = await shop(t)
   write(web, db, withLabel('one'))

@@ -3,9 +3,11 @@
  * them. An engine has addresses for only about thirty networks. Networks that the agent has not created are used as they
  * are, and never removed.
  */
-import type { NetworkSpec } from '../../../base/units/container-spec.ts'
+import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-spec.ts'
 import { describeError } from '../../../base/errors.ts'
+import { networkLabels } from '../../../core/reconcile/labels.ts'
 import { type CreatedNetwork, createdNetworks } from '../../../core/units/docker/network-create.ts'
+import { isUserDefinedNetwork } from '../../../core/units/docker/setters.ts'
 import { namedNetworks } from '../../../core/units/privileged-settings.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Log } from '../../../ports/log.ts'
@@ -15,6 +17,16 @@ import { StartNotAllowed } from '../fence.ts'
 const clusterLabel = 'jangada.cluster'
 /** The settings with which the network was created, as JSON. */
 const settingsLabel = 'jangada.network'
+
+const settingsOf = (network: NetworkSpec): string => JSON.stringify(network)
+
+/** The settings, by name, of the networks that the unit recreates if they have other settings. */
+export const requiredNetworks = (spec: ContainerUnitSpec): ReadonlyMap<string, string> =>
+  new Map(
+    createdNetworks(spec)
+      .filter(({ acceptsExisting }) => !acceptsExisting)
+      .map(({ network }) => [network.Name, settingsOf(network)]),
+  )
 
 export interface UnitNetworksOptions {
   readonly clusterId: string
@@ -38,6 +50,20 @@ export class UnitNetworks {
     for (const each of createdNetworks(spec)) await this.#change(() => this.#createOne(each))
   }
 
+  /** Records the settings of the container's networks in a label, for `core/reconcile/network-change.ts`. */
+  async addToContainer(container: ContainerSpec): Promise<ContainerSpec> {
+    const { HostConfig, NetworkingConfig, Labels } = container
+    const joined = [
+      HostConfig?.NetworkMode ?? 'default',
+      ...Object.keys(NetworkingConfig?.EndpointsConfig ?? {}),
+    ].filter(isUserDefinedNetwork)
+    if (joined.length === 0) return container
+    const settings = (await this.#options.networks.list())
+      .filter((each) => this.#isOwn(each) && joined.includes(each.name))
+      .map(({ name, labels }) => [name, labels[settingsLabel] ?? ''] as const)
+    return { ...container, Labels: { ...Labels, ...networkLabels(new Map(settings)) } }
+  }
+
   /** Resolves with false when something is left to remove later. Never rejects. */
   async removeUnused(): Promise<boolean> {
     try {
@@ -54,7 +80,7 @@ export class UnitNetworks {
     const { networks, clusterId } = this.#options
     const all = await networks.list()
     const existing = all.find(({ name }) => name === network.Name)
-    const settings = JSON.stringify(network)
+    const settings = settingsOf(network)
     if (existing !== undefined) {
       const isOutdated = this.#isOwn(existing) && existing.labels[settingsLabel] !== settings
       if (!isOutdated || acceptsExisting) return

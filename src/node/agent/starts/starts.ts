@@ -87,7 +87,7 @@ export interface StartsOptions extends ContainerContext {
   readonly secrets: Pick<UnitSecrets, 'addToContainer' | 'findProblem' | 'redact'>
   readonly blobs: Pick<UnitBlobs, 'addToContainer' | 'unpack'>
   readonly jobInstances: Pick<JobInstances, 'addToContainer'>
-  readonly networks: Pick<UnitNetworks, 'create'>
+  readonly networks: Pick<UnitNetworks, 'create' | 'addToContainer'>
   readonly keptVolumes: Pick<KeptVolumes, 'addToContainer'>
   readonly clusterSocket: Pick<ClusterSocket, 'addToContainer' | 'link'>
   readonly addresses: Pick<UnitAddresses, 'addToContainer' | 'waitUntilWithdrawn'>
@@ -278,8 +278,12 @@ export class Starts {
       spec,
     )
     await rejectOnAbort(this.#options.networks.create(spec), signal)
+    const withNetworks = await rejectOnAbort(
+      this.#options.networks.addToContainer(withFiles),
+      signal,
+    )
     const container = await rejectOnAbort(
-      this.#options.addresses.addToContainer(withFiles, action.unit, spec),
+      this.#options.addresses.addToContainer(withNetworks, action.unit, spec),
       signal,
     )
     if (spec.waitsForAttach) return this.#startAttached({ ...ready, container }, attempt)

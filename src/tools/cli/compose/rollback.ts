@@ -1,10 +1,8 @@
 import { JangadaError } from '../../../base/errors.ts'
-import { blockedUpdates } from '../../../core/compose/unit-file.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { deploy, projectNameOf, readRevision, readState, withProjectOptions } from './project.ts'
-import { restartServices } from './stop.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 
 export const rollback = defineCommand({
@@ -22,7 +20,7 @@ export const rollback = defineCommand({
       ),
   handler: async (args) => {
     const [node, project] = [openNode(args), await projectNameOf(args)]
-    const { number, services: current } = await readRevision(node, project)
+    const { number } = await readRevision(node, project)
     const wanted = args.to ?? number - 1
     if (wanted === 0)
       throw new JangadaError('JGD_NOT_FOUND', `the project ${project} has no earlier revision`, {
@@ -43,9 +41,6 @@ export const rollback = defineCommand({
         `Going back from revision ${number} to the services of revision ${wanted}\n`,
       )
     const response = await deploy(node, project, { services, start, basedOn: number })
-    const blocked = blockedUpdates(current, services)
-    if (blocked.length > 0)
-      await restartServices({ ...args, services: blocked }, project, { start })
-    else await finishDeployment(args, node, { project, response, services, start })
+    await finishDeployment(args, node, { project, response, services, start })
   },
 })

@@ -158,9 +158,6 @@ async function stopServices(
   return units
 }
 
-/** Overrides which services to wait for (by default, the started services) and for how long to monitor them. */
-type WaitOverrides = Pick<Rollout, 'start' | 'monitorMs'>
-
 async function startServices(
   args: WaitArguments & { services: string[] },
   project: string,
@@ -205,10 +202,9 @@ export const restart = defineCommand({
   handler: async (args) => restartServices(args, await projectNameOf(args)),
 })
 
-export async function restartServices(
+async function restartServices(
   args: WaitArguments & { services: string[] },
   project: string,
-  waitOverrides?: WaitOverrides,
 ): Promise<void> {
   const node = openNode(args)
   // These errors leave nothing stopped.
@@ -220,5 +216,5 @@ export async function restartServices(
     const again = { what: `the project ${project}`, command: `jangada compose -p ${project} start` }
     rollout = await startWithRetries(args.environment, again, () => startServices(args, project))
   }
-  await finishDeployment(args, node, { ...rollout, ...waitOverrides })
+  await finishDeployment(args, node, rollout)
 }

@@ -5,7 +5,6 @@ import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
 import {
-  blockedUpdates,
   changesNetwork,
   isSpreadFile,
   recreationOf,
@@ -30,7 +29,6 @@ import {
   withProjectOptions,
 } from './project.ts'
 import { withReplicas } from './scale.ts'
-import { restartServices } from './stop.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 
 export const uploadOptions = {
@@ -120,7 +118,6 @@ export const up = defineCommand({
       ...rollbackRule(plan, longRunning),
     }
     const response = await deploy(node, plan.name, deployment)
-    const restarted = blockedUpdates(current.services, prepared)
     const replaced = plan.services.filter(({ name }) =>
       response.units.some(({ service, change }) => service === name && change === 'replaced'),
     )
@@ -133,9 +130,7 @@ export const up = defineCommand({
       monitorMs,
       mustKeepRunning: longRunning,
     }
-    if (restarted.length > 0)
-      await restartServices({ ...args, services: restarted }, plan.name, { start, monitorMs })
-    else await finishDeployment(args, node, result)
+    await finishDeployment(args, node, result)
     // The machines set up their encryption only when the first project is spread, so the warning comes last.
     const warning = plan.isSpread ? await encryptionWarning(node) : undefined
     if (warning !== undefined) args.environment.stderr(warning)

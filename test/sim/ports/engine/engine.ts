@@ -279,6 +279,17 @@ export class SimulatedEngine implements Containers {
     return this.#running
   }
 
+  /** Whether a running container is attached to the network. */
+  usesNetwork(name: string): boolean {
+    return this.#containers
+      .values()
+      .some(
+        ({ state, spec: { HostConfig, NetworkingConfig } }) =>
+          state === 'running' &&
+          (HostConfig?.NetworkMode === name || name in (NetworkingConfig?.EndpointsConfig ?? {})),
+      )
+  }
+
   #update(container: SimulatedContainer, changes: Partial<SimulatedContainer>): void {
     Object.assign(container, changes)
     this.#running = undefined

@@ -9,6 +9,12 @@ export class SimulatedNetworks implements Networks {
   readonly specs = new Map<string, NetworkSpec>()
   /** The names of the networks that running containers use. */
   readonly inUse = new Set<string>()
+  readonly #isUsedByEngine: (name: string) => boolean
+
+  /** Without `isUsedByEngine`, only the networks in `inUse` count as used. */
+  constructor(isUsedByEngine: (name: string) => boolean = () => false) {
+    this.#isUsedByEngine = isUsedByEngine
+  }
 
   async list(): Promise<readonly NetworkFacts[]> {
     return [...this.specs.values()].map(({ Name, Labels }) => ({
@@ -24,7 +30,7 @@ export class SimulatedNetworks implements Networks {
   }
 
   async remove(id: string): Promise<boolean> {
-    if (this.inUse.has(id)) return false
+    if (this.inUse.has(id) || this.#isUsedByEngine(id)) return false
     this.specs.delete(id)
     return true
   }

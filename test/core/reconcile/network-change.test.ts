@@ -1,0 +1,60 @@
+/** Old containers stop out of turn if that lets the agent recreate their network. */
+import t from 'tap'
+import type { UnitRules } from '../../../src/core/reconcile/types.ts'
+import { summarize, TestMachine } from './helpers.ts'
+
+const names = ['web@1.service', 'web@2.service', 'web@3.service']
+const update = { startsFirst: false, parallelism: 1, delayMs: 5000 }
+const networksWith = (settings: string) => new Map([['shop', settings]])
+
+/** Three instances and a database run on the network `shop`. */
+class Shop extends TestMachine {
+  constructor() {
+    super()
+    this.deploy('a', 'old')
+    this.place('db.service', { hash: 'a', rules: { networks: networksWith('old') } })
+    this.settle()
+  }
+
+  /** The images are already pulled. */
+  deploy(hash: string, settings: string, more: Partial<UnitRules> = {}): void {
+    const rules = { update, networks: networksWith(settings), ...more }
+    for (const name of names) this.place(name, { hash, rules })
+    this.reconcile()
+    for (const name of names) this.recordPull(name, undefined)
+  }
+
+  get removals(): readonly string[] {
+    return summarize(this.reconcile()).filter((each) => each.startsWith('remove web'))
+  }
+}
+
+t.test('all instances stop when every container on the network has its new image', async (t) => {
+  const shop = new Shop()
+  shop.place('db.service', { hash: 'b', rules: { networks: networksWith('new') } })
+  shop.deploy('b', 'new')
+  t.same(shop.removals, ['remove web@1.service'])
+  shop.recordPull('db.service', undefined)
+  t.equal(shop.removals.length, 3)
+})
+
+t.test('instances keep their turns while an unchanged unit uses the network', async (t) => {
+  const shop = new Shop()
+  shop.deploy('b', 'new')
+  t.same(shop.removals, ['remove web@1.service'])
+})
+
+t.test('a unit that asks for other settings cannot hurry the update of others', async (t) => {
+  const shop = new Shop()
+  shop.unplace('db.service')
+  shop.place('other.service', { rules: { networks: networksWith('new') } })
+  shop.deploy('b', 'old')
+  t.same(shop.removals, ['remove web@1.service'])
+})
+
+t.test('no instance stops before the leader has given one its turn', async (t) => {
+  const shop = new Shop()
+  shop.unplace('db.service')
+  shop.deploy('b', 'new', { orderScope: 'cluster' })
+  t.same(shop.removals, [])
+})
