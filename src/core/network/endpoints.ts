@@ -17,7 +17,10 @@ export interface PlacedOverlayUnit {
   readonly machine: Pick<MachineRecord, 'id' | 'status' | 'silent' | 'bootId'>
   readonly subnet: string | undefined
   readonly state:
-    | Pick<UnitStateRecord, 'addresses' | 'bootId' | 'active' | 'sub' | 'containerId' | 'health'>
+    | Pick<
+        UnitStateRecord,
+        'addresses' | 'bootId' | 'active' | 'sub' | 'containerId' | 'health' | 'isNotReady'
+      >
     | undefined
 }
 
@@ -65,6 +68,13 @@ export function endpointsOf(
   })
 }
 
+/** Whether the container of the state may get traffic if it runs. */
+export const mayGetTraffic = ({
+  health = 'healthy',
+  isNotReady,
+}: Pick<UnitStateRecord, 'health' | 'isNotReady'>): boolean =>
+  health === 'healthy' && isNotReady !== true
+
 /** For `ForwardPorts=true`, the endpoint is the machine itself. Its engine forwards the ports to the container. */
 function machineEndpoints(
   { unit, service, forwardedPorts, machine, state }: PlacedOverlayUnit,
@@ -77,7 +87,7 @@ function machineEndpoints(
     ['active', 'activating', 'unknown'].includes(state.active) &&
     !['auto-restart', 'image-pull-backoff'].includes(state.sub) &&
     state.containerId !== ''
-  const isReady = isRunning && (state.health ?? 'healthy') === 'healthy'
+  const isReady = isRunning && mayGetTraffic(state)
   const address = overlayAddressOf(subnet)
   return [
     {

@@ -121,7 +121,9 @@ function reconcileWithoutEngine(input: ReconcileInput): ReconcileResult {
     const restarts = fileState.kind === 'ready' && fileState.rules.restart === 'always'
     statesByUnit.set(
       name,
-      restarts ? unitStates.exitedWhileEngineDown(history) : { ...unknown, addresses: [] },
+      restarts
+        ? unitStates.exitedWhileEngineDown(history)
+        : { ...unknown, addresses: [], isNotReady: true },
     )
   }
   return {

@@ -257,6 +257,8 @@ export interface UnitState {
   readonly message: string
   /** Present while a container with a health check runs. */
   readonly health?: Health
+  /** The container must get no traffic. Used in states without `health`. */
+  readonly isNotReady?: true
   /** The last run ran out of memory. Stays set after the unit has restarted. */
   readonly outOfMemory?: true
   /**

@@ -19,6 +19,15 @@ const containerFields = (
     ? noContainer
     : { containerId: container.id, image: container.image, imageDigest: container.imageDigest }
 
+/** The fields of the container that keeps running while its unit is updated. */
+function oldContainerFields(
+  view: UnitView,
+): ReturnType<typeof containerFields> & Pick<UnitState, 'isNotReady'> {
+  const container = view.containers.find(isRunning)
+  const isHealthy = (container?.health?.status ?? 'healthy') === 'healthy'
+  return { ...containerFields(container), ...(!isHealthy && { isNotReady: true }) }
+}
+
 const newest = (view: UnitView): OwnedContainer | undefined =>
   view.containers.toSorted((a, b) => (b.startedAtMs ?? 0) - (a.startedAtMs ?? 0))[0]
 
@@ -136,7 +145,7 @@ export function pullingNewImage(view: UnitView): UnitState {
   return {
     ...preparing(view),
     sub: 'pulling',
-    ...containerFields(view.containers.find(isRunning)),
+    ...oldContainerFields(view),
     message: typeof newImagePull === 'string' ? message : `${message}: ${newImagePull.message}`,
     ...(typeof newImagePull !== 'string' &&
       newImagePull.tries >= blockedAfterTries && { isUpdateBlocked: true }),
@@ -149,7 +158,7 @@ export const waitingForTurn = (view: UnitView, reason: string): UnitState => ({
     view,
     `its old container keeps running${reason.startsWith('waits until') ? reason.slice('waits'.length) : `: it ${reason}`}`,
   ),
-  ...containerFields(view.containers.find(isRunning)),
+  ...oldContainerFields(view),
 })
 
 /** The new container of a start-first update runs, but has not taken over yet. */
@@ -233,7 +242,7 @@ export function duringWork(view: UnitView): UnitState {
     const sub = phase === 'preparing' ? 'start-pre' : phase === 'starting' ? 'start' : phase
     return {
       ...preparing(view),
-      ...containerFields(view.containers.find(isRunning)),
+      ...oldContainerFields(view),
       sub,
       message: work.message,
     }

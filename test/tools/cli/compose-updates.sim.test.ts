@@ -275,3 +275,55 @@ for (const order of ['stop-first', 'start-first']) {
     )
   })
 }
+
+/** One container of a project on one machine, whose port the other machines forward. */
+async function startForwardedShop(t: Test) {
+  const deploy = { update_config: { ...timing, failure_action: 'rollback' }, replicas: 1 }
+  const shop = await startShop(t, deploy, '--no-spread')
+  const { cluster } = shop
+  const published = (version: string, more = {}) =>
+    web(version, deploy, { ports: ['8080:80'], ...more })
+  t.has(await shop.up(published('v2')), { code: 0 })
+  const { engine } = cluster.machines.find((each) => each.engine.running.length > 0)!
+  const { id } = engine.running[0]!
+  const setHealth = (status: 'healthy' | 'unhealthy') =>
+    engine.setHealth(id, { status, output: '' })
+  const isForwardedAfter = async (ms: number): Promise<boolean> => {
+    await cluster.runFor(ms)
+    return cluster.machines.some(({ overlay }) => (overlay.tables?.ports.length ?? 0) > 0)
+  }
+  return { ...shop, published, engine, id, setHealth, isForwardedAfter }
+}
+
+t.test('an unhealthy container gets no traffic while its update waits for the image', async (t) => {
+  const { cluster, up, published, engine, setHealth, isForwardedAfter } =
+    await startForwardedShop(t)
+  engine.publish('slow:1')
+  engine.imageStore.registryTimes = { firstProgressMs: 0, totalMs: 15_000 }
+  await up(published('v3', { image: 'slow:1' }), '--no-wait')
+  t.ok(await isForwardedAfter(2000))
+  setHealth('unhealthy')
+  t.notOk(await isForwardedAfter(2000))
+  setHealth('healthy')
+  t.ok(await isForwardedAfter(2000))
+  setHealth('unhealthy')
+  await cluster.runFor(20_000)
+  t.match(engine.running, [{ labels: { version: 'v3' } }], 'the update is not rolled back')
+  t.ok(await isForwardedAfter(0))
+})
+
+t.test('an unhealthy container gets no traffic while its engine hangs', async (t) => {
+  const { engine, setHealth, isForwardedAfter } = await startForwardedShop(t)
+  setHealth('unhealthy')
+  t.notOk(await isForwardedAfter(2000))
+  engine.hang()
+  t.notOk(await isForwardedAfter(20_000))
+})
+
+t.test('a port is forwarded while the engine hangs, until the container exits', async (t) => {
+  const { engine, id, isForwardedAfter } = await startForwardedShop(t)
+  engine.hang()
+  t.ok(await isForwardedAfter(20_000))
+  engine.killContainer(id)
+  t.notOk(await isForwardedAfter(10_000))
+})

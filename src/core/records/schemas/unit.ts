@@ -174,6 +174,11 @@ export const unitStateSchema = Type.Object({
   health: Type.Optional(
     Type.Union([Type.Literal('starting'), Type.Literal('healthy'), Type.Literal('unhealthy')]),
   ),
+  /**
+   * The container must get no traffic. Used where `health` is absent: for the old container during an update, whose health
+   * says nothing about the file `hash`, and while the engine does not answer.
+   */
+  isNotReady: Type.Optional(Type.Literal(true)),
   /** The last run ran out of memory. Stays set after the unit has restarted. */
   outOfMemory: Type.Optional(Type.Literal(true)),
   /**

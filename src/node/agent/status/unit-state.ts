@@ -1,5 +1,6 @@
 /** Builds the state that a machine reports for one unit. */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
+import { mayGetTraffic } from '../../../core/network/endpoints.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../../core/reconcile/types.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
@@ -24,8 +25,9 @@ export function stateOf(
     lastReported?.active === unitState.active &&
     lastReported.sub === unitState.sub &&
     lastReported.containerId === unitState.containerId
-  // A container keeps running, and keeps its address, while its engine does not answer.
+  // A container keeps running, and keeps its address and its readiness, while its engine does not answer.
   const isUnknown = unitState.active === 'unknown' && unitState.containerId !== ''
+  const staysNotReady = isUnknown && lastReported !== undefined && !mayGetTraffic(lastReported)
   const addresses = (
     unitState.addresses ?? (isUnknown ? lastReported?.addresses : undefined)
   )?.slice(0, containerAddressesMax)
@@ -36,6 +38,7 @@ export function stateOf(
     generation: history?.generation ?? placed?.generation ?? lastReported?.generation ?? 0,
     hash: history?.hash ?? placed?.hash ?? lastReported?.hash ?? '',
     ...unitState,
+    ...(staysNotReady && { isNotReady: true }),
     image: unitState.image.slice(0, textMax),
     message: unitState.message.slice(0, textMax),
     // With `RemainAfterExit=`, a unit stays `active (exited)` until the machine's next boot. So the report
