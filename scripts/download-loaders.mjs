@@ -1,8 +1,9 @@
 /**
- * Downloads Debian's signed shim and GRUB, with which machines with UEFI boot over the network. `npm run setup` runs
+ * Downloads Debian's signed shim and GRUB, which UEFI machines use to boot over the network. `npm run setup` runs
  * this file on the pinned Node, because it imports TypeScript.
  *
- * The packages are unpacked but not installed: on a machine with UEFI, that would change its own boot loader.
+ * The packages are unpacked but not installed: on a UEFI machine, installing them would change that machine's boot
+ * loader.
  */
 import { copyFileSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import path from 'node:path'
@@ -12,9 +13,9 @@ import { machineSources } from '../src/tools/image/build.ts'
 import { listArchives, packagesFile, sourceLines, unpack } from '../src/tools/image/packages.ts'
 import { writeText } from '../src/platform/files/file-tree.ts'
 
-/** The name of `signedLoadersRelease`. */
+/** Debian's codename for `signedLoadersRelease`. */
 const codenameOfLoaders = 'trixie'
-/** The files by their names in a package. */
+/** For each package: the path of the loader in the package, and the name under which it is saved. */
 const files = {
   'shim-signed': ['usr/lib/shim/shimx64.efi.signed', 'shimx64.efi'],
   'grub-efi-amd64-signed': ['usr/lib/grub/x86_64-efi-signed/grubnetx64.efi.signed', 'grubx64.efi'],

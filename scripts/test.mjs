@@ -16,7 +16,10 @@ import { isInterrupted, runInWorkers } from './lib/test-workers.mjs'
  */
 const cores = 2
 
-/** These use a real API and no simulated cluster, so they run where fastify and the CLI are loaded already. */
+/**
+ * These tests use a real API and no simulated cluster, so they run in the process that has already loaded fastify and
+ * the CLI.
+ */
 const regressionsOfTheApi = [
   'test/regressions/boot/boot-node-does-not-recognise',
   'test/regressions/security/a-forged-certificate',
@@ -37,17 +40,16 @@ const regressionsInRealTime = [
 ]
 
 /**
- * The groups run one after another, except that the group with `usesIdleTime` runs beside those with `hasIdleTime`,
- * whose tests wait for about a quarter of their time.
+ * The groups run one after another, except that the group with `usesIdleTime` runs in parallel with the groups with
+ * `hasIdleTime`, whose tests spend about a quarter of their time waiting.
  *
- * A group's `paths` are parts of the paths of its files, and the
- * files start in this order. A file that fits several groups belongs to the last of them, unless it fits that
- * group's `except`. `npm run test:unit` runs only the groups with `isUnit`. `runInWorkers` explains the other
- * options.
+ * A group's `paths` are substrings of the paths of its files, and the files start in this order. A file that matches
+ * several groups belongs to the last of them, unless it matches that group's `except`. `npm run test:unit` runs only
+ * the groups with `isUnit`. `runInWorkers` explains the other options.
  */
 const groups = [
   // Each process has its own subjects, so that it loads and compiles only a part of the code. The third process
-  // mostly waits for sockets, timers and child processes. It starts them fastest while its heap is small.
+  // mostly waits for sockets, timers and child processes. It spawns child processes fastest while its heap is small.
   {
     name: 'parts',
     isUnit: true,
@@ -69,7 +71,8 @@ const groups = [
     ],
   },
   // V8 needs several seconds to compile the code of a simulated cluster, so these files run in the same
-  // processes. The others do not run there, because the simulation checks every plan, which makes plans slow.
+  // processes. Other tests do not run in these processes, because the simulation turns on a check of every scheduler
+  // plan, which slows down planning.
   {
     name: 'simulated clusters',
     isUnit: true,
@@ -161,8 +164,8 @@ const groups = [
       'test/tools/cli/completion/real-shells',
     ],
   },
-  // Nothing runs beside these. A machine with a new address has one second to connect again, and the start time of
-  // the binary is compared with that of an empty program.
+  // These tests run alone, because they measure time: a machine with a new address must reconnect within one second,
+  // and the startup time of the binary is compared with that of an empty program.
   {
     name: 'tests that need idle processors',
     isUnit: false,

@@ -12,7 +12,7 @@ import type { CliEnvironment } from './tools/cli/environment.ts'
 
 const output = new StandardOutput()
 
-/** After SIGHUP, nobody waits for the command. It has this long to clean up. */
+/** After SIGHUP, the terminal is gone. The command has this long to clean up before the process exits. */
 const hangUpMsMax = 30_000
 
 async function main(argv: readonly string[]): Promise<number> {

@@ -1,6 +1,6 @@
 /**
- * Builds the documentation's site, and packs it for the binary, unless it was built from exactly these files. It needs
- * the pinned Node. See docs/decisions/docs-are-built-with-eleventy.md.
+ * Builds the documentation site and packs it for the binary, unless the input files are unchanged since the last build.
+ * Needs the pinned Node. See docs/decisions/docs-are-built-with-eleventy.md.
  */
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { documentationSections } from '../../src/tools/cli/docs-pages.ts'

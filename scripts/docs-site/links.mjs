@@ -20,8 +20,8 @@ export function sitePathOf(file) {
 }
 
 /**
- * Translates a link of the Markdown file `source`. Undefined for a file of the repository that the site does not have. A
- * link to a missing file stays, so that `checkLinks` reports it.
+ * Translates a link in the Markdown file `source` to a URL of the site. Returns undefined if the target exists in the
+ * repository but is not part of the site. A link to a missing file is kept, so that `checkLinks` reports it.
  */
 export function siteUrlOf(repository, source, url) {
   if (isExternal(url) || url.startsWith('#')) return url

@@ -3,7 +3,7 @@ import Slugger from 'github-slugger'
 import MarkdownIt from 'markdown-it'
 import { siteUrlOf } from './links.mjs'
 
-/** The environment of each call must have `source`, the file's path in `repository`. */
+/** Each call of the returned parser must pass `source`, the file's path in `repository`, in markdown-it's `env`. */
 export function createMarkdown(repository) {
   const markdown = new MarkdownIt({ html: true })
   const { core, renderer, utils } = markdown
@@ -36,7 +36,10 @@ function addAnchors({ tokens }) {
   }
 }
 
-/** The content security policy forbids `style`, and screen readers expect a header cell to have a text. */
+/**
+ * Replaces `style` with a class, because the content security policy forbids inline styles. Turns empty header cells
+ * into data cells, because screen readers expect text in a header cell.
+ */
 function adjustCells({ tokens }) {
   for (const [at, token] of tokens.entries()) {
     const alignment = token.attrGet('style')?.replace('text-align:', '')
@@ -47,7 +50,7 @@ function adjustCells({ tokens }) {
   }
 }
 
-/** A link that `translate` does not know becomes plain text. */
+/** A link for which `translate` returns undefined becomes plain text. */
 function translateLinks(tokens, translate) {
   for (const [at, token] of tokens.entries()) {
     if (token.type.startsWith('html_')) {

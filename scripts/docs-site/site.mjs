@@ -9,7 +9,7 @@ import { createMarkdown, outlineOf } from './markdown.mjs'
 
 const here = import.meta.dirname
 
-/** The end of the menu, after the pages that `jangada docs` prints too. */
+/** The last entries of the menu. They follow the pages that `jangada docs` can also print. */
 const background = [
   { path: 'architecture.html', label: 'Architecture' },
   { path: 'contributing.html', label: 'Contributing' },
@@ -88,7 +88,10 @@ async function renderPages(markdown, pages, menu) {
 
 const fileOfUrl = (url) => url.slice(1).replace(/(?<=^|\/)$/, 'index.html')
 
-/** The text of each section. The browser makes the index, which would be larger than the text. */
+/**
+ * The text of each section. The browser builds the search index, because a prebuilt index would be larger than the
+ * text.
+ */
 const searchEntries = (pages) =>
   pages.flatMap(({ path: page, title, sections }) =>
     sections.map(({ id, level, heading, text }) => ({

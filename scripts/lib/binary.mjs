@@ -24,7 +24,7 @@ const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
 
 /**
  * The V8 flags of the binary:
- * - `--max-semi-space-size=8`: most objects that the start creates soon become garbage. With a small young
+ * - `--max-semi-space-size=8`: most objects created at startup soon become garbage. With a small young
  *   generation, V8 frees their memory early (docs/bench/footprint.md).
  * - `--no-concurrent-marking`: V8 may end a garbage collection before its concurrent markers are done. It
  *   then marks a whole large heap in one pause (docs/bench/million.md). Without concurrent markers it marks
@@ -42,8 +42,8 @@ export const daemonV8Flags = [
 ]
 
 /**
- * The code cache includes the functions that this command calls, most of which every command needs. The command fails in the
- * same way on every computer, because /dev/null is not a socket.
+ * The build runs this command to fill the code cache. Most functions that it calls are needed by every command. It
+ * fails in the same way on every computer, because /dev/null is not a socket.
  */
 const warmUpCommand = ['units', '--endpoint', 'unix:///dev/null']
 
@@ -134,7 +134,7 @@ async function makeBundles() {
     Object.assign(outputs, (await bundle(entry, files[script])).metafile.outputs)
     const program = readFileSync(files[script], 'latin1')
     writeFileSync(files[script], `(function (${parameters}) {${program}\n})`)
-    // Mostly nodes load the separate packages, after they have set their flags.
+    // The separate packages are mostly loaded by nodes, which have set `daemonV8Flags` by then.
     const options = name === 'main' ? { warmUp: warmUpCommand } : { flags: daemonV8Flags }
     await writeCodeCache(script, cache, buildDirectory, options)
   }
@@ -193,8 +193,8 @@ async function runForCodeCache(args, file, directory) {
  * Builds the new binary under another name and then renames it, because the existing binary may be running.
  *
  * The file is copied once after postject has written it. postject writes it in one piece, and some kernels
- * cache such a file in pages of up to 2 MB and count a whole page to every process that touches one byte of
- * it. A copy is cached in small pages. The machines run copies too.
+ * cache such a file in pages of up to 2 MB and charge a whole page to every process that touches one byte of it. A copy
+ * is cached in small pages, as are the copies that the machines of a cluster run.
  */
 async function embedInNode() {
   const draft = `${output}.draft`

@@ -122,7 +122,7 @@ export async function bundle(entry, outfile) {
 
 /**
  * esbuild wraps each module in an object whose only key is the module's path. V8 would create a hidden class for each
- * of them, which takes a twentieth of a short command. Objects without a prototype share one hidden class.
+ * of them, which takes 5% of the run time of a short command. Objects without a prototype share one hidden class.
  */
 const withoutWrapperPrototypes = (text) =>
   text.replace(/\b__(esm|commonJS)\(\{/g, '$&__proto__:null,')

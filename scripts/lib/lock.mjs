@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process'
 import { say } from './project.mjs'
 
-/** A process that waits for longer than this prints `waitingMessage`. */
+/** A process that waits longer than this for the lock prints `waitingMessage`. */
 const messageDelayMs = 500
 
 /**

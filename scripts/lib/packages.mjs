@@ -1,7 +1,7 @@
 /**
  * What the project needs from the operating system. Each row has a program or file, the Debian package that
- * contains it, and the purpose. Only the packages of missing files are installed, so other packages with the
- * same programs, such as docker-ce, stay.
+ * contains it, and the purpose. Only the packages of missing files are installed, so a package that already provides a
+ * program, such as docker-ce, is not replaced.
  */
 
 /** Files that `npm start` needs in addition to `forBuild`. */
@@ -60,8 +60,8 @@ const forTests = [
 ]
 
 /**
- * The files of `forBuild`, with `demo` also `forDemo`, and with `tests` also `forTests`. Each file has its
- * package on Debian `release`.
+ * Returns the files of `forBuild`, plus `forDemo` if `demo` is set, plus `forTests` if `tests` is set. Each file comes
+ * with the name of its package in Debian `release`.
  */
 export function neededFiles({ tests, demo = true, release }) {
   const rows = [...(demo ? forDemo : []), ...forBuild, ...(tests ? forTests : [])]

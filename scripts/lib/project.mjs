@@ -51,10 +51,10 @@ export async function runMain(main) {
 
 /**
  * Runs a program in the project's directory. Resolves to its exit code, or to 128 + n when signal n ended it,
- * as in a shell. `onLine` receives each line of both output streams, or only of standard output with
- * `inheritStderr`, which leaves standard error on the terminal. Without `onLine` the program uses the
- * terminal. `onMessage` receives each message of a Node process, and the process. With `signals`, the program
- * also gets the signals that this process receives.
+ * as in a shell. `onLine` receives each line of both output streams. With `inheritStderr`, it receives only standard
+ * output, and standard error goes to the terminal. Without `onLine` the program uses the terminal. `onMessage` receives
+ * each IPC message from a Node child process, together with that process. With `signals`, the program also gets the
+ * signals that this process receives.
  */
 export function run(command, args, options = {}) {
   const {

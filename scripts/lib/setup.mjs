@@ -12,15 +12,15 @@ import { installSignedLoaders } from './loaders.mjs'
 import { withLock } from './lock.mjs'
 import { neededFiles } from './packages.mjs'
 
-/** The time limit to wait for another program that installs packages. */
+/** How long apt-get waits for the dpkg lock while another program installs packages. */
 const aptLockSeconds = 600
 const logFile = inRoot('.cache/set-up.log')
 /** How many of the last lines of the log are shown after a failure. */
 const errorLines = 10
 
 /**
- * Sets up the project. With `machine` it also installs the Debian packages, which needs root. Without `tests`
- * it leaves out what only the tests need, and without `demo` what only the tests and `npm start` need.
+ * Sets up the project. With `machine` it also installs the Debian packages, which needs root. `tests: false` skips the
+ * dependencies of the tests. `demo: false` skips the packages for `npm start`, which the tests need too.
  */
 export async function setUp({ machine, tests = true, demo = true }) {
   checkSystem(machine)
@@ -56,7 +56,7 @@ function checkSystem(machine) {
   }
 }
 
-/** The operating system's name, and its release if it is a Debian whose package names are known. */
+/** The operating system's name, and its release number if it is a supported Debian release. */
 function readSystem() {
   const file = '/etc/os-release'
   const text = existsSync(file) ? readFileSync(file, 'utf8') : ''

@@ -1,5 +1,5 @@
 /**
- * Replaces `tap` in the processes of test-worker.mjs. The export is always the test of the file that runs at
- * the moment.
+ * Replaces `tap` in the processes of test-worker.mjs. The export is always the tap subtest of the file that is
+ * currently running.
  */
 export { testOfFile as default } from './test-worker.mjs'

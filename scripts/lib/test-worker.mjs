@@ -27,14 +27,14 @@ const replacement = (file) => ({
   shortCircuit: true,
 })
 /**
- * The results of `resolveOnce`. Node itself makes several system calls for each import, also for a module that it has
- * loaded already.
+ * The cache of `resolveOnce`. Without it, Node makes several system calls for each import, also for a module that it
+ * has loaded already.
  */
 const resolved = new Map()
 function resolveOnce(specifier, context, next) {
   const { conditions, parentURL = '' } = context
   if (!parentURL.startsWith('file:')) return next(specifier, context)
-  // All relative paths of a file share one entry.
+  // All relative imports of the same file share one cache entry.
   const target = specifier.startsWith('.')
     ? new URL(specifier, parentURL).href
     : `${parentURL.slice(0, parentURL.lastIndexOf('/'))} ${specifier}`
@@ -77,13 +77,13 @@ async function runFile(file) {
   const stallTimer = setTimeout(() => testOfFile.timeout({ expired: file }), stallMs).unref()
   await root.test(file, { timeout: 0 }, async (test) => {
     testOfFile = test
-    // The limit that a file sets is a total time, for running this file with node alone.
+    // Ignore the file's own timeout: it limits the total time, and is meant for running the file directly with node.
     test.setTimeout = () => undefined
     test.on('assert', () => stallTimer.refresh())
     await import(pathToFileURL(inRoot(file)).href)
   })
   clearTimeout(stallTimer)
-  // The other processes need not compile what this one has compiled.
+  // Share the compiled code with the other test processes.
   flushCompileCache()
   // tap lets the process end although the channel to the parent is open. So keep the process running.
   process.channel.ref()
@@ -99,7 +99,7 @@ async function runFile(file) {
   process.exit(1)
 }
 
-/** Lets the process end. The first file of a process sets the baseline, so its leaks show only now. */
+/** Lets the process end. Resources leaked by the first file are part of `baseline`, so they are detected only here. */
 function finish() {
   process.disconnect()
   setTimeout(() => {

@@ -27,7 +27,9 @@ const v8Flags = [
   '--initial-old-space-size=512',
 ]
 const command = [pinnedNode, ...v8Flags, inRoot('scripts/lib/test-worker.mjs')]
-/** The variable tells test/support/loop-disk.ts that the namespace exists. */
+/**
+ * Runs a command in a private mount namespace. The variable tells test/support/loop-disk.ts that this namespace exists.
+ */
 const inOwnMounts = [
   'unshare',
   '--mount',
@@ -42,14 +44,14 @@ const withLowPriority = ['nice', '-n', '8']
 export const isInterrupted = (code) => [129, 130, 143].includes(code)
 
 /**
- * Calls `onFile` with the result of each file, and resolves to the exit codes of the processes. `processes` run at the
- * same time. With `isolate`, each file gets a new process. With `ownMounts`, each process has a private mount
- * namespace, which needs root. `isQuick` shortens randomized tests (test/support/run-count.ts). With
- * `isLowPriority`, the processes get little of the processors while other processes need them. After `signal` has
+ * Calls `onFile` with the result of each file, and resolves to the exit codes of the processes. `processes` is the
+ * number of parallel processes. With `isolate`, each file gets a new process. With `ownMounts`, each process has a
+ * private mount namespace, which needs root. `isQuick` shortens randomized tests (test/support/run-count.ts). With
+ * `isLowPriority`, the processes run under `nice`. After `signal` has
  * aborted, no further file starts.
  *
- * `shares` has a list of parts of paths for each process. A file belongs to the first list that fits it. Without
- * `shares`, all processes take their files from one queue.
+ * `shares` has one list of path substrings for each process. A file belongs to the first list that matches its path.
+ * Without `shares`, all processes take their files from one queue.
  */
 export async function runInWorkers(files, options, onFile) {
   const { processes, isolate, signal, shares = [['']] } = options
@@ -80,7 +82,7 @@ function splitIntoQueues(files, shares) {
   return shares.map((paths) => paths.flatMap(take))
 }
 
-/** A process that has finished its own share continues at the end of this queue. */
+/** A process that has finished its own share takes further files from the end of the longest queue. */
 const longestOf = (queues) => queues.reduce((a, b) => (b.length > a.length ? b : a))
 
 async function runWorker(next, onFile, { ownMounts, isQuick, isLowPriority }) {

@@ -40,7 +40,7 @@ export const isMachineId = (text: string): text is MachineId => hexId.test(text)
 export const shortIdDigits = 8
 const shortId = /^[0-9a-f]{8}$/
 export const isShortMachineId = (text: string): boolean => shortId.test(text)
-/** `text` is a full machine id or its short form. */
+/** Whether `text` is `id` or the short form of `id`. */
 export const matchesMachineId = (text: string, id: MachineId): boolean =>
   text === id || (text.length === shortIdDigits && id.startsWith(text))
 export const clusterId = (text: string): ClusterId => {

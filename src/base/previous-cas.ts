@@ -1,2 +1,2 @@
-/** The number of earlier CAs whose pins and certificates clients can still use after rotations. */
+/** After CA rotations, clients can still use the pins and certificates of at most this many previous CAs. */
 export const previousCasMax = 4

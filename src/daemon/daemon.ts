@@ -96,7 +96,10 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
   }
 }
 
-/** Two nodes would both append to the same log, and damage it. Their ports keep them apart only within one network namespace. */
+/**
+ * Keeps a second node from using the state directory: both would append to the same log, and damage it. A port conflict
+ * stops the second node only if both run in the same network namespace.
+ */
 async function lockStateDirectory({ stateDirectory }: UpConfig, log: Log): Promise<void> {
   const mayRun = await lockDirectory(stateDirectory).catch((error: unknown) => {
     log.warn('cannot lock the state directory', { cause: describeError(error) })

@@ -32,7 +32,7 @@ const createBytesMax = 4 * 1024 * 1024
 /** The groups: the path before the container, the container, and the action with its slash. */
 const containerUrl = /^((?:\/v[\d.]+)?\/containers\/)([^/?]+)(\/\w+)?/
 
-/** Both fields are missing in the response for a container that does not exist. */
+/** The engine's response to an inspect request. Both fields are missing if the container does not exist. */
 interface Inspected {
   readonly Name?: string
   readonly HostConfig?: HostConfig
@@ -105,7 +105,10 @@ export function dockerProxy(options: DockerProxyOptions): http.Server {
   return server
 }
 
-/** Passes the streams of `attach` and `exec` in both directions. Each direction ends by itself. */
+/**
+ * Passes the streams of `attach` and `exec` in both directions. Each direction can be closed independently of the
+ * other.
+ */
 function relay(
   { method, headersDistinct }: http.IncomingMessage,
   url: string,
@@ -157,8 +160,8 @@ async function forward(
     agent: false,
     method,
     path: url,
-    // With `close`, the engine may respond and close before the last write of the request, which can be empty. That write
-    // would fail with EPIPE, and Node would discard the response.
+    // With `Connection: close`, the engine may respond and close before the last write of the request, which can be
+    // empty. That write would fail with EPIPE, and Node would discard the response.
     headers: { ...headers, connection: 'keep-alive' },
   })
   upstream.on('error', (error) => fail(response, error))
@@ -171,7 +174,10 @@ async function forward(
   else upstream.end(body)
 }
 
-/** The fencer would miss a container that the unit has not created with `Fencing=stop`. */
+/**
+ * Rejects if the container is outside the unit's fence slice, because the fencer would not kill it. Only the containers
+ * that the unit created with `Fencing=stop` are in that slice.
+ */
 async function requireInSlice(socketPath: string, container: string, slice: string): Promise<void> {
   const { HostConfig } = await ask<Inspected>(socketPath, `/containers/${container}/json`)
   // The engine itself reports a container that does not exist.
@@ -182,8 +188,8 @@ async function requireInSlice(socketPath: string, container: string, slice: stri
 }
 
 /**
- * Returns the engine's name of the container unit whose file has `--name NAME`. Returns `name` itself if there is no such
- * container, or if the engine knows one by that name.
+ * Returns the real name, in the engine, of the container whose unit file has `--name NAME`. Returns `name` itself if
+ * there is no such container, or if the engine has a container with exactly that name.
  */
 async function engineNameOf(socketPath: string, name: string): Promise<string> {
   if (!/^[\w.-]+$/.test(name) || /^(?:create|json|prune|[0-9a-f]{64})$/.test(name)) return name
@@ -192,7 +198,8 @@ async function engineNameOf(socketPath: string, name: string): Promise<string> {
     socketPath,
     `/containers/json?all=1&filters=${filters}`,
   )
-  // The newest container comes first. Any container may have the label from its image.
+  // The newest container comes first. The owner is checked too, because any container can inherit the label from its
+  // image.
   const engineName = listed
     .flatMap(({ Id: id, Names, Labels: labels }) =>
       Names.map((each) => ({ id, name: each.slice(1), labels })),

@@ -65,7 +65,9 @@ interface EngineOptions extends Pick<
   readonly blobs: Blobs
   /** The cluster's registry credentials. They take precedence over those of the machine's Docker client. */
   readonly registryCredentials: RegistryCredentials
-  /** Pulls through the agent, which removes only the images that it has pulled. */
+  /**
+   * Pulls through the agent, so that the agent can remove the image later: it removes only images that it has pulled.
+   */
   readonly pullImage: Images['pull']
   readonly signal: AbortSignal
 }

@@ -356,7 +356,7 @@ export class NodeForwarder {
     return checkAuditEntries(await this.#callMachine(machine, 'audit.read', query))
   }
 
-  /** When this or another machine last saw each token and user. */
+  /** When each token and user last sent a request to this or another machine. */
   readonly readLastCredentialUses: ApiContext['readLastCredentialUses'] = async (machine) => {
     const { audit, machineId } = this.#options
     if (machine === machineId) return audit.lastUses()
@@ -480,7 +480,8 @@ export class NodeForwarder {
 
 /**
  * Returns JGD_MACHINE_UNREACHABLE for JGD_UNREACHABLE and for JGD_OUTCOME_UNKNOWN, and other errors
- * unchanged. These requests change nothing in the cluster, so no outcome can be unknown.
+ * unchanged. The forwarded requests change nothing in the store, so an unknown outcome only means that the machine did
+ * not answer.
  */
 function toMachineUnreachable(
   error: unknown,

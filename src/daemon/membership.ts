@@ -213,7 +213,7 @@ export async function joinWithBootArguments(
  * Invalidates the unused boot nonce of a machine that already has an identity on its disk. Otherwise its containers
  * could read the nonce on the kernel's command line, and enrol with it. Never rejects.
  *
- * Resolves to true if the cluster no longer knew the machine's key, and has admitted the machine again with a new
+ * Resolves to true if the cluster no longer listed the machine's key, and has admitted the machine again with a new
  * key. The node must then restart.
  */
 export async function spendBootNonce(

@@ -134,7 +134,8 @@ class CertificateKeeper implements RangeCopy {
     if (caCertificatePem === undefined || caCertificatePem === this.#files.caCertificatePem) return
     const keyHash = crypto.keyHashOf(caCertificatePem)
     const issuers = crypto.issuerKeyHashes(this.#files.certificatePem)
-    // This machine's certificate is newer than the record, which comes from a member that is behind.
+    // Ignore a CA that is older than the CA of this machine's certificate: the record comes from a member that is
+    // behind.
     if (issuers.slice(1).includes(keyHash)) return
     if (issuers.length === 0) await this.#storeIssuer()
     await writeCaCertificate(disk, caCertificatePem)
@@ -145,8 +146,8 @@ class CertificateKeeper implements RangeCopy {
   }
 
   /**
-   * A certificate from before the first rotation may be stored without the certificate of its CA. Clients
-   * need both certificates until this machine has a new one.
+   * Appends the old CA's certificate to this machine's certificate, which may be stored without it before the first
+   * rotation. Clients need both until this machine has a certificate from the new CA.
    */
   async #storeIssuer(): Promise<void> {
     const certificatePem = joinPem([this.#files.certificatePem, this.#files.caCertificatePem])

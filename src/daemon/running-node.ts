@@ -139,7 +139,7 @@ export class RunningNode {
   #durable = true
   /** The machine runs the system image, and its state directory is on a disk. */
   #isNetbootedWithDisk = false
-  /** The links on which this machine boots others. */
+  /** The links on which this machine serves network boot. */
   #bootLinks: readonly string[]
   #disks: Awaited<ReturnType<typeof readDisks>> = {}
   #core: ClusterCore | undefined
@@ -162,7 +162,7 @@ export class RunningNode {
   #shutdownStep: string | undefined
   readonly #program: InstalledProgram | undefined
   #upgrade: MachineUpgrade | undefined
-  /** The digest of the root image; undefined on a machine with an installed system. */
+  /** The digest of the root image; undefined on a machine that does not run the system image. */
   #rootImage: string | undefined
   #reboot: MachineReboot | undefined
   /** Undefined while the node starts. Resolves to undefined on a machine without boot slots. */
@@ -597,7 +597,7 @@ export class RunningNode {
       signal: this.#stopController.signal,
     })
     this.#images = images
-    // A machine that was admitted as a worker is not allowed to read the records of the images.
+    // A restricted worker is not allowed to read the records of the images.
     if (!core.isThisMachineRestrictedWorker) void images.start()
     this.#maintainDiskBoot(core, assets)
     return images
@@ -764,7 +764,7 @@ export class RunningNode {
   }
 
   /**
-   * Repeats `open` while this machine is admitted only as a worker, which is not allowed to boot others. An operator
+   * Retries `open` while this machine is a restricted worker, which is not allowed to serve network boot. An operator
    * may admit the machine as a voter later.
    */
   async #openWhenPossible<T>(open: () => Promise<T>, signal: AbortSignal): Promise<T | undefined> {

@@ -1,4 +1,4 @@
-/** The order in which a node leaves its work to the cluster. The daemon and the simulation both use it. */
+/** The shutdown sequence of a node. The daemon and the simulation both use it. */
 import type { Agent } from '../node/agent/agent.ts'
 import type { ClusterCore } from '../node/cluster-core.ts'
 import type { NodeLogs } from '../node/logs/node-logs.ts'
@@ -6,7 +6,7 @@ import type { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
 import { upgradeSilenceMs } from '../node/upgrade/trial.ts'
 import type { Clock } from '../ports/clock.ts'
 
-/** How long the cluster waits for an agent after a planned stop. */
+/** After a planned stop, the cluster waits this long for the agent before it declares the machine lost. */
 const plannedSilenceMs = 15_000
 /**
  * A stopping agent announces its stop to the members, and waits at most this long after SIGTERM for their
@@ -16,7 +16,7 @@ const plannedSilenceMs = 15_000
 const announceStopMs = 750
 
 export interface Shutdown {
-  /** This part and the next two are undefined until they have started. */
+  /** `core`, `agent()` and `upgrade` are undefined until they have started. */
   readonly core: ClusterCore | undefined
   readonly agent: () => Agent | undefined
   readonly upgrade: MachineUpgrade | undefined

@@ -1,4 +1,6 @@
-/** The things that a person can do. Each action calls the same API as the command of the same name. */
+/**
+ * The actions that a user can run from the dashboard. Each action calls the same API as the command of the same name.
+ */
 import type {
   BootsPage,
   JobItem,
@@ -37,7 +39,10 @@ async function forEachUnit(
 const setDesired = (api: Api, name: string, desired: string): Promise<unknown> =>
   api('POST', `${unitPath(name)}/state`, { desired })
 
-/** Instances that scaling has removed stay inactive, unless there are no others. */
+/**
+ * The units that the "Start" button starts. It skips inactive instances, which scaling has removed, unless all
+ * instances are inactive.
+ */
 export function startable(targets: Targets): Targets {
   const loaded = targets.filter(({ desired }) => desired !== 'inactive')
   return (loaded.length > 0 ? loaded : targets).filter(
@@ -78,7 +83,10 @@ export const stop = (names: readonly string[]): Action => ({
 const instancesOf = (template: string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => template.replace('@', `@${at + 1}`))
 
-/** Undefined unless the instances are numbered from 1 without a gap. Scaling would stop `web@8080`, for example. */
+/**
+ * The number of instances that are not inactive. Undefined unless they are numbered from 1 without a gap: with other
+ * names, such as `web@8080`, scaling by number would affect the wrong instances.
+ */
 export function instanceCount(template: string, targets: Targets): number | undefined {
   const names = new Set(
     targets.flatMap(({ name, desired }) => (desired === 'inactive' ? [] : name)),

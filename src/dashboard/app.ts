@@ -40,7 +40,7 @@ export function titleOf({ name, view: { page } }: Screen): string {
 export function App({ screen, browser }: { screen: Screen; browser?: Browser }): Markup {
   const { name, query, view, viewer, nowMs } = screen
   const place = useMemo(() => ({ name, query }), [name, query])
-  // A tick of the clock then draws only the components that read the time.
+  // The layout is memoized, so that a clock tick re-renders only the components that read the time.
   const content = useMemo(() => h(Layout, { view, viewer }), [view, viewer])
   return h(
     Place.Provider,

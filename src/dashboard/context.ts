@@ -1,4 +1,4 @@
-/** The values that components read without getting them as properties. */
+/** Preact contexts: the values that components read without receiving them as properties. */
 import { createContext } from 'preact'
 import type { Graph, Screen } from '../node/api/dashboard/views.ts'
 
@@ -17,9 +17,9 @@ export interface LogLine {
 }
 
 export interface Action {
-  /** Names the action in its button, such as `Drain`. */
+  /** The text of the action's button, such as `Drain`. */
   readonly label: string
-  /** The action needs a confirmation. */
+  /** The confirmation dialog. Absent if the action needs no confirmation. */
   readonly question?: { readonly title: string; readonly text: string }
   /** Resolves with a sentence about the result. Rejects with a message for people. */
   run(api: Api): Promise<string>

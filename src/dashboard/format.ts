@@ -53,7 +53,10 @@ export function longDurationText(ms: number): string {
   return hasRest ? `${durationText(ms)} ${durationText(restMs)}` : durationText(ms)
 }
 
-/** Errors and reasons begin in lower case, because the command line puts a prefix before them. */
+/**
+ * Capitalizes a message and ends it with a full stop. Errors and reasons begin in lower case, because the CLI puts a
+ * prefix before them.
+ */
 export function sentence(text: string): string {
   // A name such as `n2` or `web.service` stays as it is.
   const capitalized = text.replace(/^[a-z](?=[a-z]*[ :])/, (letter) => letter.toUpperCase())

@@ -1,4 +1,4 @@
-/** The parts of which the pages are made. */
+/** The components that the pages share. */
 import { type ComponentChild, Fragment, h } from 'preact'
 import { useContext } from 'preact/hooks'
 import type { EventItem, Health, HealthCounts, Instance } from '../node/api/dashboard/views.ts'
@@ -12,7 +12,7 @@ const { ol, p, section, span, table, tbody, td, th, thead, time, tr } = tags
 
 export const join = (...children: ComponentChild[]): Markup => h(Fragment, null, ...children)
 
-/** Each health has a shape as well as a colour. */
+/** The icon for a health state. Each state has its own shape as well as its own colour. */
 export const mark = (health: Health): Markup => i({ class: `mark ${health}` })
 export const status = (health: Health, text: string): Markup =>
   span({ class: `status ${health}` }, mark(health), text)
@@ -26,7 +26,7 @@ function Age({ atMs, suffix }: { readonly atMs: number; readonly suffix: string 
   const exact = new Date(atMs).toISOString()
   return time({ dateTime: exact, title: exact }, `${durationText(useContext(Now) - atMs)}${suffix}`)
 }
-/** The largest time that `Date` can write. A machine with a broken clock may report any number. */
+/** The largest time that `Date` can represent. A machine with a broken clock may report any number. */
 const timeMsMax = 8.64e15
 export const age = (atMs: number, suffix = ''): Markup | string =>
   Math.abs(atMs) > timeMsMax ? '–' : h(Age, { atMs, suffix })
@@ -76,7 +76,7 @@ export const loadText = (counts: HealthCounts, jobInstances: number): string =>
     .filter(Boolean)
     .join(', ') || 'no units'
 
-/** The instances of jobs have no health, and a colour of their own. */
+/** Draws units in the colours of their health. Job instances have no health state, so they get a separate colour. */
 export function unitSquares(units: HealthCounts, jobInstances = 0): Markup {
   const text = loadText(units, jobInstances)
   const counts = { ...units, job: jobInstances }
@@ -131,7 +131,10 @@ function Pager({ page, pages, total }: Omit<Paged<unknown>, 'items'>): Markup {
 export const pager = ({ page, pages, total }: Paged<unknown>): Markup | false =>
   pages > 1 && h(Pager, { page, pages, total })
 
-/** A form that works without JavaScript. The inputs are not controlled, so a live change keeps what was typed. */
+/**
+ * A form that works without JavaScript. The inputs are uncontrolled, so a live update of the page keeps what the user
+ * has typed.
+ */
 export function Filter({
   hint,
   hasProblems = true,
@@ -173,7 +176,7 @@ export const serviceTable = (services: readonly ServiceItem[], hasImages: boolea
     hasImages && { title: 'Image', style: 'optional quiet', cell: ({ image }) => image },
   ])
 
-/** `hidden`: the column that would be the same in all rows. */
+/** `hidden`: the column to omit, because it would be the same in all rows. */
 export function instanceTable(
   instances: Paged<Instance>,
   hidden: 'unit' | 'machine' | null,
@@ -209,7 +212,9 @@ export function instanceTable(
 
 const severityHealth: Readonly<Record<string, Health>> = { alarm: 'bad', warning: 'waiting' }
 
-/** The name of the event's unit, job or machine becomes a link where the message has it as a word. */
+/**
+ * Turns the name of the event's unit, job or machine into a link wherever it appears as a whole word in the message.
+ */
 function linkedMessage({ message, unit, job, machine }: EventItem): ComponentChild[] {
   return message.split(/([^\s,;()]+?)(?=[:.]?(?:[\s,;()]|$))/).map((word) => {
     if (word !== '' && word === unit) return unitLink(unit)

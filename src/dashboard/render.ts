@@ -10,7 +10,7 @@ const { body, div, head, html, link, meta, noscript, script, title } = tags
 export const renderDocument: Renderer['renderDocument'] = (screen) => {
   const { page, frame } = screen.view
   const isLoading = frame.isCounting || (page.kind === 'notice' && page.status === 202)
-  // No text of the cluster may end the element that holds the data.
+  // Escape `<`, so that text from the cluster cannot close the `<script>` element that holds the data.
   const data = { __html: JSON.stringify(screen).replaceAll('<', '\\u003c') }
   const document = html(
     { lang: 'en' },

@@ -100,7 +100,7 @@ import { Discovery } from './wire/discovery.ts'
 import { PeerConnections } from './wire/peer-connections.ts'
 import { type AddressSource, OwnAddress } from './wire/own-address.ts'
 
-/** A voter that takes longer to relay the leader's response counts as silent. */
+/** A heartbeat fails if the voter takes longer than this to relay the leader's response. */
 const heartbeatTimeoutMs = 1000
 const quorumTimeoutMs = 2000
 const identityTimeoutMs = 1000
@@ -166,7 +166,7 @@ export interface ClusterCoreOptions extends Pick<
   readonly upgradeOwnImage?: (request: ImageRequest) => Promise<MachineReport>
   /** The calls that the leader uses to switch machines on and off. */
   readonly power: Pick<PowerControllerOptions, 'machinePower' | 'sendWakeOnLanFrom'>
-  /** Further calls from other machines that this machine answers. */
+  /** Handlers for additional calls from other machines. */
   readonly methods: readonly CallMethods[]
   /**
    * Called when the member's log has failed. A log that can no longer be trusted has already been set aside.
@@ -395,7 +395,7 @@ export class ClusterCore {
     })
   }
 
-  /** Runs before everything else, so that a machine whose identity is refused cannot be reached. */
+  /** Runs before this machine listens for peers, so that it is never reachable if its identity is refused. */
   async #checkIdentity(): Promise<void> {
     const { bootId, clock, disk, log, machineId: ownMachineId } = this.#options
     const isRestart = await hasRunSinceBoot(disk, bootId).catch(() => false)
@@ -523,7 +523,7 @@ export class ClusterCore {
     return this.#machines.values
   }
 
-  /** The start of this machine's id stands in for its name until the machine has registered. */
+  /** This machine's name, or the first characters of its id until it has registered. */
   get #ownName(): string {
     const { machineId: id } = this.#options
     return this.machine(id)?.name ?? id.slice(0, 8)
@@ -779,11 +779,12 @@ export class ClusterCore {
     const { clock, streams } = this.#options
     const isRefused = (peer: PeerIdentity): boolean => this.keyStatusOf(peer) === 'refused'
     const closeUnlisted = (): void => {
-      // A machine that removes itself waits for the response to the write that has revoked its key.
+      // Send pending responses before closing: a machine that removes itself still waits for the response to the write
+      // that has revoked its key.
       streams.closeDisallowedPeers(this.connections.closeAfterResponses(isRefused, [forwardMethod]))
     }
     const remoteSource: RecordSource = {
-      // A machine without a member has no contact to the leader itself. Only `barrier` shows whether its records are
+      // A machine without a member has no direct contact with the leader. Only `barrier` shows whether its records are
       // current.
       staleForMs: 0,
       barrier: () =>

@@ -1,4 +1,4 @@
-/** Loads the code that renders the dashboard. A node that no browser asks never loads it. */
+/** Loads the code that renders the dashboard. A node loads it only when a browser first requests the dashboard. */
 import type { Renderer } from '../node/api/dashboard/views.ts'
 
 export const loadRenderer = (): Promise<Renderer> => import('#dashboard')

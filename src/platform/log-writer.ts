@@ -7,7 +7,7 @@ import { write, writeSync } from 'node:fs'
 
 /** Lines are collected for this long, so that logging rarely does I/O. */
 const flushDelayMs = 200
-/** This many bytes are written without delay. */
+/** As soon as this many bytes are pending, they are written without delay. */
 const batchBytes = 4096
 /** Further lines are dropped while this many bytes wait. */
 export const pendingBytesMax = 16 * 2 ** 20
@@ -82,7 +82,7 @@ export class LogWriter {
     this.#writeAll(this.#takePending())
   }
 
-  /** A full pipe gets the bytes later. After any other error they are dropped. */
+  /** If the pipe is full, the write is retried later. After any other error, the bytes are dropped. */
   #writeAll(bytes: Uint8Array): void {
     write(this.#descriptor, bytes, (error, written) => {
       if (isFull(error)) this.#retryLater(bytes)

@@ -108,8 +108,8 @@ function registryOf(
  * the process 100 times a second, and `jangada_event_loop_delay_seconds` measures the same. prom-client cannot
  * switch the sampler off, so it runs once an hour.
  *
- * The gauges `nodejs_active_…_total` are left out too. Only the name of a counter may end so, and each is the sum of
- * another metric.
+ * The gauges `nodejs_active_…_total` are left out too. Prometheus reserves the suffix `_total` for counters, and each
+ * of these gauges is the sum of another metric.
  */
 function collectProcessMetrics(prometheus: typeof Prometheus, registry: Prometheus.Registry): void {
   prometheus.collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: 3_600_000 })

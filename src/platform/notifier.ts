@@ -32,7 +32,7 @@ async function attempt(
   }
 }
 
-/** `fetch` would refuse a URL with a password, and some ports. */
+/** Does not use `fetch`, which refuses URLs with a password and blocks some ports. */
 async function post({ url, body, id }: WebhookRequest, signal: AbortSignal): Promise<SendResult> {
   const target = new URL(url)
   const { request } = await (target.protocol === 'https:'
@@ -64,7 +64,7 @@ async function sendMail(
   const { createTransport } = await import('nodemailer')
   const { protocol, hostname, port } = new URL(url)
   const secure = protocol === 'smtps:'
-  // nodemailer cannot cancel a message, but it connects a socket that it is given.
+  // nodemailer cannot cancel a message. So it gets a socket of our own, which `signal` destroys.
   const socket = new Socket({ signal })
   socket.on('error', () => undefined)
   const transport = createTransport({
@@ -83,7 +83,7 @@ async function sendMail(
   return { kind: 'accepted' }
 }
 
-/** Messages of errors quote hosts, URLs and the responses of servers, so the reason has only codes. */
+/** The reason contains only error codes, because error messages quote hosts, URLs and the responses of servers. */
 function failureOf(error: unknown): SendResult {
   const { code, errno, message, responseCode } = (error ?? {}) as Record<string, unknown>
   const name = typeof code === 'string' && /^\w{1,64}$/.test(code) ? code : 'unknown error'

@@ -1,7 +1,10 @@
 /** Watches standard output and standard error for failed writes. Without a listener, such a failure would crash the process. */
 
 export class StandardOutput {
-  /** Runs after each failed write. `exitCode` is set if the output of the command is incomplete because of standard error. */
+  /**
+   * Runs after each failed write. `exitCode` is 1 if the write to standard error failed, because the command's output
+   * is then incomplete.
+   */
   onClosed: ((exitCode?: number) => void) | undefined
   #isLost = false
 

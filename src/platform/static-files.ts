@@ -1,7 +1,8 @@
 /**
  * Reads the sites that `scripts/lib/static-files.mjs` has packed. A site costs no memory until a client asks for one of its
- * files. Then the whole site is unpacked in the thread pool and kept, so that clients cannot keep the node busy. The
- * bound is the site's size, plain and in gzip's format: about 3 MB for the documentation.
+ * files. Then the whole site is unpacked in the thread pool and kept, so that clients cannot make the node unpack it
+ * again and again. The memory is bounded by the site's plain size plus its gzipped size: about 3 MB for the
+ * documentation.
  */
 import { promisify } from 'node:util'
 import { gzip, zstdDecompress } from 'node:zlib'
@@ -25,7 +26,7 @@ export function embeddedStaticFiles(readAsset = embeddedAsset): StaticFiles {
     const files = new Map<string, StaticFile>()
     for (const [path, { type, digest, start, end }] of Object.entries(index)) {
       const plain = async (): Promise<Uint8Array> => (await content()).subarray(start, end)
-      // Browsers accept no other compression than gzip over plain HTTP.
+      // Over plain HTTP, gzip is the only compression that browsers accept.
       const gzipped = once(async () => promisify(gzip)(await plain()))
       files.set(path, { type, digest, plain, gzipped })
     }

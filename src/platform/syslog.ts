@@ -16,12 +16,12 @@ import type { Syslog, SyslogConnection } from '../ports/network/syslog.ts'
 
 /** The time limit for a connection attempt, and for a write to a server that does not read. */
 const timeoutMs = 30_000
-/** Longer messages are truncated. This is the default limit of rsyslog, which would divide them. */
+/** Longer messages are truncated. This is the default limit of rsyslog, which would split longer messages. */
 const messageBytesMax = 8096
 
 export function systemSyslog(): Syslog {
   let trust: SecureContext | undefined
-  // Parsing all CAs is slow, and a server that is down is tried every second.
+  // The context is cached, because parsing all CAs is slow, and a server that is down is retried every second.
   const trustedCas = (): SecureContext =>
     (trust ??= createSecureContext({
       ca: [...getCACertificates('default'), ...getCACertificates('system')],
@@ -34,7 +34,7 @@ export function systemSyslog(): Syslog {
   }
 }
 
-/** Truncates a long message between two characters. */
+/** Truncates a long message at a character boundary. */
 function encode(message: string): Buffer {
   const bytes = Buffer.from(message)
   let end = Math.min(bytes.length, messageBytesMax)

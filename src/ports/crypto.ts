@@ -9,7 +9,7 @@ export interface Crypto {
   hmacSha256(key: Uint8Array, bytes: Uint8Array): Uint8Array
   /**
    * Encrypts or decrypts with AES-256-CTR, whose counter begins at 0. So `key` (32 bytes) must never encrypt two
-   * different contents. The caller must detect altered bytes itself, for example by their digest.
+   * different plaintexts. The caller must detect altered bytes itself, for example by their digest.
    */
   aes256Ctr(key: Uint8Array, bytes: Uint8Array): Uint8Array
   /** Compares in a time that does not depend on where the bytes differ. */

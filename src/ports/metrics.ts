@@ -1,6 +1,6 @@
 /**
- * Counters, gauges and histograms by name. Their series never end and their number is bounded, so no label
- * contains the name of a unit. A value whose subject comes and goes is a `Sample`.
+ * Counters, gauges and histograms by name. A series is never removed, and the number of series is bounded, so no label
+ * may contain the name of a unit. Use a `Sample` for values about things that come and go, such as containers.
  */
 export interface Metrics {
   count(name: MetricName, labels?: MetricLabels, by?: number): void

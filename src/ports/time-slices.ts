@@ -4,7 +4,7 @@
  */
 import type { Clock } from './clock.ts'
 
-/** The longest slice. */
+/** The maximum duration of a slice. */
 const sliceMs = 3
 
 /**

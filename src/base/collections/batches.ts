@@ -1,4 +1,4 @@
-/** Divides a list into batches. A batch ends with the item that brings its size to `sizeMax`. */
+/** Divides a list into batches. A batch ends with the item that brings its size to `sizeMax` or more. */
 export function* inBatches<T>(
   items: readonly T[],
   sizeOf: (item: T) => number,

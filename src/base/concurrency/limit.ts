@@ -38,7 +38,7 @@ export class ConcurrencyLimit {
     }
   }
 
-  /** Counts each task before it runs, so that no other task can take its place. */
+  /** Increments `#running` before a waiting task resumes, so that a new task cannot take its slot. */
   #startNextTasks(): void {
     while (this.#running < this.#capacity) {
       const next = this.#waiting.shift()

@@ -32,7 +32,7 @@ export class BytePool {
   #buffer = new ArrayBuffer(0)
   #used = 0
 
-  /** Returns zeros, like `new Uint8Array(length)`. */
+  /** Returns a zero-filled array, like `new Uint8Array(length)`. */
   allocate(length: number): Uint8Array {
     if (length > poolBytes / 4) return new Uint8Array(length)
     if (this.#used + length > this.#buffer.byteLength) {
@@ -46,7 +46,7 @@ export class BytePool {
 
 const shortLivedPool = new BytePool()
 
-/** Returns zeros from a `BytePool`. Use this only for short-lived bytes. */
+/** Returns a zero-filled array from a `BytePool`. Use this only for short-lived bytes. */
 export const pooledBytes = (length: number): Uint8Array => shortLivedPool.allocate(length)
 
 /** Views a `Buffer` as a plain array, whose `slice` copies, and whose `subarray` is faster. */
@@ -117,8 +117,8 @@ export function fromBase64(text: string): Uint8Array | undefined {
 }
 
 /**
- * Collects a message that arrives in chunks, in at most twice its size. A list of the chunks would not be bounded:
- * a chunk of one byte costs an object, and may keep a whole buffer of its socket alive.
+ * Collects a message that arrives in chunks, using at most twice its size in memory. A list of the chunks would have no
+ * such bound: a chunk of one byte costs an object, and may keep a whole buffer of its socket alive.
  */
 export class GrowingBytes {
   #buffer = new Uint8Array(0)

@@ -21,7 +21,7 @@ export const lineLengthMax = 262_144
 export const isSameLine = (a: LinePosition, b: LinePosition): boolean =>
   a.timeUs === b.timeUs && a.serial === b.serial
 
-/** The approximate memory of a line in bytes. Empty lines must count too. */
+/** The approximate memory of a line in bytes. Includes a fixed overhead, so that empty lines have a size too. */
 export const sizeOfLine = ({ text }: { readonly text: string }): number => text.length + 64
 
 export const sizeOfLines = (lines: readonly { readonly text: string }[]): number =>

@@ -29,7 +29,10 @@ export interface ImageManifest {
    * image of another operating system, `{{NAME}}` stands for the URL of the file with this name.
    */
   readonly bootArguments: string
-  /** Present when the image contains another operating system. Machines that boot it do not join the cluster. */
+  /**
+   * Present when the image contains an operating system other than Jangada's. Machines that boot it do not join the
+   * cluster.
+   */
   readonly joins?: false
   /** In the order of the archive. See `imageFileNames`. */
   readonly files: readonly ImageFile[]

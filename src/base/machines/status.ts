@@ -9,7 +9,7 @@ interface Machine {
 
 /**
  * A machine's record says `lost` whenever its heartbeats have stopped, because safety must not depend on the reason.
- * This function returns `off` if the machine was switched off on purpose, including while it is being woken.
+ * This function returns `off` instead if the machine was switched off on purpose, including while it is being woken.
  */
 export const statusOf = ({ status, power }: Machine): MachineStatus =>
   status === 'lost' && power !== undefined ? 'off' : status

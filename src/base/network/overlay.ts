@@ -7,7 +7,7 @@
 export const nameServerPort = 7383
 /** The UDP port of VXLAN. It is not the standard port 4789, which Swarm, flannel or Calico may use on the same machine. */
 export const vxlanPort = 7384
-/** The UDP port of WireGuard, which carries the VXLAN packets between machines that both have it. */
+/** The UDP port of WireGuard, which carries the VXLAN packets between two machines that both support WireGuard. */
 export const wireguardPort = 7385
 /** The ports of Jangada itself, which no service can publish. */
 export const reservedPorts = { first: 7380, last: 7389 } as const

@@ -1,6 +1,9 @@
 /** The read-only Docker API that a node serves to the containers of units with `ClusterSocket=`. */
 
-/** Current Docker clients refuse older API versions. Clients that ask for an older version get the same responses. */
+/**
+ * The version that the API reports. Current Docker clients refuse older versions. Clients that ask for an older version
+ * get the same responses.
+ */
 export const dockerApiVersion = '1.44'
 
 /** The API lists at most this many exposed ports of a container, lowest first. A proxy uses the first port. */

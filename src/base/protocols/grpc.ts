@@ -33,7 +33,7 @@ const prefixBytes = 5
 export function grpcFrame(message: Uint8Array): Uint8Array {
   const { length } = message
   const frame = pooledBytes(prefixBytes + length)
-  // An element of the array keeps the lowest byte of a number.
+  // No masks are needed: a `Uint8Array` stores only the lowest byte of a number.
   frame[1] = length >>> 24
   frame[2] = length >>> 16
   frame[3] = length >>> 8
@@ -99,7 +99,10 @@ export class GrpcFrameReader {
   }
 }
 
-/** The value of the header `grpc-message`. Clients compare texts, so printable ASCII stays as it is. */
+/**
+ * The value of the header `grpc-message`. Clients compare error messages literally, so printable ASCII other than `%`
+ * is not encoded.
+ */
 export const encodeGrpcMessage = (text: string): string =>
   text.replace(/[^ -$&-~]+/g, (run) =>
     Array.from(utf8(run), (byte) => `%${byte.toString(16).toUpperCase().padStart(2, '0')}`).join(

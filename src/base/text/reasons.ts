@@ -17,9 +17,9 @@ export function reasonsByMachine(
   return groups.length > reasonsMax ? `${shown.join('; ')}; …` : shown.join('; ')
 }
 
-/** For a job instance on a draining machine, the reason in `why` begins with this text. */
+/** For a job instance on a draining machine, the reason that `jangada why` shows begins with this text. */
 export const staysToFinishText = 'it stays here until it has finished'
 
-/** The reason in `why` for a job instance that has ended. */
+/** The reason that `jangada why` shows for a job instance that has ended. */
 export const staysForResultText =
   'it has ended, and stays on its machine until its result is stored ("jangada job status" says what its job waits for)'

@@ -16,7 +16,8 @@ const privilegedSuffix = '.privileged'
 
 /**
  * The name of an unpacked copy of a blob. Containers can write to their copy, and every `deploy` token may mount any
- * blob. So privileged units share one copy, and all other units share another.
+ * blob. To keep unprivileged units from changing the files of privileged ones, each of these two kinds shares a
+ * separate copy.
  */
 export const copyName = (digest: string, isPrivileged: boolean): string =>
   isPrivileged ? `${digest}${privilegedSuffix}` : digest

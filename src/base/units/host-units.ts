@@ -21,7 +21,7 @@ export interface HostUnitStart {
   readonly previousRunUs: number
 }
 
-/** A unit's properties, in systemd's words. Source: org.freedesktop.systemd1(5). */
+/** A unit's properties, as systemd reports them. Source: org.freedesktop.systemd1(5). */
 export interface HostUnitStatus {
   /** Why systemd cannot load the file. Undefined when it is loaded. */
   readonly loadError: string | undefined

@@ -5,7 +5,7 @@ import { JangadaError } from '../errors.ts'
 export const jobNamePattern = '^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$'
 
 export const jobLimits = {
-  /** The jobs of a cluster, including those that have ended. */
+  /** The number of jobs in a cluster, including those that have ended. */
   jobs: 2000,
   rows: 1_000_000,
   columns: 256,
@@ -15,15 +15,21 @@ export const jobLimits = {
   blocks: 2048,
   /** The rows of one instance. */
   batchRows: 1000,
-  /** The rows of one instance as JSON. They are passed in one environment variable, which Linux limits to 128 KiB. */
+  /**
+   * The size of one instance's rows as JSON. They are passed in one environment variable, which Linux limits to 128
+   * KiB.
+   */
   batchBytes: 96 * 1024,
-  /** With its rows, the file of an instance must stay below the limit for all unit files. */
+  /**
+   * The size of a job's unit file. With the rows of an instance added, it must stay below the size limit for unit
+   * files.
+   */
   fileBytes: 128 * 1024,
   parallel: 100_000,
   attempts: 100,
-  /** The files that one instance leaves in its results directory. */
+  /** The total size of the files that one instance leaves in its results directory. */
   resultBytes: 4 * 2 ** 20,
-  /** Files and directories. */
+  /** The number of files and directories in one results directory. */
   resultEntries: 4096,
   /** The end of an instance's output that its result keeps, in characters. */
   outputLength: 16 * 1024,
@@ -53,7 +59,7 @@ export interface JobRow {
 /** The facts that make a unit an instance of a job. */
 export interface JobInstance {
   readonly job: string
-  /** Differs between two jobs of the same name, and between the rounds of a job. */
+  /** Differs between two jobs of the same name, and between the rounds of a job (a rerun starts a new round). */
   readonly id: string
   /** From 1. */
   readonly attempt: number
@@ -70,7 +76,7 @@ export interface ResultFile {
   readonly bytes: Uint8Array
 }
 
-/** The name of the instance whose first attempt begins with this row. */
+/** An instance is named after the first row of its first attempt. */
 export const instanceName = (job: string, firstRow: number): string => `${job}@${firstRow}.service`
 
 /** The name that stands for all instances of a job in events, alerts and metrics. */
@@ -85,10 +91,10 @@ export const jobExistsError = (name: string): JangadaError =>
     hint: `choose another name with --name, or remove the job and its results: jangada job rm ${name}`,
   })
 
-/** The message of a row whose container has not started begins with this text. */
+/** The prefix of a row's failure message when its container could not be started. */
 export const startFailurePrefix = 'cannot start the container: '
 
-/** The longest time for which an agent delays the first state of an instance. */
+/** The longest time for which an agent delays writing the first state of an instance to the store. */
 export const instanceStateHoldMs = 5000
 
 /** The sub state of an instance that is recorded as ended, and whose machine cannot report its result any more. */

@@ -1,6 +1,6 @@
 /** The environment variables that a machine provides to its units, both containers and host units. */
 
-/** Variables that every machine sets to its own address. Values in a unit or a file override them. */
+/** Variables that every machine sets to its own address. Values in a unit file or an environment file override them. */
 export const machineVariables: readonly string[] = ['COREOS_PRIVATE_IPV4', 'COREOS_PUBLIC_IPV4']
 
 /**

@@ -3,7 +3,6 @@
  * and `core/placement` applies them.
  */
 
-/** In a template, the strings may contain `%n`, `%N` and `%i`. */
 /** `Spread=@machine` spreads over machines instead of the values of a label. No label's name begins with `@`. */
 export const eachMachine = '@machine'
 
@@ -13,6 +12,7 @@ export const spreadValueOf = (
   label: string,
 ): string | undefined => (label === eachMachine ? machine.id : machine.metadata[label])
 
+/** In a template, the strings may contain `%n`, `%N` and `%i`. */
 export interface PlacementRules {
   /** The id of the only machine that may run the unit: 32 lower-case hex digits, or the first 8 of them. */
   readonly machineId: string | undefined
@@ -20,7 +20,10 @@ export interface PlacementRules {
   readonly global: boolean
   /** Exact unit names. The unit runs only on a machine where all of them are placed. */
   readonly machineOf: readonly string[]
-  /** Patterns for `base/text/glob`. A conflict applies in both directions. */
+  /**
+   * Patterns for `base/text/glob`. The unit never shares a machine with a matching unit, whichever of the two declares
+   * the conflict.
+   */
   readonly conflicts: readonly string[]
   /** Patterns for `base/text/glob`. Matching units leave the machine on which this unit is placed. */
   readonly replaces: readonly string[]
@@ -70,7 +73,7 @@ export interface UpdateRule {
   readonly parallelism: number
   /** A new container counts as available when it has run for this long, and is healthy. */
   readonly delayMs: number
-  /** The earlier container stops only when the new one is available. */
+  /** The old container stops only when the new one is available. */
   readonly startsFirst: boolean
 }
 
@@ -84,7 +87,7 @@ export interface StartCondition {
   readonly kind: (typeof startConditionKinds)[number]
 }
 
-/** The rules of a unit whose file says nothing about them. */
+/** The rules of a unit whose file sets none. */
 export const defaultPlacementRules: PlacementRules = {
   machineId: undefined,
   global: false,

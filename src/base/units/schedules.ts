@@ -10,7 +10,7 @@ export const missedPolicies = ['skip', 'run-once'] as const
 export const overlapPolicies = ['forbid', 'allow', 'replace'] as const
 
 export const scheduleLimits = {
-  /** The ended jobs that one schedule keeps, besides its last success. */
+  /** The number of ended jobs that one schedule keeps, besides its last successful job. */
   keep: 100,
   /**
    * The limit on the sum of `jobsHeldMax` over all schedules. The rest of the cluster's job limit is for overlapping
@@ -30,9 +30,9 @@ export const scheduledJobName = (schedule: string, atMs: number): string =>
 
 const timeSuffix = /-\d{8}T\d{6}Z$/
 
-/** Whether a schedule could give this name to a job. */
+/** Whether `name` has the form that `scheduledJobName` returns. */
 export const isScheduledJobName = (name: string): boolean => timeSuffix.test(name)
 
-/** Whether this schedule could give this name to a job. */
+/** Whether `name` has the form that `scheduledJobName` returns for `schedule`. */
 export const isJobOfSchedule = (name: string, schedule: string): boolean =>
   isScheduledJobName(name) && name.replace(timeSuffix, '') === schedule

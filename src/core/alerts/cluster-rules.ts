@@ -5,7 +5,10 @@ import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UserRecord } from '../records/schemas/trust.ts'
 import type { Problem, AlertRule } from './rule.ts'
 
-/** A single voter can never lose one. That is the operator's choice and no incident, so a voter must be silent. */
+/**
+ * Fires only if a voter is unreachable. A cluster with a single voter also tolerates no failure, but that is the
+ * operator's choice, not an incident.
+ */
 export const quorumAtRisk: AlertRule = {
   name: 'JangadaQuorumAtRisk',
   severity: 'critical',
@@ -49,7 +52,10 @@ export const quorumLostOn = (machine: Pick<MachineRecord, 'id' | 'name'>): Probl
 })
 
 const dayMs = 86_400_000
-/** A machine renews its certificate 30 days before it expires. So by now, renewals have failed for 16 days. */
+/**
+ * A machine renews its certificate 30 days before it expires. When only this much time is left, renewals have been
+ * failing for 16 days.
+ */
 export const expiryWarningMs = 14 * dayMs
 /** A user's certificate with a shorter lifetime is meant to expire. */
 const longLivedMs = 30 * dayMs

@@ -12,13 +12,16 @@ import type { Problem, AlertRule } from './rule.ts'
 
 /** `keep_firing_for`: a problem must be gone for this long before its alert is resolved. */
 export const keepFiringMs = 60_000
-/** `group_wait`: the first alert that is due waits this long for others with the same cause. */
+/** `group_wait`: the first alert that is ready to fire waits this long for others with the same cause. */
 export const groupWaitMs = 10_000
 /** `group_interval`: the shortest time between two groups of a rule that fire, or between two that are resolved. */
 export const groupIntervalMs = 60_000
 /** The subject of the alert that stands for all problems beyond `alertsMax`. No unit or machine has this name. */
 export const overflowSubject = '+more'
-/** In characters. The texts come from workers too, and the largest group must fit into one transaction twice. */
+/**
+ * Length limits in characters. Workers supply some of the texts, and one transaction must have room for two copies of
+ * the largest group.
+ */
 const summaryMax = 320
 const descriptionMax = 1024
 
@@ -49,7 +52,7 @@ export interface Evaluation {
   readonly timers: RuleTimers
   readonly fired: readonly AlertRecord[]
   readonly resolved: readonly AlertRecord[]
-  /** Alerts that keep firing, with another text. They cause no notification. */
+  /** Alerts that keep firing, but whose text has changed. They cause no notification. */
   readonly updated: readonly AlertRecord[]
   /** The number of problems that `fired` stands for. It exceeds the length of `fired` if they do not all fit. */
   readonly firedProblems: number
@@ -98,8 +101,9 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
 
 /**
  * Chooses the problems that get alerts of their own. Once there is an alert for the overflow, no problem gets its own
- * alert until all of them fit. Otherwise 50,000 problems that end slowly would each take a turn, and be reported.
- * `waiting` counts the problems without an alert, including those that are not due yet.
+ * alert until all of them fit. Otherwise, while 50,000 problems end one by one, each freed slot would go to the next
+ * problem and cause a notification. `waiting` is the number of problems without an alert, including those that have not
+ * yet lasted for `forMs`.
  */
 function admit(
   { rule, firing, alertsMax }: EvaluationInput,
@@ -108,14 +112,15 @@ function admit(
 ): { readonly admitted: readonly Problem[]; readonly overflow?: Problem } {
   const isOverflowing = firing.has(overflowSubject)
   const free = alertsMax - 1 - (firing.size - (isOverflowing ? 1 : 0))
-  // During an overflow, all waiting problems count. Under a new leader, none may be due yet although the overflow lasts.
+  // During an overflow, use all waiting problems: after a leader change, `due` can be empty although the overflow
+  // lasts.
   const candidates = isOverflowing ? waiting : due.length
   if (candidates <= free) return { admitted: due }
   const admitted = isOverflowing ? [] : due.slice(0, free)
   const count = candidates - admitted.length
   const overflow = {
     subject: overflowSubject,
-    // This is true exactly while the alert fires, so its resolution does not claim that the problems are over.
+    // This summary is true exactly while the alert fires, so its resolution does not claim that the problems are over.
     summary: `more than ${alertsMax - 1} ${rule.plural}`,
     description: `${count} more ${rule.plural}, too many for an alert each. Next: ${rule.command}`,
   }
@@ -145,7 +150,7 @@ const updatedAlerts = (
     if (problem === undefined) return []
     const { summary, description } = alertOf(rule, problem, before.sinceMs)
     const isSame = summary === before.summary && description === before.description
-    // The other fields are labels, by which a receiver matches the resolution to the alert.
+    // Only the texts may change. The other fields are labels, by which a receiver matches the resolution to the alert.
     return isSame ? [] : [{ ...before, summary, description }]
   })
 
@@ -170,7 +175,7 @@ export const alertOf = (
 export function titleOf(rule: AlertRule, alerts: readonly AlertRecord[], problems: number): string {
   const [first] = alerts
   const overflow = alerts.find(({ subject }) => subject === overflowSubject)
-  // A resolved overflow no longer knows how many problems it stood for.
+  // For a resolved overflow alert, the number of problems is no longer known.
   if (overflow !== undefined && problems === alerts.length) return overflow.summary
   return first !== undefined && alerts.length === 1 ? first.summary : `${problems} ${rule.plural}`
 }

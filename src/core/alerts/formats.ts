@@ -13,7 +13,7 @@ export interface Envelope {
   readonly url: string
 }
 
-/** A message for people explains this many alerts, and only names the others. */
+/** A Slack message or email has the full description of this many alerts, and only the summaries of the others. */
 const explainedMax = 5
 /** Go's zero time, with which Alertmanager says that an alert has not ended. */
 const notEnded = '0001-01-01T00:00:00Z'
@@ -80,7 +80,7 @@ export function slackPayload(notification: NotificationRecord, envelope: Envelop
   }
 }
 
-/** Slack reads `<…>` as a link or a mention, and a worker chooses the texts of its conditions. */
+/** Slack reads `<…>` as a link or a mention, and the texts of conditions come from workers, which are not trusted. */
 const escapeForSlack = (text: string): string =>
   text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
 

@@ -32,7 +32,9 @@ interface UnplacedUnit {
 export interface ClusterFacts {
   /** The leader's wall clock. */
   readonly wallMs: number
-  /** The time by the clocks of most machines. It differs from `wallMs` while the leader's clock is known to be wrong. */
+  /**
+   * The wall time on which most machines agree. It differs from `wallMs` while the leader's clock is known to be wrong.
+   */
   readonly commonWallMs: number
   readonly machines: readonly MachineRecord[]
   readonly voters: readonly { readonly name: string; readonly isReachable: boolean }[]
@@ -61,12 +63,18 @@ export interface Problem extends Pick<AlertRecord, 'subject' | 'summary' | 'desc
   readonly unit?: string
   /** Replaces the `forMs` of the rule. */
   readonly forMs?: number
-  /** The problem was last seen on a machine that is now lost. It keeps an alert firing, but fires none. */
+  /**
+   * The problem was last seen on a machine that is now lost. It keeps an existing alert firing, but does not fire a new
+   * one.
+   */
   readonly isOutdated?: boolean
 }
 
 export interface AlertRule {
-  /** The label `alertname`. A rule for Prometheus in `docs/monitoring` about the same problem has the same name. */
+  /**
+   * The label `alertname`. If `docs/monitoring` has a Prometheus rule for the same problem, that rule has the same
+   * name.
+   */
   readonly name: string
   readonly severity: AlertRecord['severity']
   /** A problem must last this long without interruption before its alert fires, as with `for` in Prometheus. */
@@ -76,8 +84,8 @@ export interface AlertRule {
   /** The command that lists all problems of the rule. */
   readonly command: string
   /**
-   * Yields the problems. Of several problems with the same subject, the first one counts. Yields undefined for an item
-   * of a long list that has no problem, so that the caller can pause there.
+   * Yields the problems. Of several problems with the same subject, only the first is used. Yields undefined for each
+   * item of a long list that has no problem, so that the caller can let the event loop run.
    */
   problems(facts: ClusterFacts): Iterable<Problem | undefined>
 }

@@ -1,4 +1,4 @@
-/** The alert rules about units. Their texts never quote the message of a state, which may have a unit's output. */
+/** The alert rules about units. Their texts never quote the message of a state, which may contain a unit's output. */
 import type { CrashRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 import type { Problem, AlertRule } from './rule.ts'
 
@@ -7,14 +7,17 @@ import type { Problem, AlertRule } from './rule.ts'
  * `forMs`: a single restart causes no alert.
  */
 const recentMs = 60_000
-/** The longest pause of a crash loop. A later time was written by a leader whose clock was ahead. */
+/**
+ * The longest backoff delay of a crash loop. An `untilMs` further in the future was written by a leader whose clock was
+ * ahead.
+ */
 const pauseMsMax = 300_000
 
-/** False for a state that is healthy at any time. */
+/** False if the state cannot count as failing, regardless of the current time. */
 export const mayBeFailing = (state: UnitStateRecord): boolean =>
   state.restarts > 0 || faultOf(state) !== undefined
 
-/** The fault in words that follow the unit's name. */
+/** Describes the fault as the rest of a sentence that begins with the unit's name. */
 function faultOf(state: UnitStateRecord): string | undefined {
   if (state.active === 'failed') return 'has failed, and does not start again'
   if (state.load !== 'loaded') return 'has a file that cannot be used'

@@ -13,9 +13,9 @@ export type Metric = 'cpu' | 'memory' | 'url'
 /** The result of one metric in one round. */
 export interface Reading {
   readonly metric: Metric
-  /** For each instance: processors, bytes, or a share of the value read from the URL. */
+  /** The target per instance: processors, bytes, or a share of the value read from the URL. */
   readonly target: number
-  /** Null if the metric has no data, and `note` says why. */
+  /** Null if the metric has no data. `note` then says why. */
   readonly result: {
     /** The mean of the measured instances, or the value read from the URL. */
     readonly value: number
@@ -40,7 +40,7 @@ export interface UsageGoal {
 const isTolerated = (ratio: number): boolean => Math.abs(ratio - 1) <= tolerance + roundingError
 const roundUp = (count: number): number => Math.max(0, Math.ceil(count - roundingError))
 
-/** Reads a number that all instances share, such as the length of a queue. `current` may be 0. */
+/** Computes the reading for a total that all instances share, such as the length of a queue. `current` may be 0. */
 export function readTotal(metric: Metric, total: number, target: number, current: number): Reading {
   const keepsCount = current > 0 && isTolerated(total / (target * current))
   const needed = keepsCount ? current : roundUp(total / target)
@@ -48,8 +48,9 @@ export function readTotal(metric: Metric, total: number, target: number, current
 }
 
 /**
- * Reads the usage of all instances. Instances without a measurement make a change smaller, never larger: when scaling
- * up, they count as idle. When scaling down, missing instances count as busy, and pending instances are left out.
+ * Computes the reading from the usage of each instance. Instances without a measurement make a change smaller, never
+ * larger: when scaling up, they count as idle. When scaling down, missing instances count as busy, and pending
+ * instances are left out.
  */
 export function readUsage(goal: UsageGoal, samples: readonly Sample[]): Reading {
   const { metric, target, assumed } = goal

@@ -53,11 +53,11 @@ export class Scaler {
   decide({ nowMs, readiness, readings, bounds }: ScalingRound): Scaling {
     const { min, max, downWindowMs } = this.#rules
     const from = readiness.length
-    // A metric without data asks for the current number: the others may then add instances, but not remove any.
+    // A metric without data is treated as needing the current count, so the other metrics can scale up, but not down.
     const needOf = ({ result }: Reading): number => result?.needed ?? from
     const deciding = readings.reduce((a, b) => (needOf(b) > needOf(a) ? b : a))
     const needed = needOf(deciding)
-    // Instances that somebody else has added get a whole window too.
+    // Instances that were added outside the autoscaler are also kept for a whole window.
     const count = Math.max(this.#last.needed, from > this.#last.count ? from : 0)
     this.#window = [...this.#window, { count, endMs: nowMs }].filter(
       ({ endMs }) => nowMs - endMs < downWindowMs,

@@ -18,7 +18,10 @@ import { parseYaml } from './yaml.ts'
 
 /** The options of the command line. Paths are relative to the working directory. */
 export interface LoadOptions {
-  /** Empty means `$COMPOSE_FILE`, or the usual file of the working directory or of a directory above it. */
+  /**
+   * Empty means `$COMPOSE_FILE`, or else a file with one of the `usualNames` in the working directory or a parent
+   * directory.
+   */
   readonly files: readonly string[]
   /** Empty means `.env` in the directory of the project, if it exists. */
   readonly envFiles: readonly string[]
@@ -34,7 +37,7 @@ export interface LoadedProject {
   /** The variables of the shell and of `.env`. */
   readonly lookup: Lookup
   readonly computer: LocalComputer
-  /** An error because of which `name` may differ from what the user means, such as a missing file. */
+  /** An error that may have made `name` wrong, such as a missing file. */
   readonly nameError?: Problem
 }
 
@@ -80,7 +83,7 @@ export function loadProject(
     depth: 0,
     reads: { count: 0 },
   }
-  // Without --file, the `.env` of the working directory counts too, and may name the files.
+  // Without --file, the `.env` of the working directory is read too, and may set `COMPOSE_FILE`.
   const fromStart = options.files.length > 0 ? fromShell : withVariableFiles(shell, envFiles)
   const named =
     options.files.length > 0
@@ -90,7 +93,7 @@ export function loadProject(
   if (files[0] === undefined) return undefined
   const directory = resolve(options.projectDirectory ?? directoryOf(files[0]))
   const fromFiles = withVariableFiles({ ...shell, directory, lookup: fromStart }, envFiles)
-  // A missing file with variables might have set the name. Its error has no line.
+  // A missing env file might have set the project name. The error for a missing file has line 0.
   const missingFileError = report.errors.find(({ line }) => line === 0)
   const written = readName(files, { ...shell, directory, lookup: fromFiles })
   const name = options.projectName ?? (fromFiles('COMPOSE_PROJECT_NAME') || written.name)
@@ -124,7 +127,8 @@ function readName(
       const field = new Field(root, root.at, '', report).get('name')
       if (!root.entries.has('name')) continue
       written = field.text() || written
-      // An unset variable is only a warning, but changes the name too. A name without problems overrides earlier files.
+      // An unset variable is only a warning, but changes the name too. A valid name clears the error from earlier
+      // files.
       error = [...report.errors, ...report.warnings].find(({ line }) => line === field.at.line)
     }
   }

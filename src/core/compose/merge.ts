@@ -83,7 +83,7 @@ export const normalize = forKeys({
 
 /** An override replaces these lists as a whole. Other lists are concatenated. */
 const commandPath = /^\/services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)$/
-/** In these mappings, a key without a value has a meaning. Elsewhere it changes nothing. */
+/** In these mappings, a key without a value has a meaning. Elsewhere, a key without a value keeps the earlier value. */
 const variablePath = /^\/services\/[^/]*\/(?:environment|labels|build\/args)\//
 
 /**

@@ -32,7 +32,10 @@ const placeholderFile =
 /** Every machine has these paths, and they hold no data of a service. */
 const systemPath =
   /^\/(?:$|(?:dev|proc|run|sys|tmp|lib|etc\/(?:localtime|timezone)|var\/(?:run|log|lib\/docker))(?:\/|$))/
-/** Every machine has these too, but a service may write its data there, as in `/etc/letsencrypt`. */
+/**
+ * Every machine has these too, but they count as system paths only when mounted read-only: a service may write its data
+ * there, as in `/etc/letsencrypt`.
+ */
 const readableSystemPath = /^\/(?:etc|usr)(?:\/|$)/
 /** A directory tree deeper than this counts as not empty. The limit also breaks symlink cycles. */
 const emptyDepthMax = 4

@@ -144,7 +144,7 @@ function joinOverlay(
   for (const field of [use.get('driver_opts'), declared.get('driver_opts'), declared.get('labels')])
     field.hasNoEffect('all spread projects use one overlay network, which has no options')
   declared.get('ipam').hasNoEffect('containers get addresses from the setting overlay-range')
-  // Accept these keys. `decideSpread` has already checked the first two.
+  // Mark these keys as known. `decideSpread` has already checked the first two.
   for (const key of ['driver', 'enable_ipv6', 'enable_ipv4', 'attachable']) declared.get(key)
   declared.rejectOtherKeys()
 }
@@ -265,7 +265,7 @@ function longPort(port: Field): string {
     'target',
     'protocol',
   ].map((key) => port.get(key).text())
-  // Accept these keys. The caller reads `mode`, and the other two are only documentation.
+  // Mark these keys as known. The caller reads `mode`, and the other two are only documentation.
   for (const key of ['mode', 'name', 'app_protocol']) port.get(key)
   port.rejectOtherKeys()
   const address = ip === undefined ? '' : `${ip.includes(':') ? `[${ip}]` : ip}:`

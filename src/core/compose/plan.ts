@@ -33,7 +33,7 @@ export interface ServicePlan {
   readonly volumePaths: string[]
   readonly secrets: SecretPlan[]
   readonly networks: NetworkPlan[]
-  /** In a spread project, these take the place of `networks`. An alias may contain `taskSlotPlaceholder`. */
+  /** In a spread project, these replace `networks`. An alias may contain `taskSlotPlaceholder`. */
   readonly overlayNetworks: (OverlayNetwork & { readonly isInternal: boolean })[]
   /** The values of `ServicePort=`. */
   readonly servicePorts: string[]
@@ -45,7 +45,7 @@ export interface ServicePlan {
   readonly waitsForAttach?: true
   /** The file has `mode: replicated-job`. */
   isReplicatedJob?: true
-  /** The name of the job, if this plans a job. Such a plan is not part of a revision. */
+  /** The name of the job, if this is the plan of a job. A job is not part of a project revision. */
   readonly job?: string
   readonly dependencies: Dependency[]
   /** The published ports as `docker ps` shows them. The address `*` stands for every machine. */
@@ -140,7 +140,8 @@ export interface PlanOptions {
   /** The volumes that the cluster has. A path that has become a volume remains a volume. */
   readonly existingVolumes: ReadonlySet<string>
   /**
-   * The networks of the cluster's other projects, each with whether its project is spread. Undefined if there are none.
+   * The networks of the cluster's other projects. `isSpread` refers to the project that uses the network. Undefined if
+   * there are none.
    */
   readonly otherNetworks?: readonly { readonly name: string; readonly isSpread: boolean }[]
   /** Whether to spread the project over machines. If undefined, the file decides. */

@@ -1,7 +1,7 @@
 import { hasFixedPort } from './networks.ts'
 import { isSpreadFile } from './unit-file.ts'
 
-/** The containers of a project that is not spread run on one machine, where only one can publish a fixed port. */
+/** If a project is not spread, all its containers run on one machine, so only one replica can publish a fixed port. */
 export const isLimitedToOneReplica = (service: {
   readonly file: string
   readonly ports: readonly string[]

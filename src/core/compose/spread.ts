@@ -8,7 +8,7 @@ interface Obstacle {
   readonly field: Field
   /** Continues a sentence that begins with "because". */
   readonly reason: string
-  /** The warning to print with `--spread`. Undefined if the project cannot be spread. */
+  /** The warning to print if `--spread` overrides the obstacle. Undefined if the obstacle cannot be overridden. */
   readonly effect?: string
 }
 

@@ -27,7 +27,7 @@ export interface Resolved {
   /** The name under which the cluster stores this value of the secret. */
   secretNameOf(secret: SecretPlan): string
   imageOf(build: BuildPlan): string
-  /** At least one. Several machines may have the same name. */
+  /** Returns at least one id. There can be several, because machines may have the same name. */
   machineIdsOf(nameOrId: string): readonly string[]
 }
 
@@ -68,12 +68,12 @@ export function changesNetwork(before: string, after: string): boolean {
 
 /**
  * `up --force-recreate` changes the file of a service, as `kubectl rollout restart` does, so that the containers are
- * replaced as in any update. The line continues the last section of the file.
+ * replaced as in any update. The added line becomes part of the file's last section.
  */
 export const withRecreation = (file: string, revision: number): string =>
   revision === 0 ? file : `${file}RecreatedInRevision=${revision}\n`
 
-/** The `revision` of `withRecreation`, or 0. */
+/** The revision that `withRecreation` wrote into the file, or 0 if there is none. */
 export const recreationOf = (file: string): number =>
   Number(/\nRecreatedInRevision=(\d{1,15})\n$/.exec(file)?.[1] ?? 0)
 

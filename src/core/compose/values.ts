@@ -57,12 +57,12 @@ export class Report {
   readonly #errors = new Map<string, Problem>()
   readonly #warnings = new Map<string, Problem>()
 
-  /** The project is refused. */
+  /** Records a problem that makes the project invalid. */
   error({ file, line }: Place, reason: string): void {
     this.#errors.set(`${file}:${line}:${reason}`, { file, line, reason })
   }
 
-  /** The project runs, but not quite as it does with Docker Compose. */
+  /** Records a problem with which the project still runs, but not quite as it does with Docker Compose. */
   warn({ file, line }: Place, reason: string): void {
     this.#warnings.set(`${file}:${line}:${reason}`, { file, line, reason })
   }
@@ -216,7 +216,7 @@ export class Field {
   }
 }
 
-/** The value as JSON or YAML would hold it. */
+/** Converts the value to plain objects, arrays and scalars, without source locations. */
 export function toPlainData(value: Value): unknown {
   if (value.kind === 'scalar') return value.isNumber ? Number(value.text) : value.text
   if (value.kind === 'list') return value.items.map(toPlainData)

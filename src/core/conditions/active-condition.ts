@@ -1,7 +1,7 @@
 /** An active condition, and the thresholds at which a measured level activates a condition. */
 import type { ConditionType } from '../records/schemas/machine.ts'
 
-/** A condition of a machine that differs from its healthy status. */
+/** A condition that currently indicates a problem on a machine. */
 export interface ActiveCondition {
   readonly type: ConditionType
   readonly reason: string
@@ -14,8 +14,8 @@ export interface ActiveCondition {
 }
 
 /**
- * When a condition begins and ends. The two limits usually differ, and a new state must last for a while before
- * it counts, because each change moves units or alerts an operator.
+ * When a condition begins and ends. The two limits usually differ (hysteresis), and a new state must last for a while
+ * before it takes effect, because each change moves units or alerts an operator.
  */
 export interface Threshold {
   /** The condition begins at or above this level. */
@@ -28,7 +28,7 @@ export interface Threshold {
 
 export interface LevelState {
   readonly isHigh: boolean
-  /** The time since which the level has contradicted `isHigh`; undefined while it agrees. */
+  /** When the level crossed the limit that will flip `isHigh`. Undefined while no change is pending. */
   readonly changingSinceMs: number | undefined
 }
 

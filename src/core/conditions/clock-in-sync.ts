@@ -1,12 +1,13 @@
 /**
  * `ClockInSync`: whether a machine's wall clock agrees with the clocks of most machines. The leader measures
- * this from heartbeats. The leader's clock may be wrong too, so it counts no more than any other.
+ * this from heartbeats. The leader's clock may be wrong too, so it has the same weight as any other clock.
  */
 import type { MachineId } from '../../base/ids.ts'
 import type { ActiveCondition } from './active-condition.ts'
 
 /**
- * Far above the error that a heartbeat's travel time adds, and low enough that logs and tokens stay usable.
+ * The tolerated clock error. It is far above the error that a heartbeat's travel time adds, and low enough that logs
+ * and tokens stay usable.
  */
 export const clockErrorMsMax = 10_000
 /**

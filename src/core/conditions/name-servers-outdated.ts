@@ -24,7 +24,7 @@ export const nameServersOf = (text: string): readonly string[] =>
 
 /**
  * Whether the machine no longer uses any of the container's name servers. False when one of the two lists is
- * empty, because then the response is not known.
+ * empty, because then nothing can be concluded.
  */
 export const isOutdated = (container: readonly string[], machine: readonly string[]): boolean =>
   container.length > 0 && machine.length > 0 && !container.some((each) => machine.includes(each))

@@ -6,8 +6,8 @@
 import type { ActiveCondition } from './active-condition.ts'
 
 /**
- * Time between two test writes. A test write costs a disk write and keeps a sleeping disk awake. If the kernel marks
- * a file system read-only, the agent notices sooner, without a test write.
+ * Time between two test writes. It is long because each test causes disk I/O and keeps the disk from sleeping. If the
+ * kernel marks a file system read-only, the agent notices sooner, without a test write.
  */
 export const testWriteEveryMs = 60_000
 /** A disk that does not answer within this time counts as hanging. */

@@ -16,11 +16,14 @@ export interface BootState {
   /** The other slot, if it is complete. GRUB starts it when `slot` fails three times. */
   readonly other: SlotName | undefined
   /**
-   * The slot with the last system in which the node has run, if that is known. Invariant: it is `slot` or `other`.
+   * The slot whose system the node most recently ran on, if known. Invariant: it is `slot` or `other`.
    * GRUB ignores it.
    */
   readonly confirmed?: SlotName
-  /** The value that the node last gave to `slot`. GRUB ignores it, so it differs after GRUB has changed slots. */
+  /**
+   * The value that the node last wrote to `slot`. GRUB ignores it, so it differs from `slot` after GRUB has switched
+   * slots.
+   */
   readonly chosen?: SlotName
   /** The number of boot attempts from the disk since the node last ran: 0 to 3. */
   readonly tries: number

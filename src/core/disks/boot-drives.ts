@@ -8,7 +8,8 @@ const drivesMax = 10
  * The number of drives that the machine tries, in the order of its BIOS. 0: the machine can only boot over the
  * network, because it has no GRUB on its disk. A worker has GRUB only after it has stored a boot slot.
  *
- * BIOS has its own order of disks. The machine tries them all only if no other disk can have an old system on it.
+ * The BIOS orders the disks in its own way. So the machine tries more than the first drive only if all disks other than
+ * Jangada's are empty. Otherwise it could boot an old operating system.
  */
 export function countBootDrives(
   machine: Pick<MachineRecord, 'durable' | 'roleCeiling' | 'disks' | 'hasBootSlot'>,

@@ -34,7 +34,7 @@ export interface DiskInput {
 export type DiskDecision =
   /** The disk has the state of this machine. */
   | { readonly kind: 'use'; readonly name: string }
-  /** The disk may be erased. */
+  /** Erase the disk and prepare it for this machine. */
   | { readonly kind: 'prepare'; readonly name: string }
   | { readonly kind: 'none' }
 
@@ -73,7 +73,7 @@ const labelOf = ({ label }: BlockDevice): CompleteLabel | undefined =>
 const isLabelled = (disk: BlockDevice): boolean => labelOf(disk) !== undefined
 
 /**
- * The disk with this machine's state. Of several disks, only the one that was prepared last counts: it replaced
+ * The disk with this machine's state. Of several disks, only the one that was prepared last is used: it replaced
  * the others. Undefined when two were prepared at the same time: one of them is a copy, and a member that
  * continues with an old copy of its log could lose data that the cluster has acknowledged.
  *
@@ -191,8 +191,8 @@ export const eraseCommand = (machineId: string, diskId: string): string =>
   `jangada admit ${machineId.slice(0, 8)} --erase-disk ${diskId.slice(0, 8)}`
 
 /**
- * The permission that an operator gives with `jangada admit --disk`, or with `--erase-disk` and the beginning
- * of a disk's id. Returns the reason instead if the machine has no such disk.
+ * The permission that an operator gives with `jangada admit --disk`, or with `--erase-disk` and a prefix of a disk's
+ * id. If the machine has no suitable disk, returns the reason as a string.
  */
 export function permissionFor(
   disks: readonly DiskRecord[],

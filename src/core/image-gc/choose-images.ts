@@ -53,7 +53,7 @@ export type ImageGcDecision =
    * The images to remove, in this order, until the disk is at the floor. Not empty, at most `removalsMax`.
    */
   | { readonly kind: 'remove'; readonly images: readonly EngineImage[] }
-  /** All images that could be removed were used a moment ago. They may be removed later. */
+  /** All images that could be removed were used within `unusedMsMin`. They may be removed later. */
   | { readonly kind: 'nothing-yet' }
   /** The disk is above the floor, and no image may be removed. */
   | { readonly kind: 'nothing-to-remove' }
@@ -68,7 +68,7 @@ export const inodesPercent = ({ totalInodes, freeInodes }: DiskSpace): number =>
 export const usedPercent = (disk: DiskSpace): number =>
   Math.max(bytesPercent(disk), inodesPercent(disk))
 
-/** The resource that `usedPercent` counts. */
+/** The resource whose percentage `usedPercent` returns. */
 export const scarcerResource = (disk: DiskSpace): 'bytes' | 'inodes' =>
   inodesPercent(disk) > bytesPercent(disk) ? 'inodes' : 'bytes'
 

@@ -11,9 +11,15 @@ export interface InstanceCounts {
   readonly ended: number
 }
 
-/** This many unplaced instances fill new capacity at once. The other rows wait in the table, at no cost. */
+/**
+ * A job may always have this many unplaced instances, which can use new capacity immediately. The other rows wait in
+ * the table, at no cost.
+ */
 const unplacedMin = 100
-/** The quota does not apply to the leader's own writes, so jobs limit the size of their units themselves. */
+/**
+ * Limits on the total size of instance units in the store, per job and for all jobs. They are needed because the
+ * store's quota does not apply to the leader's own writes.
+ */
 const unitBytesMax = { job: 64 * 2 ** 20, all: 128 * 2 ** 20 }
 
 /** Whether the store has room for another instance. A job without instances always gets one, so that none starves. */
@@ -34,7 +40,7 @@ export function newInstancesAllowed(parallel: number, counts: InstanceCounts): n
 export const mayResume = (parallel: number, { placed, unplaced }: InstanceCounts): boolean =>
   placed + unplaced < parallel
 
-/** A start that is late by up to this much does not delay the following ones. */
+/** A start that is late by at most this time does not delay the following ones. */
 const catchUpMs = 100
 /** The scheduler places an instance within this time, unless the instance has to wait for a machine. */
 const placementMsMax = 1000
@@ -57,7 +63,10 @@ export class StartRate {
     return this.#nextMs
   }
 
-  /** Waiting instances all start at once when a machine has room. So only the starts of `placementMsMax` may wait. */
+  /**
+   * Whether another instance may wait for a machine. Waiting instances all start at once when a machine has room, which
+   * would exceed the rate. So only as many may wait as the rate allows within `placementMsMax`.
+   */
   allowsMore({ unplaced }: Pick<InstanceCounts, 'unplaced'>): boolean {
     return unplaced * this.#intervalMs < placementMsMax
   }

@@ -7,7 +7,10 @@ import type {
 } from '../records/schemas/job.ts'
 import { rowCount } from './table.ts'
 
-/** The status at the beginning of the job's current round. `before` is the status of the previous round. */
+/**
+ * The status at the beginning of the job's current round (a rerun starts a new round). `before` is the status of the
+ * previous round.
+ */
 export function startingStatus(
   { name, round, spec }: JobRecord,
   nowMs: number,
@@ -25,7 +28,7 @@ export function startingStatus(
 export interface Ending {
   readonly state: Exclude<JobState, 'running'>
   readonly message: string
-  /** If false, instances that have a machine may finish. */
+  /** If false, instances that are already placed may finish. */
   readonly stopsInstances: boolean
 }
 

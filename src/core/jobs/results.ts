@@ -40,7 +40,9 @@ export interface Origin {
   readonly machineName: string
 }
 
-/** The result of a row's last attempt. Packs store it as MessagePack. */
+/**
+ * The result of a row's last attempt. It is stored as MessagePack, in a pack (a blob with the results of many rows).
+ */
 export interface RowResult extends JobRow, Origin {
   readonly status: 'done' | 'failed'
   readonly exitCode: number | null

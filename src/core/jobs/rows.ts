@@ -1,4 +1,4 @@
-/** Sets of rows, and the packs that hold their results. */
+/** Sets of rows, and packs: blobs that each hold the results of several rows. */
 import type { JobPackRecord, RowRanges } from '../records/schemas/job.ts'
 
 /** `rows` may be in any order. */
@@ -63,8 +63,8 @@ const smallPacksMax = 32
 export const isSmallPack = ({ bytes }: JobPackRecord): boolean => bytes < largePackBytes
 
 /**
- * The first of these small packs, if there are enough for the next pack to take them in. Results arrive in packs of a second
- * each. Without merging, a job of a day would have 86,400 of them.
+ * Returns the leading small packs to merge into the next pack, or none if there are not enough yet. A job stores one
+ * pack of results per second. Without merging, a job that runs for a day would have 86,400 packs.
  */
 export function packsToMerge(smallPacks: readonly JobPackRecord[]): readonly JobPackRecord[] {
   let bytes = 0

@@ -1,4 +1,4 @@
-/** Chooses the machine for the second copy of a job's results while no second member is ready. */
+/** Chooses the machine for the second copy of a job's results while the leader is the only ready Raft member. */
 import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 
@@ -18,8 +18,8 @@ type Machine = Pick<MachineRecord, 'id' | 'name' | 'status' | 'durable' | 'power
 }
 
 /**
- * `others` are all machines except the leader's. `turn` is any whole number from 0: different turns spread the copies,
- * which matters because a machine without a disk keeps them in memory.
+ * `others` are all machines except the leader's. `turn` is any integer >= 0, and rotates the candidates. Spreading the
+ * copies matters, because a machine without a disk keeps them in memory.
  */
 export function chooseSecondCopy(others: readonly Machine[], turn: number): SecondCopy {
   const able = others.filter(({ status, supportsJobs }) => status === 'ready' && supportsJobs)

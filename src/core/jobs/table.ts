@@ -49,7 +49,7 @@ export function findRowProblem(columns: readonly string[], values: unknown): str
   if (values.some((value) => value.includes('\0') || placeholders.test(value))) {
     return 'has a character that no variable can hold: U+0000, or U+E000 to U+E002'
   }
-  // In ASCII, the row takes at most six times as many bytes, and so fits into the file of an instance.
+  // Escaping the row as ASCII makes it at most six times as large, so it still fits into the unit file of an instance.
   const bytes = utf8(JSON.stringify([columns, values])).length
   return bytes > jobLimits.rowBytes
     ? `has ${bytes} bytes with the names of its columns, and the limit is ${jobLimits.rowBytes}`

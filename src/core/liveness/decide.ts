@@ -60,14 +60,14 @@ export const massLossThreshold = (machines: number): number => Math.max(2, Math.
  * limit. Otherwise the reconnections and the moved units would slow it down even more, and it would be lost again and
  * again.
  *
- * The time counts from the leader's election in two cases:
+ * The silence is measured from the leader's election instead in two cases:
  * - No voter has heard from the machine.
  * - According to the collected heartbeat tables, the machine had been silent for more than twice `lostMs` at the
  *   election. The previous leader would have declared it lost, so a voter whose table is missing must have
  *   heard from it.
  *
- * Until `lostMs` after the election, no machine is declared lost if more than `massLossThreshold` machines
- * would be.
+ * If more than `massLossThreshold` machines exceed their limit within `lostMs` of the election, the decision on all of
+ * them is postponed until that time has passed.
  */
 export function decideLost(view: LivenessView): LivenessDecision {
   const { nowMs, electedMs } = view

@@ -45,7 +45,7 @@ export interface FencedContainer {
 export interface FencerResponse {
   /** How many containers the fencer guards. */
   readonly guarded: number
-  /** Fenced containers that the request drops are reported here one last time. */
+  /** All fenced containers. Those in the request's `drop` list are reported one last time. */
   readonly fenced: readonly FencedContainer[]
 }
 

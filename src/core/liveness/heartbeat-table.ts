@@ -1,7 +1,7 @@
 /**
  * The table of the last heartbeat of each machine. Every voter keeps one. A new leader merges the tables of
- * all voters that it can reach. So an election never makes a machine look lost. A planned silence, which an agent
- * announces before it restarts, is not forgotten either.
+ * all voters that it can reach. So an election never makes a machine look lost. The tables also preserve planned
+ * silences, which agents announce before they restart.
  */
 import { assert } from '../../base/assert.ts'
 import type { MachineId } from '../../base/ids.ts'

@@ -11,7 +11,7 @@ import { massLossThreshold } from './decide.ts'
 /** Machines that are lost within this time count as one mass loss. */
 export const massLossWindowMs = 60_000
 
-/** Machines that are off do not count. Neither do those that did not wake, because they ran no units. */
+/** Machines that are off do not count. Neither do machines that failed to wake up, because they ran no units. */
 export const countsForMassLoss = (
   machine: Pick<MachineRecord, 'status' | 'power' | 'wakeFailed'>,
 ): boolean => ['ready', 'lost'].includes(statusOf(machine)) && machine.wakeFailed !== true
@@ -26,7 +26,7 @@ export function isMassLoss(lostAtMs: readonly number[], machines: number, nowMs:
   return recent.length > massLossThreshold(machines)
 }
 
-/** Whether these losses contain a mass loss, at any time in the past. */
+/** Like `isMassLoss`, but checks every window of `massLossWindowMs`, not only the most recent one. */
 export function hadMassLoss(lostAtMs: readonly number[], machines: number): boolean {
   const lossesMin = massLossThreshold(machines) + 1
   const sorted = lostAtMs.toSorted((a, b) => a - b)

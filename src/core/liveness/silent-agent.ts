@@ -3,7 +3,7 @@
  * may still be stopping units.
  */
 
-/** A live agent is never silent for this long. The time is short because an operator waits for it. */
+/** A live agent is never silent for this long. The time is short because an operator is waiting for the result. */
 export const agentSilentMs = 10_000
 
 /** Times are on the leader's monotonic clock. */
@@ -15,7 +15,7 @@ export interface HeartbeatTimes {
   readonly nowMs: number
 }
 
-/** Undefined while the response is not known: the leader must have listened for `agentSilentMs` first. */
+/** Undefined if it is too early to tell: the leader must have been receiving heartbeats for `agentSilentMs` first. */
 export function isAgentSilent({
   lastHeartbeatMs,
   electedMs,

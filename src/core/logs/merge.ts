@@ -13,7 +13,7 @@ const isBefore = <T>(a: Cursor<T>, b: Cursor<T>): boolean =>
   a.time < b.time || (a.time === b.time && a.sequence < b.sequence)
 
 /**
- * Yields the earliest of the first items of all sequences, until they are empty. Each sequence keeps its own order,
+ * A k-way merge: repeatedly yields the earliest of the next items of all sequences. Each sequence keeps its own order,
  * even if its clock was set back, which a sort would not guarantee. `timeOf` must return less than `Infinity`.
  */
 export function* mergeByTime<T>(

@@ -20,8 +20,8 @@ const headerField = (text: string, lengthMax: number): string =>
   text.slice(0, lengthMax).replaceAll(/[^!-~]/g, '_') || '-'
 
 /**
- * Returns the message without framing. The text has no byte order mark, which section 6.4 allows, because common
- * servers would write the mark to their files.
+ * Returns the message without framing. It omits the byte order mark, as section 6.4 allows, because common servers
+ * would write the mark to their files.
  */
 export function formatSyslogMessage(message: SyslogMessage): string {
   const { severity, timeUs, hostname, appName, processId, text } = message

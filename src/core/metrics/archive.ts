@@ -2,7 +2,7 @@
 import type { Frame } from './frame.ts'
 import type { Resolution, TableName } from './series.ts'
 
-/** Describes an archive to another member, which then sends the frames that it lacks. */
+/** Describes an archive to another member, which then sends the frames that the archive lacks. */
 export interface ArchiveContents {
   readonly table: TableName
   readonly stepMs: number
@@ -63,9 +63,9 @@ export class Archive {
   }
 
   /**
-   * Adds a frame unless its step has one, and returns whether the archive has kept it. To make room, it drops the
-   * frames that are farthest from `nowMs`. No frame is dropped for its age, so a wall clock that is wrong for a minute
-   * costs a minute of history (`docs/decisions/wrong-wall-clocks.md`).
+   * Adds a frame unless there is already one for its time, and returns whether the archive has kept it. To make room,
+   * it drops the frames that are farthest from `nowMs`. No frame is dropped for its age, so a wall clock that is wrong
+   * for a minute costs a minute of history (`docs/decisions/wrong-wall-clocks.md`).
    */
   add(frame: Frame, nowMs: number): boolean {
     if (this.#frames.has(frame.atMs)) return false

@@ -27,7 +27,10 @@ const keyBytes = 8
 export const rowBytesOf = (table: TableName): number =>
   keyBytes + tables[table].series.length * tables[table].valueBytes
 
-/** Whether `rows` has a length that rows of this table can have. Every such content can be read safely. */
+/**
+ * Whether `rows` consists of whole rows, and at most `rowsMax` of them. If so, it can be read safely, whatever its
+ * bytes are.
+ */
 export const hasValidLength = ({ table, rows }: Frame): boolean =>
   rows.length % rowBytesOf(table) === 0 && rows.length <= tables[table].rowsMax * rowBytesOf(table)
 
@@ -47,8 +50,8 @@ export function findRow(table: TableName, rows: Uint8Array, key: RowKey): Values
 }
 
 /**
- * Collects rows, and combines the rows that have the same key. A null does not count. In a table with `absentIsZero`, a
- * mean counts 0 for each call of `addAll` that lacks the key.
+ * Collects rows, and combines the rows that have the same key. Null values are ignored. In a table with `absentIsZero`,
+ * the mean includes a 0 for each frame passed to `addAll` that lacks the key.
  */
 export class RowsBuilder {
   readonly #table: TableName

@@ -20,7 +20,7 @@ export interface TimeSeries {
   readonly series: Readonly<Record<string, readonly (number | null)[]>>
 }
 
-/** A graph spans at most this many steps. It has one point more. */
+/** A graph spans at most this many steps. N steps have N + 1 points. */
 export const graphStepsMax = 720
 
 export class History {
@@ -38,7 +38,7 @@ export class History {
     return this.#archives.map(({ contents }) => contents)
   }
 
-  /** Returns false for a frame that is malformed, that is known, or for which there is no room. */
+  /** Returns false for a frame that is malformed, that is already stored, or for which there is no room. */
   add(frame: Frame, nowMs: number): boolean {
     const isValid = hasValidLength(frame) && frame.atMs % frame.stepMs === 0
     return isValid && (this.#archive(frame)?.add(frame, nowMs) ?? false)
@@ -86,8 +86,8 @@ export class History {
   }
 
   /**
-   * The last `rangeMs` of one row, at the finest resolution that reaches back so far. The graph of a younger history
-   * starts at its first frame. `rangeMs` is at most `historyMs`.
+   * The last `rangeMs` of one row, at the finest resolution that covers this range. If the history is shorter than the
+   * range, the result starts at its first frame. `rangeMs` is at most `historyMs`.
    */
   read(table: TableName, key: RowKey, rangeMs: number, nowMs: number): TimeSeries {
     const archives = this.#archivesToRead(table, nowMs - rangeMs, nowMs)
@@ -126,8 +126,9 @@ export class History {
 }
 
 /**
- * Reads the last of `archives`. A step without a frame, such as the current step, is the mean of the finer frames.
- * Undefined when the step has no frames at all, and empty when they have no row with this key.
+ * Reads one row from the last (coarsest) of `archives`. For a step without a frame, such as the current step, returns
+ * the mean of the finer frames. Undefined when the step has no frames at all, and empty when they have no row with this
+ * key.
  */
 function valuesAt(archives: readonly Archive[], key: RowKey, atMs: number): Values | undefined {
   const [archive, finer] = [archives.at(-1), archives.at(-2)]

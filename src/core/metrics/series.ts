@@ -32,7 +32,8 @@ export type ClusterSeries = (typeof clusterSeries)[number]
 export type Values = readonly (number | null)[]
 
 /**
- * A table has a row for each subject. `valueBytes` is the precision: counts must be exact, while usage may be off by
+ * A table has a row for each subject: the cluster, a machine or a unit. `valueBytes` is the precision: counts must be
+ * exact, while usage may be off by
  * 0.05 %. `rowsMax` bounds the size of a frame, and so the memory of the history. `absentIsZero`: a
  * subject without a row in a frame used nothing, because it did not run.
  */
@@ -52,7 +53,7 @@ export const finestStepMs = 10_000
 export interface Resolution {
   readonly stepMs: number
   readonly framesMax: number
-  /** A large table keeps fewer frames than `framesMax`, so that they fit. */
+  /** A large table keeps fewer frames than `framesMax`, to stay within this size. */
   readonly bytesMax: number
 }
 

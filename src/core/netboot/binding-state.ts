@@ -2,8 +2,8 @@
  * How long a client keeps its address without using it.
  *
  * Each node answers renewals from its own copy of the bindings, without a write. It only records from time to time
- * that a client still uses its address, so a record may be four leases older than the client's last renewal.
- * Nobody else gets the address before the last possible lease has ended:
+ * that a client still uses its address, so a record may be four lease times older than the client's last renewal. No
+ * other client gets the address before the last possible lease has ended:
  *
  * | last recorded use | a request of this client | other clients |
  * |---|---|---|
@@ -12,7 +12,7 @@
  * | less than 6 leases ago | is answered after the use is recorded | |
  * | earlier | the same, unless another machine has taken the address | may get the address |
  *
- * After an operator has shortened the lease time, the longer lease counts until the client has renewed it.
+ * After an operator has shortened the lease time, the old, longer lease time applies until the client has renewed it.
  *
  * Admitted machines and reservations keep their addresses forever.
  */
@@ -60,8 +60,8 @@ export interface BindingContext {
 }
 
 /**
- * Whether a record that has not changed for `unchangedMs` is free, whatever its dates say. A client that uses its
- * address would have caused a write by then.
+ * Whether the address of a record that has not changed for `unchangedMs` is free, regardless of the record's
+ * timestamps. A client that uses its address would have caused a write by then.
  */
 export const isUnusedAfter = (
   unchangedMs: number,

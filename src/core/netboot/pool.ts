@@ -43,8 +43,9 @@ export interface UnadmittedClients {
 }
 
 /**
- * The share of unadmitted clients is computed from at most this many addresses, however large the pool is. Each
- * binding takes memory in the store of every member, and anybody on the link can invent machines.
+ * The limits for unadmitted clients are fractions of the pool size, and a larger pool is treated as having this size.
+ * Each binding takes memory in the store of every member, and anybody on the link can send requests with made-up MAC
+ * addresses.
  */
 const sharedPoolMax = 4096
 

@@ -82,7 +82,7 @@ function machineEndpoints(
 ): readonly EndpointRecord[] {
   if (forwardedPorts.length === 0 || state === undefined) return []
   // A container may also run in the states `activating` (its update is waiting) and `unknown` (the engine does not
-  // answer). In the pause before a restart, the state names the container that has exited.
+  // answer). In the pause before a restart, `containerId` still refers to the container that has exited.
   const isRunning =
     ['active', 'activating', 'unknown'].includes(state.active) &&
     !['auto-restart', 'image-pull-backoff'].includes(state.sub) &&

@@ -61,7 +61,7 @@ export interface SubnetsInput {
 export function assignSubnets(input: SubnetsInput): ReadonlyMap<string, string> {
   const range = subnetOf(input.range)
   const machines = input.machines.filter(({ status, silent }) => status !== 'left' || !silent)
-  // A subnet that contains the address of a machine would hide that machine from all others.
+  // An overlay subnet that contains the host address of a machine would make that machine unreachable for all others.
   const subnetsWithMachines = subnetsContaining(machines.map(({ address }) => address))
   const assigned = new Map<string, string>()
   for (const { id, status } of machines) {
@@ -117,7 +117,7 @@ export interface AddressRequest {
   readonly setsHostname: boolean
   readonly isInternal: boolean
   readonly isUsed: (address: string) => boolean
-  /** Counts the requests. It may begin at any number. */
+  /** A counter that increases with each request. It may begin at any number. */
   readonly sequence: number
 }
 

@@ -1,4 +1,4 @@
-/** Computes the tables of one machine from the records of the cluster. */
+/** Computes the overlay's peer and service-port tables for one machine from the records of the cluster. */
 import { overlap, parseIpv4, parseSubnet, type Subnet } from '../../base/network/ipv4.ts'
 import {
   type OverlayMachine,
@@ -26,8 +26,8 @@ export interface TablesInput {
  * The subnets of the overlay that would hide another network from this machine: they overlap one of its `routes`, or
  * contain its `address`. The tables must leave them out.
  *
- * The addresses of other machines do not count. A machine reports its address itself, and could otherwise take any
- * subnet out of the overlay. `assignSubnets` avoids those addresses instead.
+ * The addresses of other machines are not checked here. Each machine reports its own address, so it could otherwise
+ * remove any subnet from the overlay by reporting an address in it. `assignSubnets` avoids those addresses instead.
  */
 export function findOverlaps(
   subnets: readonly OverlaySubnetRecord[],

@@ -10,7 +10,10 @@ export class IdleTimes {
   /** Keyed by machine: when it was last in use. During a backoff, this time is in the future. */
   readonly #usedMs = new Map<string, number>()
 
-  /** A placement on the machine has changed, or the machine has another reason to stay on. */
+  /**
+   * Restarts the idle time. Call it when a placement on the machine has changed, or the machine has another reason to
+   * stay on.
+   */
   markUsed(machine: string, nowMs: number): void {
     const usedMs = this.#usedMs.get(machine)
     if (usedMs !== undefined) this.#usedMs.set(machine, Math.max(usedMs, nowMs))

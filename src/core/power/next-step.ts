@@ -8,10 +8,10 @@ export const shutdownMsMax = 16 * 60_000
 
 export type PowerStep =
   | { readonly kind: 'wait' }
-  /** The leader records the shutdown before it asks for it, so that the next leader does not report a lost machine. */
+  /** The leader records the shutdown before requesting it, so that a new leader does not report the machine as lost. */
   | { readonly kind: 'record-shutdown' }
   | { readonly kind: 'request-shutdown' }
-  /** The machine takes units again. */
+  /** Cancels the shutdown or ends the wake-up, so that units can be placed on the machine again. */
   | { readonly kind: 'cancel'; readonly why: string; readonly isFailure: boolean }
 
 /** Whether `nextShutdownStep` needs the volumes in `PowerFacts`. Reading them is expensive. */
@@ -47,7 +47,10 @@ export function nextShutdownStep(
   }
 }
 
-/** A network card ignores the packet while its machine is still shutting down, and packets can be lost. */
+/**
+ * The interval between Wake-on-LAN packets. They are repeated because packets can be lost, and because a network card
+ * ignores them while its machine is still shutting down.
+ */
 export const resendMs = 5000
 
 export interface WakeAttempt {

@@ -26,7 +26,10 @@ export interface PowerFacts {
    * - a leaving unit, whose container still exists
    */
   readonly unit: string | undefined
-  /** A volume on the machine, as the text after "its volume": a name or `for UNIT`. Absent if the volumes were not read. */
+  /**
+   * A volume on the machine, worded to follow "its volume" in a message: a name or `for UNIT`. Absent if the volumes
+   * were not read.
+   */
   readonly volume?: string | undefined
   /** A volume on the machine that a loaded or started unit uses. Absent if the volumes were not read. */
   readonly usedVolume?: string | undefined

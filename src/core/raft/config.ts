@@ -25,7 +25,7 @@ export const configOfVoters = (...voters: readonly MemberId[]): ConfState => ({
 
 export const isJoint = (config: ConfState): boolean => config.outgoing.length > 0
 
-/** The ids of all members that receive the log, in ascending order. Every message needs them. */
+/** The ids of all members that receive the log, in ascending order. Memoized, because every message needs them. */
 export const memberIds = memoize((config: ConfState): readonly MemberId[] =>
   sorted([...config.voters, ...config.outgoing, ...config.learners]),
 )

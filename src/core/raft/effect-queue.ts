@@ -11,7 +11,7 @@ import type { AppendEffect, AppendToken, Effect, HardState, Message } from './ty
 export class EffectQueue {
   readonly #state: RaftState
   #reported: Pick<RaftState, 'role' | 'leader' | 'term'>
-  /** The hard state as last handed out, or as restored. */
+  /** The hard state that was last given to the driver for writing, or that was restored from disk. */
   #hardState: HardState
   #lastToken = 0 as AppendToken
   /** The newest token reported durable. Invariant: <= `#lastToken`. */

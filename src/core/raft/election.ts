@@ -32,8 +32,8 @@ export function startCampaign(state: RaftState, campaign: Campaign): void {
     state.trace('warn', () => `${id} is unpromotable and can not campaign`)
     return
   }
-  // A change of membership that is committed but not applied here may have removed this member, or
-  // may have changed which majorities count.
+  // A change of membership that is committed but not applied here may have removed this member, or may have changed the
+  // quorum.
   if (hasUnappliedConfig(state)) {
     state.trace(
       'warn',

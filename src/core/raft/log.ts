@@ -56,8 +56,8 @@ export class RaftLog {
   /** The last index known to be on disk. It is lowered before entries are truncated on disk. */
   #durable: Index
   /**
-   * The first index of the entries that were handed out and are now void. The next batch reports
-   * it.
+   * The first index of the entries that were handed out for writing and then truncated. The next batch tells the driver
+   * to truncate the log on disk there.
    */
   #truncateFrom: Index | undefined = undefined
   /** Writes not yet reported, oldest first. */
@@ -190,7 +190,7 @@ export class RaftLog {
     this.#check()
   }
 
-  /** Marks the entries at and after `first` that were handed out as void. */
+  /** Records that the entries from `first` on were truncated: they are no longer treated as handed out or durable. */
   #voidFrom(first: Index): void {
     const before = (first - 1) as Index
     if (first <= this.#handedOut) {

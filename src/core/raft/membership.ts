@@ -95,8 +95,8 @@ function switchToConfig(state: RaftState, config: ConfState, index: Index): void
 }
 
 /**
- * Commits entries that the new quorum already has, and sends the log to new members. A smaller
- * quorum may have more entries than the old one had.
+ * Commits entries that the new quorum already has, and sends the log to new members. A smaller quorum may be able to
+ * commit entries that the old quorum could not.
  */
 function replicateToNewConfig(state: RaftState): void {
   if (maybeCommit(state)) {

@@ -110,7 +110,7 @@ export class Progress {
     assert(this.#state === 'snapshot', 'a snapshot was being sent')
     if (!ok) this.#pendingSnapshot = 0 as Index
     this.becomeProbe()
-    // After success the member's own response tells how far its log reaches. Until that response or the
+    // After a successful transfer, the member's response will report where its log ends. Until that response or the
     // response to a heartbeat arrives, the leader could only guess what to send. After a failure the
     // leader waits too, because the connection may be broken.
     this.#paused = true

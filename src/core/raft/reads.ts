@@ -63,8 +63,9 @@ export function flushReads(state: RaftState): void {
 }
 
 /**
- * A follower sends its request after its read has begun, and in the leader's term. So the request proves as much as that
- * follower's response to a heartbeat. If the two members are a quorum, as they are among three voters, no round is needed.
+ * A follower sends its read request after the read has begun, and the request carries the leader's term. It therefore
+ * confirms the leadership just as that follower's heartbeat response would. If the leader and this follower form a
+ * quorum, as in a cluster of three voters, no heartbeat round is needed.
  */
 function answerReadsConfirmedByRequest(state: RaftState): void {
   const { config, log, reads } = state

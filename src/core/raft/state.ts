@@ -138,8 +138,8 @@ export class RaftState {
   }
 
   /**
-   * Queues `message` until the current state is durable, because a crash must not undo what it
-   * says. The receiver may be this member itself.
+   * Queues `message` until the current state is durable, because a crash must not undo a vote or acknowledgement that
+   * was sent. The receiver may be this member itself.
    */
   sendOnceDurable(message: Message): void {
     assert(message.to !== noMember, 'a message has a receiver')
@@ -173,7 +173,7 @@ export class RaftState {
   /** Creates the progress of a member whose log is still unknown. */
   newProgress(id: MemberId, next: Index): Progress {
     const self = id === this.id
-    // Entries that are written but not durable do not count, for this member as for any other.
+    // As for any other member, `match` covers only durable entries, not those that are merely written.
     const match = self ? this.log.durable : (0 as Index)
     const learner = isLearner(this.config, id)
     const from = Math.max(next, match + 1) as Index

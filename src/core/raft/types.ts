@@ -180,8 +180,8 @@ export interface HeartbeatResponse extends Envelope {
 
 /**
  * The driver passes this message to the receiving core only after it has all bytes of the snapshot
- * and has checked them. If the core accepts the snapshot, an `append` effect names it in
- * `snapshot`.
+ * and has checked them. If the core accepts the snapshot, it returns an `append` effect whose field `snapshot` refers
+ * to it.
  */
 export interface SnapshotMessage extends Envelope {
   readonly kind: 'snapshot'
@@ -311,7 +311,10 @@ export type Input =
       readonly proposalId: ProposalId
       readonly change: MemberChange
     }
-  /** With `nowMs`, the heartbeats of the read's round postpone the periodic ones from that time on. */
+  /**
+   * Requests a linearizable read. With `nowMs`, the heartbeats for this read are recorded as sent at that time, which
+   * postpones the next periodic heartbeats.
+   */
   | { readonly kind: 'readIndex'; readonly readId: ReadId; readonly nowMs?: number }
   | { readonly kind: 'transfer'; readonly to: MemberId }
   /** Starts an election now, without waiting for the timeout. */
@@ -377,7 +380,7 @@ export interface AppendEffect {
   readonly token: AppendToken
   /** Present when the hard state has changed since the previous append. Write it after `entries`. */
   readonly hardState?: HardState
-  /** Present when earlier appends contained entries at or after this index. Those entries are void. */
+  /** Present when earlier appends contained entries at or after this index. The driver must discard those entries. */
   readonly truncateFrom?: Index
   /**
    * Consecutive entries. The first one is at `truncateFrom`, or follows the last entry handed out.
@@ -486,8 +489,8 @@ export interface RaftConfig {
    */
   readonly disableMemberChangeValidation: boolean
   /**
-   * Entries may be applied in the same batch of effects that writes them. Only for a driver that finishes
-   * each append before it applies entries.
+   * Entries may be applied in the same batch of effects that writes them. Enable this only if the driver finishes each
+   * append before it applies entries.
    */
   readonly applyBeforeDurable: boolean
   /**

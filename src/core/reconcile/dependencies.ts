@@ -67,7 +67,9 @@ export function findInactiveBoundUnit(
   })
 }
 
-/** The units on this machine that a name in `DependsOn=` stands for. A template stands for its instances. */
+/**
+ * The launched units on this machine that match a name in `DependsOn=`. A template name matches all of its instances.
+ */
 export function launchedUnitsMatching(unit: string, { views }: LocalUnits): readonly UnitView[] {
   const instancePrefix = unit.endsWith('@.service') ? unit.replace(/\.service$/, '') : undefined
   return views.filter(

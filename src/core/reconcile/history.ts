@@ -97,9 +97,10 @@ export function updateHistory(
 }
 
 /**
- * With `RemainAfterExit=` a unit stays active until the next boot, as in systemd. Its container may no longer
- * exist. Then the last report of the previous agent process shows that the unit has exited. It also shows whether that
- * process was stopping the container together with a required unit, or the old container of a start-first update.
+ * Rebuilds the history after an agent restart, from the last report of the previous agent process. It handles three
+ * cases. (1) That process was stopping the container because a required unit was stopped. (2) It was stopping the old
+ * container of a start-first update. (3) A unit with `RemainAfterExit=` has exited: as in systemd, it stays active
+ * until the next boot, even if its container no longer exists.
  */
 function restoreHistory(
   { reported, containers }: Pick<UnitView, 'reported' | 'containers'>,
@@ -149,7 +150,7 @@ function carryOver(history: UnitHistory | undefined, desired: DesiredUnit): Unit
 
 /**
  * A unit that has ended permanently (`DesiredUnit.ended`) runs again only when a user starts it. Its history
- * is then reset: the result of the last run no longer counts.
+ * is then reset: the result of the last run is discarded.
  */
 function resetIfStartedAfterEnd(history: UnitHistory, desired: DesiredUnit): UnitHistory {
   if (desired.ended !== undefined) return { ...history, isRecordedAsEnded: true }
@@ -253,9 +254,9 @@ function withStopTime(
 }
 
 /**
- * Whether a container exited by itself. False when the engine may have stopped it during its own shutdown:
- * that is, when the engine has restarted since it created the container. True if an agent has already
- * seen the exit, because an engine reports no exits while it shuts down.
+ * Whether a container exited by itself. If the engine has restarted since it created the container, the engine's
+ * shutdown may have stopped the container, so the result is false. The exception is an exit that an agent had already
+ * seen: an engine reports no exits while it shuts down, so its shutdown was not the cause.
  */
 function exitedByItself(
   { id, owner, reportedBy }: OwnedContainer,
@@ -284,8 +285,8 @@ function withFinishedRun(
     (each) => hasExited(each) && !history.stoppedOnPurpose.includes(each.id),
   )
   const exitedContainer = exited
-    // Two kinds of exits do not count: those caused by a restart of the machine or of its engine, and those
-    // of containers of an earlier placement, unless the container was seen running under this placement.
+    // Ignore exits caused by a restart of the machine or of its engine. Also ignore containers of an earlier placement,
+    // unless the container was seen running under this placement.
     .filter((each) => {
       const { id, owner } = each
       const isOfThisPlacement = owner.generation === desired.generation || id === lastContainerId

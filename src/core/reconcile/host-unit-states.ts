@@ -1,4 +1,4 @@
-/** Builds the reported state of a host unit from systemd's. */
+/** Builds the reported state of a host unit from its status in systemd. */
 import type { HostUnitStatus } from '../../base/units/host-units.ts'
 import type { FinalState, UnitState } from './types.ts'
 

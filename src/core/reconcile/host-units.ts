@@ -34,7 +34,7 @@ import type { DesiredUnit, UnitRules, UnitState } from './types.ts'
 
 export interface HostUnitRules {
   readonly dependencies: UnitRules
-  /** The units whose absence systemd does not accept, including `activates`. */
+  /** The units that must exist for systemd to start this unit, including `activates`. */
   readonly required: readonly string[]
   /** The unit that this timer, path, socket or automount starts. */
   readonly activates: string | undefined
@@ -67,7 +67,7 @@ export type HostUnitAction = { readonly unit: UnitName } & (
 export interface HostUnitHistory {
   /** The generation, the hash and the desired state that this history belongs to. */
   readonly placement: string
-  /** The number of starts in a row that followed each other soon. The delay before the next one grows with it. */
+  /** The number of consecutive starts in quick succession. The delay before the next start grows with this number. */
   readonly starts: number
   readonly lastStartMs: number
   /** The time since which the unit has not been running. Undefined while it runs. */
@@ -93,13 +93,16 @@ export interface HostReconcileInput extends HostFacts {
   readonly containerUnits: ReadonlySet<string>
   /** Those of `containerUnits` whose files are being read. They may turn out to be host units. */
   readonly unread: ReadonlySet<string>
-  /** The units that the reconciliation of containers has a state for. A host unit must wait until that is gone. */
+  /**
+   * The units for which the container reconciliation still reports a state. A host unit with the same name is not
+   * installed until that state is gone.
+   */
   readonly containerStates: Pick<ReadonlyMap<string, UnitState>, 'has'>
   /** All units, of both kinds. Undefined while the container engine does not answer. */
   readonly localUnits: LocalUnits | undefined
   /** The host units that have a running container. */
   readonly withContainers: ReadonlySet<string>
-  /** The ids that the fencer has stopped or is about to stop. */
+  /** The fence ids (`owner.fence.id`) of the units that the fencer has stopped or is about to stop. */
   readonly fenced: ReadonlySet<string>
   /** Why the last action of a unit has failed. */
   readonly failures: ReadonlyMap<string, string>
@@ -286,7 +289,7 @@ function systemdRequiresOf(
   { desired, containerUnits, machineUnits }: HostReconcileInput,
 ): readonly string[] | undefined {
   if (required.some((other) => !machineUnits.has(other))) return undefined
-  // The agent has run a launched job already. systemd would run it again.
+  // Leave out launched jobs: the agent runs them itself, and systemd would run them a second time as a dependency.
   const isLaunchedJob = (other: string): boolean =>
     desired.get(other)?.desiredState === 'launched' && desired.get(other)?.rules?.isJob === true
   return required
@@ -330,7 +333,8 @@ function decideWhileRunning(view: View, { localUnits }: HostReconcileInput): Dec
   }
   const rules = localUnits?.rules.get(unit)
   const ended = localUnits && rules && findInactiveBoundUnit(unit, rules, localUnits)
-  // A job may finish: a timer may have started it, and it would run again after a stop.
+  // A running job is allowed to finish despite a `stopReason`: a timer may have started it, and if it were stopped it
+  // would run again later.
   const stopReason = view.rules.isJob ? undefined : desired.stopReason
   const message = stopReason ?? (ended && `it is bound to ${ended}, which has ended`)
   if (message === undefined) return { unitState }
@@ -381,8 +385,8 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
 }
 
 /**
- * Whether systemd has stopped restarting the unit because of its start limit. `Result` alone does not tell: it keeps
- * the cause of the last failure.
+ * Whether systemd has stopped restarting the unit because of its start limit. systemd's `Result` property is not enough
+ * to detect this, because it may still show the cause of the last failure.
  */
 const hasGivenUp = ({ status, rules }: View): boolean =>
   status.active === 'failed' &&
@@ -393,11 +397,13 @@ const wasEndedByEngine = ({ rules, history, status }: View): boolean =>
   rules.usesEngine && history.wasEngineDown && !(rules.isJob && status.active === 'inactive')
 
 /**
- * systemd stops a unit together with a unit that it requires. The stop itself is too short to be seen reliably, but the
- * other unit is then down, or has started later than this one. A job with an exit code was not stopped.
+ * Whether systemd stopped the unit because a unit that it requires was stopped. The stop is too brief to observe
+ * reliably, so it is inferred: the required unit is down, or has started later than this unit. A job with an exit code
+ * has finished by itself.
  *
- * The agent stops a unit that has a `stopReason`, and may restart before it has recorded that stop. So a service that
- * exited by itself just before it got a `stopReason` also counts as stopped, and runs again with the unit that it requires.
+ * Any service with a `stopReason` is treated as stopped, because the agent may have stopped it and then restarted
+ * before recording the stop. As a side effect, a service that exited by itself just before it got a `stopReason` runs
+ * again when the required unit starts.
  */
 function wasStoppedWithDependency(
   { desired, rules, status, systemdRequires }: View,
@@ -415,7 +421,10 @@ function wasStoppedWithDependency(
   })
 }
 
-/** A service that has exited must not run again on another machine, unless a unit activates it or it never began. */
+/**
+ * Reports an exited service as ended permanently, so that it does not run again on another machine. This does not apply
+ * if another unit activates the service, or if its command never started.
+ */
 function decideAfterCompletion(
   { desired, rules, status, history }: View,
   input: HostReconcileInput,
@@ -453,7 +462,8 @@ function waitReasonOf(
   const names = [...own.after, ...own.requires, ...own.bindsTo]
   const needsEngine = rules.usesEngine || names.some((other) => input.containerUnits.has(other))
   if (input.localUnits === undefined && needsEngine) return waitsForEngine
-  // A sidekick and its container often require each other. `reasonToWait` then lets both start, but `After=` holds.
+  // A sidekick (a helper host unit) and its container unit often require each other. `reasonToWait` then lets both
+  // start together, so `After=` is enforced here.
   const earlier = own.after.find(
     (other) =>
       input.containerUnits.has(other) &&

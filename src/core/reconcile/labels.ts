@@ -19,7 +19,8 @@ export interface Ownership {
   /** The boot id of the machine when the container was created. */
   readonly bootId: string
   /**
-   * The run of the engine that created the container. Absent with live-restore, or when the run is not known.
+   * Identifies the engine process that created the container; it changes when the engine restarts. Absent with
+   * live-restore, or when it is not known.
    */
   readonly engineInstance?: string
   /** The number of previous starts under the same placement. */
@@ -99,9 +100,9 @@ interface LabelledContainer {
 }
 
 /**
- * Returns the owner of a container; undefined when no agent has created the container. Labels alone prove
- * nothing: `docker commit` copies them into the image, and every container of that image inherits them. A
- * name is not inherited, and only one container at a time can have it.
+ * Returns the owner of a container; undefined when no agent has created the container. The name is checked too, because
+ * labels alone do not prove ownership: `docker commit` copies them into the image, and every container of that image
+ * inherits them. A name is not inherited, and only one container at a time can have it.
  */
 export const ownerOf = memoize(({ id, name, labels }: LabelledContainer): Ownership | undefined => {
   const owner = readLabels(labels)
@@ -111,7 +112,7 @@ export const ownerOf = memoize(({ id, name, labels }: LabelledContainer): Owners
   return names.some((each) => name === each || name === leftoverName(each, id)) ? owner : undefined
 })
 
-/** Undefined when `writeLabels` did not write these labels. Labels alone prove nothing: see `ownerOf`. */
+/** Undefined when `writeLabels` did not write these labels. Labels alone do not prove ownership: see `ownerOf`. */
 export function readLabels(labels: Readonly<Record<string, string>>): Ownership | undefined {
   const clusterId = labels['jangada.cluster']
   const unit = labels['jangada.unit']

@@ -58,7 +58,10 @@ interface Decision {
 }
 
 export interface ContainerReconcileResult extends ReconcileResult {
-  /** The units of both kinds, for the dependencies of host units. Absent while the engine does not answer. */
+  /**
+   * All container units and host units, for checking the dependencies of host units. Absent while the engine does not
+   * answer.
+   */
   readonly localUnits?: LocalUnits
 }
 
@@ -225,7 +228,10 @@ function withBefore(rules: ReadonlyMap<string, UnitRules>): ReadonlyMap<string, 
   return merged
 }
 
-/** If a unit links to a container, adds the unit of that container to `requires`. The containers `ofHostUnits` exist already. */
+/**
+ * If a unit links to a container, adds the unit of that container to `requires`. `ofHostUnits` has the names of
+ * existing containers that host units created. A link to one of them adds no requirement.
+ */
 function withLinks(
   rules: ReadonlyMap<string, UnitRules>,
   ofHostUnits: ReadonlySet<string>,
@@ -309,7 +315,9 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
     : decision
 }
 
-/** Keeps a failing unit on this machine: the leader takes a unit away when its agent reports a crash loop. */
+/**
+ * Keeps a failing unit on this machine: the leader moves a unit to another machine when its agent reports a crash loop.
+ */
 const withoutCrashLoop = ({ crashLoop: _crashLoop, ...unitState }: UnitState): UnitState =>
   unitState
 
@@ -356,7 +364,8 @@ function startBesideOldContainer(
     return takeOverAtMs === Infinity ? { unitState } : { unitState, reconcileAtMs: takeOverAtMs }
   }
   const { unitState, ...decision } = decideWhileNotRunning(alone, desired, localUnits, nowMs)
-  // A move would stop the old container too. And while that container runs, the unit has not ended.
+  // Do not report a crash loop, because the leader would move the unit and so stop the old container too. Do not report
+  // `final` either: the unit has not ended while the old container runs.
   const { final: _final, ...reported } = withoutCrashLoop(unitState ?? unitStates.preparing(view))
   return { ...decision, unitState: reported }
 }
@@ -401,8 +410,8 @@ function decideDuringWork(view: UnitView, rules: UnitRules | undefined): Decisio
 }
 
 /**
- * If an old container is still running, the state must show it. Otherwise the leader would immediately give the unit
- * its turn in the update.
+ * If an old container is still running, the reported state must show that. Otherwise the leader would immediately
+ * permit the unit's update.
  */
 function stateDuringWork(view: UnitView, rules: UnitRules | undefined): UnitState {
   const { work, desired, current } = view
@@ -511,8 +520,8 @@ function removeContainers(
 }
 
 /**
- * Adds the removed containers to `stoppedOnPurpose`, except those that never ran. A hung engine may start it late,
- * after the agent has given up removing it. It then becomes the unit's current container.
+ * Adds the removed containers to `stoppedOnPurpose`, except those that never ran. A hung engine may start one of those
+ * late, after the agent has given up removing it. That container then becomes the unit's current container.
  */
 function historyAfterAction(
   { containers }: UnitView,

@@ -10,7 +10,10 @@ import { isRunning, type UnitView } from './history.ts'
 export interface UpdateWait {
   /** The instance that has to become available first. */
   readonly unit: string
-  /** When an instance will have run for long enough. Undefined if time alone changes nothing. */
+  /**
+   * The earliest time at which an updated instance will have run for `delayMs`. Undefined if no instance is only
+   * waiting for that delay.
+   */
   readonly reconcileAtMs: number | undefined
 }
 
@@ -18,7 +21,10 @@ export interface UpdateWait {
 const instancesBeside = ({ name }: UnitView, localUnits: LocalUnits): readonly UnitView[] =>
   launchedUnitsMatching(name.replace(/@.*/s, '@.service'), localUnits)
 
-/** Whether the update of other instances on this machine would continue if the unit left the machine. */
+/**
+ * Whether this failing unit is holding back the update of other instances on this machine. Their update would continue
+ * if the unit were moved away.
+ */
 export function pausesUpdate(view: UnitView, localUnits: LocalUnits): boolean {
   const { update, orderScope } = localUnits.rules.get(view.name) ?? {}
   if (update === undefined || orderScope === 'cluster') return false

@@ -8,7 +8,7 @@
 import { stoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { DesiredUnit } from './types.ts'
 
-/** Returns `placed`, with a `stopReason` for each unit that a stop has reached. */
+/** Returns `placed`, with a `stopReason` for each unit to which a stop propagates. */
 export function propagateStops(placed: readonly DesiredUnit[]): readonly DesiredUnit[] {
   const stops = placed.flatMap(({ name, stopRevision }) =>
     stopRevision === undefined ? [] : { name, stopRevision },
@@ -28,7 +28,7 @@ export function propagateStops(placed: readonly DesiredUnit[]): readonly Desired
     return starters.values().some((unit) => !wasLaunchedBefore(unit, revision))
   }
   const reasons = new Map<string, string>()
-  // The latest stop reaches the most units. It comes first, so that each unit is visited once.
+  // The latest stop propagates to the most units. It is processed first, so that each unit is visited once.
   for (const { name, stopRevision } of stops.toSorted((a, b) => b.stopRevision - a.stopRevision)) {
     const reached = [name]
     for (const required of reached) {
@@ -46,13 +46,19 @@ export function propagateStops(placed: readonly DesiredUnit[]): readonly Desired
   })
 }
 
-/** False without a `stopRevision`. Otherwise true for a unit that is only loaded. */
+/**
+ * Whether the unit was launched at or before `stopRevision`. A unit that is only loaded has no launch revision and is
+ * treated as launched earlier. Always false without a `stopRevision`.
+ */
 export const wasLaunchedBefore = (
   { launchRevision = 0 }: DesiredUnit,
   stopRevision = -1,
 ): boolean => launchRevision <= stopRevision
 
-/** A unit that has ended keeps its result, and only a job stops its own instances. */
+/**
+ * The units whose stop propagates to this unit. None for a unit that has ended, because it keeps its result. None for a
+ * job instance either, because only its job may stop it.
+ */
 function requirementsOf({ fileState, ended }: DesiredUnit): readonly string[] {
   if (fileState.kind !== 'ready' || ended !== undefined) return []
   const { requires, bindsTo, isJobInstance = false } = fileState.rules

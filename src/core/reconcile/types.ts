@@ -35,7 +35,7 @@ export interface UnitRules {
   readonly bindsTo: readonly string[]
   /** Units that start after this one, as if their own files listed this unit in `After=`. */
   readonly before?: readonly string[]
-  /** Units of `requires` and `bindsTo` that the cluster need not have: the host may run them itself. */
+  /** Units of `requires` and `bindsTo` that need not exist in the cluster, because the host may run them itself. */
   readonly mayBeAbsent?: readonly string[]
   /** Conditions that must hold before the first start on this machine. */
   readonly startConditions?: readonly StartCondition[]
@@ -53,7 +53,10 @@ export interface UnitRules {
   readonly remainsAfterExit?: boolean
   /** A container that has been healthy is replaced when it becomes unhealthy. */
   readonly restartsUnhealthy?: boolean
-  /** The agent never reports a job instance as `final`. The job decides that, because the job knows where the result is. */
+  /**
+   * The agent never reports a job instance as `final`. The leader's job controller decides that, because it tracks
+   * where the result is stored.
+   */
   readonly isJobInstance?: boolean
 }
 
@@ -112,7 +115,10 @@ export interface ObservedContainer {
   /** `startedAtMs` and `finishedAtMs` use the engine's wall clock. */
   readonly startedAtMs: number | undefined
   readonly finishedAtMs: number | undefined
-  /** The run of the engine that reported the exit; set once the container has exited. */
+  /**
+   * Identifies the engine process that reported the exit (see `Ownership.engineInstance`); set once the container has
+   * exited.
+   */
   readonly reportedBy?: string
   readonly health?: { readonly status: Health; readonly output: string }
   /** During its last run, the kernel killed a process of the container for lack of memory. */

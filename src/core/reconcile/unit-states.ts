@@ -7,7 +7,10 @@ import { chooseCurrentContainer, type OwnedContainer, isRunning, type UnitView }
 import { describeFailedCheck, describeRunResult, isFailedRun, isFailedPull } from './restart.ts'
 import type { DesiredUnit, FinalState, UnitState, UnitHistory, UnitRules } from './types.ts'
 
-/** A registry that fails once or twice must not cause a rollback. */
+/**
+ * After this many failed pulls the update is reported as blocked. A registry that fails once or twice must not cause a
+ * rollback.
+ */
 const blockedAfterTries = 5
 
 const noContainer = { containerId: '', image: '', imageDigest: '' }

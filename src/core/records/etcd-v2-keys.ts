@@ -6,11 +6,11 @@
  *     sweep/a        /a has a TTL or was deleted, so its contents may outlive it
  *     deletion       written by every deletion, to tell it from an expiry
  *
- * A path has no empty name. So the double slash puts the children of a directory into one range, inside the range
- * of all its descendants.
+ * A path never contains an empty name, so the double slash is unambiguous. It puts the direct children of a directory
+ * into one key range, inside the range of all its descendants.
  *
- * A node exists only while all its parents exist. A directory of any size therefore ends with the deletion of one
- * key. Its contents are deleted later, but before a node is created at its path again.
+ * A node exists only while all its parents exist. Deleting one key therefore removes a directory of any size. The keys
+ * of its contents are deleted later, but before a node is created at its path again.
  */
 import { maxKeyLength } from '../store/types.ts'
 import { etcdV2Nodes, etcdV2Prefix } from './keyspace.ts'
@@ -21,7 +21,7 @@ export type Path = readonly string[]
 
 /** The maximum length of `pathText`, in UTF-16 units. */
 export const pathLengthMax = maxKeyLength - 64
-/** Each request reads and guards all parents of its node. */
+/** The depth is limited because each request reads all parents of its node and guards them in its transaction. */
 export const pathDepthMax = 64
 
 export const pathText = (path: Path): string => `/${path.join('/')}`

@@ -1,12 +1,11 @@
 /**
  * Feature levels limit which commands and records may be written while members of the previous release still
- * run. The level of the cluster is the setting `featureLevel`. The leader raises it when the binary of every
- * member knows the next level, and never lowers it. Until then, no command or record of the next level is
- * written.
+ * run. The level of the cluster is the setting `featureLevel`. The leader raises it when the binary of every member
+ * supports the next level, and never lowers it. Until then, no command or record of the next level is written.
  */
 import type { Command } from '../store/types.ts'
 
-/** The highest level that this binary knows. A release that adds to the lists below raises it. */
+/** The highest level that this binary supports. A release that adds to the lists below raises it. */
 export const binaryFeatureLevel = 5
 
 /** The level of a member or machine that reports none. The first release did not report its level. */
@@ -70,7 +69,7 @@ export const features = {
   volumeDisks: 5,
   /**
    * The field `ended` of units and placements: the unit has ended permanently. An older node would not delete it
-   * when an operator starts the unit again. So the field is written only while every ready machine knows this level,
+   * when an operator starts the unit again. So the field is written only while every ready machine supports this level,
    * including workers.
    */
   ended: 5,
@@ -103,6 +102,6 @@ export const levelOfMembers = (levels: readonly (number | undefined)[]): number 
     ? firstFeatureLevel
     : Math.min(...levels.map((level) => level ?? firstFeatureLevel))
 
-/** Whether the machine's release can run the instances of jobs, and hold their results. */
+/** Whether the machine's release can run the instances of jobs, and store their results. */
 export const supportsJobs = (machine: { readonly featureLevel?: number }): boolean =>
   (machine.featureLevel ?? firstFeatureLevel) >= features.jobs

@@ -16,8 +16,8 @@ interface KeyRange {
 }
 
 /**
- * Yields the latest `count` of `items` in pages of `pageSize` items, the newest page first. Each page is the fewest
- * possible key ranges. `items` must be in the order of their keys.
+ * Yields the latest `count` of `items` in pages of `pageSize` items, the newest page first. Each page is given as a
+ * minimal list of key ranges. `items` must be in the order of their keys.
  */
 export function* latestPages(
   items: readonly Item[],

@@ -49,8 +49,8 @@ const operationsMax = 8
 const recordBytesMax = 65_536
 
 /**
- * Whether a worker may watch this range. A watch continues after a unit has moved away, so a worker is not allowed to
- * watch unit files or container descriptions.
+ * Whether a worker may watch this range. A worker may not watch unit files or container descriptions, because the watch
+ * would keep delivering them after the unit has moved to another machine.
  */
 export const mayWatch = (machine: MachineId, range: KeyRange, records: CurrentRecords): boolean =>
   [keyspace.units, keyspace.descriptions].every(({ prefix }) => !range.key.startsWith(prefix)) &&
@@ -193,9 +193,9 @@ interface Changed<T> {
 }
 
 /**
- * An event about a refused request names the machine that sent the request. All other events of a worker name
- * the worker itself. A worker cannot write an event in the name of a user, the leader or another machine, nor about
- * alerts or access.
+ * Whether a worker may write this event. The field `machine` must be the worker itself, except in an event about a
+ * refused request, where it is the machine that sent the request. A worker cannot write an event in the name of a user,
+ * the leader or another machine, nor about alerts or access.
  */
 const mayReport = (machine: MachineId, event: EventRecord, records: CurrentRecords): boolean =>
   (event.machine === machine || event.kind === keyspace.refusalKind) &&
@@ -206,7 +206,7 @@ const mayReport = (machine: MachineId, event: EventRecord, records: CurrentRecor
 
 /**
  * Whether the machine was admitted under this name, or is the only machine that has it now. A worker registers with a
- * name of its own choice, so its record alone proves nothing.
+ * name of its own choice, so the name in its own record cannot be trusted by itself.
  */
 function isOwnName(machine: MachineId, name: string, records: CurrentRecords): boolean {
   const admission = records.get(keyspace.admissions.key(machine))

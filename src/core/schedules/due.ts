@@ -32,7 +32,7 @@ export interface Due {
   readonly progress: Progress
   /** The scheduled time of the run that is handled now. */
   readonly runMs?: number
-  /** The first and the last of the runs that will never start. */
+  /** The scheduled times of the first and the last missed run. Missed runs never start. */
   readonly missed?: { readonly firstMs: number; readonly lastMs: number }
 }
 
@@ -59,7 +59,7 @@ export function findDue(
   const ranges = handledRanges.filter(([, lastMs]) => lastMs <= nowMs + stepBackMsMax)
   if (ranges.some(([firstMs, lastMs]) => firstMs <= dueMs && dueMs <= lastMs)) return undefined
 
-  // After the clock was behind, `checkedMs` may lie before runs that were handled.
+  // If the clock was set back earlier, `checkedMs` may be before runs that were already handled.
   const earlierEnds = ranges.map(([, lastMs]) => lastMs).filter((lastMs) => lastMs < dueMs)
   const firstMs = calendar.next(Math.max(checkedMs, ...earlierEnds)) ?? dueMs
   if (policy === 'skip' && nowMs - dueMs > graceMs) {

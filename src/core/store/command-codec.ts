@@ -43,7 +43,10 @@ export type DecodedCommand =
    */
   | { readonly kind: 'newerFormat'; readonly format: number }
 
-/** The leader's commands leave its log in the order of their creation. Other machines keep theirs only until they are sent. */
+/**
+ * A pool suits commands, because those allocated together are freed together: the leader drops them from its log in the
+ * order of their creation, and other machines keep them only until they are sent.
+ */
 const commandPool = new BytePool()
 
 export function encodeCommand(command: Command): Uint8Array {

@@ -66,7 +66,7 @@ export class LeaseDeadlines {
     if (this.#heap.length > 2 * this.#leases.size + staleEntriesMax) this.#rebuild()
   }
 
-  /** Removes the elements of forgotten leases. They would otherwise stay until their deadlines. */
+  /** Removes the heap entries of forgotten leases. They would otherwise stay until their deadlines. */
   #rebuild(): void {
     this.#heap = []
     for (const [id, { deadlineMs }] of this.#leases) this.#push({ id, wakeAtMs: deadlineMs })
@@ -95,7 +95,7 @@ export class LeaseDeadlines {
     return ids
   }
 
-  /** The length of the heap. It has elements for all leases, and for some that were forgotten. */
+  /** The length of the heap. It has entries for all leases, and for some that were forgotten. */
   get heapLength(): number {
     return this.#heap.length
   }

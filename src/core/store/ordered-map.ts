@@ -23,8 +23,8 @@ export class OrderedMap<V> {
   readonly #chunks: Chunk<V>[] = []
   #size = 0
   /**
-   * Where `get` last found a key. A write reads its key before it sets it, and this saves the further searches. The position
-   * is only a hint, and is checked before each use.
+   * Where `get` last found a key. A write calls `get` and then `set` for the same key, so this saves repeating the
+   * search. The position is only a hint, and is checked before each use.
    */
   #foundChunkAt = 0
   #foundAt = 0

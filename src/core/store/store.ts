@@ -113,7 +113,8 @@ export class Store {
 
   /**
    * Several commands may share a position, as when one log entry carries a batch. If `isWatched` is false for all keys that a
-   * transaction changes, its batch has no events, which saves copying their values. The history is always complete.
+   * transaction changes, the returned `EventBatch` has no events, which saves copying their values. The history is
+   * always complete.
    */
   apply(
     command: Command,
@@ -148,8 +149,9 @@ export class Store {
 
   /**
    * Starts the revisions of a recovered cluster after `revision`: no revision up to this one is used again,
-   * and no earlier one can be read. `revision` itself has no changes, and a snapshot that contains such a revision
-   * cannot be restored. So before the next snapshot, apply a write transaction and compact at its revision.
+   * and no earlier one can be read. `revision` itself has no changes, and a snapshot cannot be restored if its history
+   * contains a revision without changes. So before the next snapshot, apply a write transaction and compact at its
+   * revision.
    */
   skipTo(revision: Revision): void {
     this.#versions.skipTo(revision)
@@ -188,7 +190,10 @@ export class Store {
     return lease === undefined || lease.revoking ? undefined : { id, ttlMs: lease.ttlMs }
   }
 
-  /** The keys that are attached to a lease, in order. `more`: they would exceed `maxRangeBytes`. */
+  /**
+   * The keys that are attached to a lease, in order. `more`: some keys were left out, because the result would exceed
+   * `maxRangeBytes`.
+   */
   leaseKeys(id: LeaseId): { readonly keys: readonly string[]; readonly more: boolean } {
     const keys: string[] = []
     let bytesLeft = bounds.maxRangeBytes

@@ -31,10 +31,9 @@ export const rowOverheadBytes = 128
  */
 export const maxRowsPerRange = 1000
 /**
- * The maximum number of keys that the ranges of one transaction examine together, returned or not. Newer
- * versions that are skipped to reach an old one count as well. `more` says that keys were left out. A read
- * outside of a transaction pauses after this many keys, so that the event loop can do other work, and then
- * continues.
+ * The maximum number of keys that the ranges of one transaction examine together, returned or not. Newer versions that
+ * are skipped to reach an old one also count towards this limit. `more` says that keys were left out. A read outside of
+ * a transaction pauses after this many keys, so that the event loop can do other work, and then continues.
  */
 export const maxKeysExamined = 20_000
 /** The maximum number of leases in one response. `more` says that leases were left out. */

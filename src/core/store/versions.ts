@@ -62,7 +62,7 @@ export const defaultHistoryLimits: HistoryLimits = {
 
 /** The approximate memory overhead per change in the history, excluding its key and value. */
 const changeOverheadBytes = 128
-/** Sweeping goes faster than writing, so that it catches up. */
+/** Each commit sweeps more changes than it writes, so that the sweep catches up. */
 const sweptPerChange = 2
 const sweptPerCommit = 64
 /** Sweeping this many keys takes a few milliseconds. */

@@ -85,7 +85,7 @@ function decideNewKeyByNonce(
   machine: MachineRecord | undefined,
   { policy, mayVote }: Extract<Proof, { kind: 'nonce' }>,
 ): AdmissionDecision {
-  // A ceiling that an operator has set stays. Without one the ceiling is `worker`.
+  // Keep the role ceiling that an operator has set. The default is `worker`.
   const roleCeiling = admission?.roleCeiling ?? 'worker'
   if (roleCeiling === 'voter') return { kind: 'wait' }
   // An already approved worker is not held up just because its profile now allows voting.
@@ -231,7 +231,7 @@ export function pendingRecord(
 export interface DiskSettings {
   /** The setting `disk` of the machine's profile. */
   readonly byProfile: boolean | undefined
-  /** The setting `netboot-disks`. It applies if the profile says nothing. */
+  /** The setting `netboot-disks`. It applies if the profile does not set `disk`. */
   readonly isForAll: boolean
 }
 
@@ -332,9 +332,10 @@ export const awaitsOperator = (admission: AdmissionRecord): boolean =>
   admission.state === 'pending' || admission.newKeyRequest !== undefined
 
 /**
- * The machine of each network card. A machine can report any MAC address, so admitted machines come first, then pending
- * ones, then refused ones. After a change of its UUID, a machine has two admissions with the same card. Among equals, the
- * card therefore belongs to the machine that asked last. A new key that still waits for approval does not count.
+ * Maps each MAC address to an admission. A machine can report any MAC address, so admitted machines take precedence
+ * over pending ones, and pending ones over refused ones. Within each of these groups the latest request wins, because a
+ * machine whose UUID has changed has two admissions with the same MAC address. A `newKeyRequest` that still waits for
+ * approval is ignored.
  */
 export function admissionsByMac(
   admissions: readonly AdmissionRecord[],

@@ -51,8 +51,8 @@ export function lowestMac(macs: readonly string[]): string | undefined {
 }
 
 /**
- * Whether this is a unicast address other than zero. Locally administered addresses count, because virtual machines
- * use them.
+ * Whether this is a unicast address other than zero. Locally administered addresses are accepted, because virtual
+ * machines use them.
  */
 function isOwnMac(mac: string): boolean {
   if (!/^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(mac)) return false

@@ -141,8 +141,8 @@ const namesOwnUnits = (limits: TokenLimits, pattern: string): boolean =>
   limits.units !== undefined && !/[[\]\\]/.test(pattern) && allowsUnit(limits, pattern)
 
 /**
- * Whether the token covers every possible instance of a template such as `web@.service`. An instance may have a file
- * of its own and run anywhere, so a token that is limited to some machines does not.
+ * Whether the token covers every possible instance of a template such as `web@.service`. Always false for a token that
+ * is limited to some machines, because an instance may have a file of its own and run anywhere.
  */
 export const coversInstances = (limits: TokenLimits, template: string): boolean =>
   limits.machines === undefined && allowsUnit(limits, template.replace('@', '@*'))

@@ -13,7 +13,7 @@ export interface UserFacts {
   readonly nowMs: number
 }
 
-/** Ignores the dates in the certificate. Only the expiry date in the record counts. */
+/** Ignores the dates in the certificate. Only the expiry date in the record is checked. */
 export function checkUser(
   { name, keyHash, record, nowMs }: UserFacts,
   needed: ApiScope,

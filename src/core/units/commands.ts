@@ -1,8 +1,8 @@
 /**
  * The `Exec…=` lines. `ExecStart=` is one `docker run` command. The other lines are Docker commands for the
  * unit's own container or for an image. They are parsed here, so that the machines need no shell and no
- * Docker client. Any other command is left out with a warning if nothing depends on it, and refused
- * otherwise: the unit is then a host unit.
+ * Docker client. Any other command is left out with a warning if nothing depends on it. Otherwise it is refused here,
+ * and the unit has to run as a host unit.
  */
 import { parseNetworkCreate } from './docker/network-create.ts'
 import { isImageReference } from './docker/run.ts'
@@ -113,7 +113,7 @@ export type ContainerCommand =
       readonly ignoreFailure: boolean
       /** The words after `docker run`. */
       readonly words: readonly UnexpandedText[]
-      /** The times of the `sleep` commands before it. */
+      /** The durations of the `sleep` commands before `docker run`. */
       readonly sleepsMs: readonly number[]
       readonly warnings: readonly string[]
     }
@@ -187,7 +187,7 @@ function dockerWords({ program, words }: HostCommand): readonly UnexpandedText[]
   return subcommandAt < 0 || setsEnvironment ? undefined : words.slice(subcommandAt)
 }
 
-/** The phase that each `Exec…=` key stands for. */
+/** Maps each `Exec…=` key to the phase in which its commands run. */
 export const phaseOfKey: Readonly<Record<string, Step['phase']>> = {
   ExecStartPre: 'start-pre',
   ExecStartPost: 'start-post',
@@ -250,7 +250,7 @@ interface StepContext {
   readonly previousCommand: HostCommand | undefined
   readonly resolver: Resolver
   readonly ownContainer: OwnContainer
-  /** Under fleet, the unit continued when this command failed. */
+  /** True if a failure of this command would not have failed the unit under fleet. */
   readonly mayFail: boolean
 }
 

@@ -1,4 +1,4 @@
-/** Parses a unit file as a container unit, or returns all reasons why it is none, with file and line. */
+/** Parses a unit file as a container unit, or returns all reasons why it is not a valid one, with file and line. */
 import { blobOfImage } from '../../base/units/blobs.ts'
 import { noNeeds } from '../../base/units/resources.ts'
 import { readExtensionRules, readNeeds } from './sections/preferences.ts'
@@ -93,7 +93,7 @@ export const parseContainerOptions = (
   options: ParseOptions = {},
 ): ContainerParseResult => parseWith(diagnosticsFor(name, options), name, given, options)
 
-/** `diagnostics` may already contain errors. The file is then refused, but still checked to its end. */
+/** `diagnostics` may already contain errors. The file is then refused, but the rest of it is still checked. */
 function parseWith(
   diagnostics: Diagnostics,
   nameText: string,

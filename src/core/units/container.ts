@@ -104,7 +104,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
   }
 }
 
-/** The times of the `sleep` commands that come before the start of the container, in milliseconds. */
+/** The durations of the `sleep` commands that run before the container starts, in milliseconds. */
 export const sleepsBeforeStart = ({ steps, container }: PlannedUnit): readonly number[] => [
   ...steps.flatMap(({ action }) => (action.kind === 'sleep' ? action.sleepMs : [])),
   ...(container.sleepsMs ?? []),
@@ -274,7 +274,7 @@ function checkFor(unit: Omit<PlannedUnit, 'steps'>, specifier: Specifiers): Subm
     specifier,
     budget,
     variable: (name) => {
-      // A file may set or replace any variable, and the machine sets two.
+      // An environment file may set or replace any variable, and the machine sets `machineVariables`.
       const isLater = hasFiles || (machineVariables.includes(name) && !fromUnit.has(name))
       return isLater ? undefined : (fromUnit.get(name) ?? '')
     },

@@ -1,7 +1,7 @@
 /**
  * Handles the commands in `Exec…=` lines that are not `docker` commands, such as `sleep` or `etcdctl`.
  * systemd would run these programs on the machine. A container unit runs none of them: it ignores or refuses each,
- * except that the agent waits for the time of a `sleep` before the start.
+ * except for a `sleep` before the start, which the agent emulates by waiting.
  */
 import type { ShellCommand } from './syntax/shell.ts'
 import type { UnexpandedText } from './types.ts'
@@ -53,8 +53,8 @@ const sleepMsMax = 86_400_000
 const msBySuffix: Readonly<Record<string, number>> = { m: 60_000, h: 3_600_000 }
 
 /**
- * The time of a `sleep` in milliseconds, if it is fixed. Undefined for other commands, and for
- * a `sleep` after `||`, which may not run. Source: sleep(1).
+ * The duration of a `sleep` in milliseconds, if it is a constant of at most one day. Undefined for other commands, and
+ * for a `sleep` after `||`, which may not run. Source: sleep(1).
  */
 export function sleepMsOf({ program, words, joinedBy }: HostCommand): number | undefined {
   if (program !== 'sleep' || joinedBy === '||') return undefined

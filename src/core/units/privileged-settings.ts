@@ -407,7 +407,7 @@ function fileFlags(
   }
   const known = new Set(named.map(({ path }) => expandValue(path, resolver)))
   const line = container.words.map(formatUnexpanded).join(' ')
-  // The text of the line proves nothing by itself, because any value can contain `seccomp=`.
+  // Searching the line for `seccomp=` is not enough, because the value of any flag can contain that text.
   const hasProfile = uses.some(({ value }) => value === seccompProfile)
   return [...paths].flatMap((path) => {
     // `environmentFiles` reports the files of `EnvironmentFile=`, and `usesOf` reports seccomp profiles.

@@ -10,7 +10,7 @@
 const piecesOf = (text: string): readonly string[] =>
   text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? []
 
-/** Shorter lines are not redacted, because they occur within ordinary words. */
+/** Lines of a secret with fewer characters than this are not redacted, because they occur within ordinary words. */
 const redactedLineMin = 4
 
 /**

@@ -181,7 +181,7 @@ export interface HostUnitSpec extends ParsedUnitName {
   readonly mayStayStopped: boolean
   readonly isOneshot: boolean
   readonly remainsAfterExit: boolean
-  /** A command or a dependency names Docker. */
+  /** A setting other than `Description=`, such as a command or a dependency, contains the word `docker`. */
   readonly usesEngine: boolean
   /** The unit that this timer, path, socket or automount starts. */
   readonly activates: string | undefined
@@ -266,7 +266,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly allowsUnsafeEmptyVariables?: true
   /**
    * The user who submitted the file had the permission `host-units`. The unit may then start the host units that it
-   * requires, and runs as a host unit where a timer, path or socket activates it.
+   * requires. It also runs as a host unit if a timer, path or socket activates it.
    */
   readonly mayRunOnHost?: true
 }

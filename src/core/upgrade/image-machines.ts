@@ -6,7 +6,10 @@ import type { MachineRecord } from '../records/schemas/machine.ts'
 export interface RebootRisks {
   /** After a reboot, the machine would wait until an operator admits it. */
   readonly needsApproval: boolean
-  /** A volume on the machine: its name, or `for UNIT`. Undefined if the machine has none. */
+  /**
+   * A volume on the machine, as messages show it: its name, or `for UNIT` if the name depends on the machine. Undefined
+   * if the machine has none.
+   */
   readonly volume: string | undefined
 }
 
@@ -26,7 +29,8 @@ type BootingMachine = Pick<
 >
 
 /**
- * Why the machine might not get the image after a reboot. It may ask any boot node, so all of them need the image.
+ * Why the machine might not get the image after a reboot. The machine may boot from any boot node, so all of them need
+ * the image.
  * `startsFromDisk`: the machine has the image in a boot slot, so it needs no boot node.
  */
 export function findBootObstacle(
@@ -60,8 +64,8 @@ interface OtherMachine {
 }
 
 /**
- * The reboot waits for these obstacles to clear instead of stopping the unit. An operator can add capacity, for
- * example.
+ * If one of these obstacles keeps a unit from moving, the upgrade waits instead of stopping the unit with the reboot.
+ * These obstacles can clear, for example when an operator adds capacity.
  */
 const obstaclesToWaitFor = new Set(['memoryBytes', 'nanoCpus', 'oldCopy'])
 

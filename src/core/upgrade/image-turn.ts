@@ -36,7 +36,7 @@ export interface TurnFacts {
   readonly machine: Pick<MachineRecord, 'name' | 'status' | 'bootId' | 'rootImage' | 'drain'>
   /** Undefined when the machine does not answer. */
   readonly report: MachineReport | undefined
-  /** Why the machine must not reboot now, because of other machines. */
+  /** Why the state of other machines does not allow this machine to reboot now. Undefined if it may reboot. */
   readonly obstacle: string | undefined
   /** Why the drain is not complete. */
   readonly drainObstacle: string | undefined

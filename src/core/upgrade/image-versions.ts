@@ -1,13 +1,13 @@
 /**
  * Decides under which names the cluster stores the versions of a system image, and which version a machine boots.
  *
- * | the upgrade          | `NAME`  | `NAME.next` | `NAME.previous` |
- * |----------------------|---------|-------------|-----------------|
- * | is not complete      | earlier | new         |                 |
- * | is complete          | new     |             | earlier         |
- * | goes or has gone back| earlier | new         |                 |
+ * | state of the upgrade        | `NAME`  | `NAME.next` | `NAME.previous` |
+ * |-----------------------------|---------|-------------|-----------------|
+ * | not complete                | earlier | new         |                 |
+ * | complete                    | new     |             | earlier         |
+ * | rolling back or rolled back | earlier | new         |                 |
  *
- * Profiles name `NAME`. So a machine that reboots by accident before its turn boots the earlier image.
+ * Profiles refer to `NAME`. So a machine that reboots by accident before its turn boots the earlier image.
  */
 import { JangadaError } from '../../base/errors.ts'
 import { type ImageManifest, isImageName, rootImageOf } from '../../base/machines/image-manifest.ts'
@@ -85,7 +85,10 @@ export function bootsNextImage(
   return rootImage === upgrade.to.sha256 || (upgrade.machine === id && upgrade.turn !== undefined)
 }
 
-/** After the last machine, all machines boot the new image. The cluster keeps the earlier one. */
+/**
+ * The renames after the last machine is upgraded. They make the new image the current one, and keep the earlier image
+ * as `NAME.previous`.
+ */
 export function renamesAtCompletion(
   { to }: Pick<UpgradeRecord, 'to'>,
   { current, next }: ImageVersions,

@@ -39,8 +39,8 @@ export interface UpgradeTarget extends Pick<UpgradeRecord, 'state' | 'absent'> {
 
 /**
  * Whether the machine counts as running the binary of the upgrade. A netbooted machine gets its binary from a boot
- * node, which may not have had its turn. So after a reboot, the leader asks a machine again, as long as the upgrade
- * continues for it.
+ * node, which may not be upgraded yet. So a machine that has rebooted since its turn gets another turn, unless the
+ * upgrade is complete and does not list the machine in `absent`.
  */
 export function hasTargetBinary(
   { to, state, absent }: UpgradeTarget,
@@ -87,8 +87,8 @@ export function nextUpgradeStep(
   // The machine whose turn it is may be restarting its node, so its health is not checked.
   const current = waiting.find(({ id }) => id === upgrade.machine)
   if (current !== undefined) {
-    // A machine keeps its turn when the target changes, so it may restart again long after the turn began. The turn of
-    // an image has its own check.
+    // A machine keeps its turn when the target release changes, so it may restart again long after the turn began. The
+    // other machines are therefore checked again here. An image upgrade (`turn` is set) does this check itself.
     const why = upgrade.turn ? undefined : findRebootObstacle(upgrade, current, machines)
     return why === undefined ? { kind: 'upgrade', machine: current } : { kind: 'wait', why }
   }
@@ -109,7 +109,10 @@ export function findRebootObstacle(
   return findUnhealthyMachine(upgrade, others) ?? findLostMajority(machine, machines)
 }
 
-/** The upgrade does not wait for an absent machine. A machine that the upgrade reboots is never absent. */
+/**
+ * Whether the machine is off, or is lost and listed in `absent`. The upgrade does not wait for such a machine. A
+ * machine that the upgrade is rebooting is never absent.
+ */
 const isAbsent = ({ absent, machine, turn }: Progress, { id, status }: UpgradeMachine): boolean =>
   (status === 'off' || (status === 'lost' && absent.includes(id))) &&
   !(id === machine && turn?.stage === 'reboot')
@@ -122,7 +125,7 @@ function findUnhealthyMachine(
   for (const { name, status, isBehind, isUpgraded, isEngineReachable } of present) {
     if (status !== 'ready') return `${name} is ${status}`
     if (isBehind) return `${name} does not have all writes yet`
-    // Only upgraded machines count. On any other machine, the upgrade cannot have broken the engine.
+    // The engine is checked only on upgraded machines. On any other machine, the upgrade cannot have broken it.
     if (isUpgraded && !isEngineReachable) return `the container engine of ${name} does not answer`
   }
   return undefined

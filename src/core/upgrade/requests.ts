@@ -71,8 +71,8 @@ export function requireMayStart(
       },
     )
   }
-  // Only the same kind of upgrade may replace the record, which is needed to roll back the machines that the stopped
-  // upgrade has changed.
+  // The record is needed to roll back the machines that the stopped upgrade has changed. So only an upgrade of the same
+  // kind (the binary, or the same image name) may replace it.
   if (current.image === image) return
   throw new JangadaError(
     'JGD_CONFLICT',
@@ -118,7 +118,10 @@ export function resumeUpgrade(
   return { ...upgrade, ...turn, state: 'running', reason: '', attempt, absent }
 }
 
-/** The reboot for which the upgrade waits. No request may end this wait, or a second machine would go down. */
+/**
+ * The reboot for which the upgrade waits. Operator requests must not end this wait. Otherwise a second machine would go
+ * down at the same time.
+ */
 function findReboot({ state, machine, turn, absent }: UpgradeRecord) {
   if (state === 'failed' || machine === undefined || turn?.stage !== 'reboot') return undefined
   // A complete upgrade continues only for absent machines.

@@ -16,7 +16,7 @@ export interface Lag {
 export class CommitTimes {
   readonly #samples: { readonly atMs: number; readonly commit: number }[] = []
 
-  /** Records that the commit index was `commit` at `atMs`. Only the first time counts for each index. */
+  /** Records that the commit index was `commit` at `atMs`. For each index, only the earliest time is kept. */
   record(atMs: number, commit: number): void {
     const last = this.#samples.at(-1)
     if (last !== undefined && commit <= last.commit) return

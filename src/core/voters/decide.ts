@@ -198,7 +198,7 @@ function improveVoters(states: MemberStates): VotersStep | undefined {
       const cost = costOf([...remaining, machine], states.promoted)
       const isBetter = compareCosts(cost, currentCost) < 0
       const isBest = best === undefined || compareCosts(cost, best.cost) < 0
-      // The leader loses its vote only if no other swap is as good.
+      // The leader is demoted only if no other swap is as good.
       const sparesLeader =
         best?.removed === view.self && removed !== view.self && compareCosts(cost, best.cost) === 0
       if (isBetter && (isBest || sparesLeader)) best = { cost, removed, machine }
@@ -260,7 +260,7 @@ interface Change {
 }
 
 /**
- * Returns the step for a change of the voters. The leader never removes its own vote, and a majority of the
+ * Returns the step for a change of the voters. The leader never removes or demotes itself, and a majority of the
  * new voters must be alive.
  */
 function changeVoters(states: MemberStates, { add, demote, remove, why }: Change): VotersStep {
@@ -306,8 +306,8 @@ const waitFor = (states: MemberStates, learner: MemberId): VotersStep =>
   none(`${states.nameOf(learner)} is still catching up`)
 
 /**
- * Returns the learner that can vote soonest. Among equals, it returns the one that complements the voters in
- * `remaining` best.
+ * Returns the learner that can vote soonest. Among equals, it returns the learner that gives the lowest `costOf`
+ * together with the voters in `remaining`.
  */
 function bestLearner(states: MemberStates, remaining: readonly MemberId[]): MemberId | undefined {
   const ordered = sortByValue(states, states.learners, remaining)

@@ -1,6 +1,6 @@
 /**
- * The state of each member and machine in one view: which are alive, which are gone, and which could become
- * voters.
+ * Derives the state of each member and machine from a `VotersView`: which are alive, which are gone, and which could
+ * become voters.
  */
 import type { MachineId, MemberId } from '../../base/ids.ts'
 import {
@@ -128,7 +128,7 @@ export class MemberStates {
  */
 export type Cost = readonly [unmet: number, diskless: number, sharedDomains: number]
 
-/** `machines` must include all promoted machines. The others are ignored. */
+/** `machines` must include all promoted machines. Any other machines in that list are ignored. */
 export function costOf(voters: readonly VoterMachine[], machines: readonly VoterMachine[]): Cost {
   const voting = new Set(voters.map(({ id }) => id))
   const unmet = machines.filter(

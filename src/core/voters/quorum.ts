@@ -19,7 +19,7 @@ export interface Quorum {
   readonly majority: number
   /** Voters that answer. */
   readonly answering: number
-  /** The number of voters that may still be lost before writes wait; negative if writes wait already. */
+  /** The number of voters that may still be lost before writes block; negative if the quorum is already lost. */
   readonly failureTolerance: number
   readonly summary: string
 }
@@ -27,7 +27,7 @@ export interface Quorum {
 /** Shorter delays are not reported: an operator would not notice them, and could do nothing about them. */
 const noticeableMs = 500
 
-/** Accepts any number of voters from 0 (no voters: nothing is known). */
+/** `voters` may be empty, which means that nothing is known about them. */
 export function describeQuorum(
   voters: readonly QuorumMember[],
   standbys: readonly QuorumMember[],

@@ -14,8 +14,8 @@ export interface VoterMachine {
   /** The machine may vote: its role ceiling, its disk and its version allow it, and it is not switched off. */
   readonly eligible: boolean
   /**
-   * The machine was asked to start a member a moment ago, or its last member failed. It is not asked again
-   * until the back-off ends, but still counts as a possible voter.
+   * The leader has just asked the machine to start a member, or the machine's last member failed. The machine is not
+   * asked again until the back-off ends, but still counts as a possible voter.
    */
   readonly inBackoff: boolean
   /** The state directory of the machine survives a restart. */

@@ -42,7 +42,7 @@ export interface BootOthersOptions {
   readonly log: Log
   readonly signal: AbortSignal
   readonly findLink: () => Promise<string | undefined>
-  /** Boots machines on this link until `signal` aborts. Never rejects. */
+  /** Serves network boot on this link until `signal` aborts. Never rejects. */
   readonly serve: (link: string, signal: AbortSignal) => void
 }
 

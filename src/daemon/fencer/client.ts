@@ -122,7 +122,7 @@ export class FencerClient implements Fencer {
   }
 
   /**
-   * Starts a fencer in a session of its own. So it survives the agent's exit, and signals to the agent's
+   * Starts a fencer in a session of its own. The fencer thus survives the agent's exit, and signals to the agent's
    * process group do not reach it.
    */
   #startFencer(): void {

@@ -104,7 +104,10 @@ export async function setUpDisk(setup: DiskSetup): Promise<DiskReport> {
   }
 }
 
-/** Whether the disk with the state of this machine has become ready since the report `known`. Writes nothing. */
+/**
+ * Whether the disk with the state of this machine has become ready since the last report, whose disks are in `known`.
+ * Writes nothing.
+ */
 export async function hasLateDisk(
   setup: Pick<DiskSetup, 'devices' | 'host' | 'bootCluster'>,
   known: readonly DiskRecord[],
@@ -154,7 +157,7 @@ async function prepareDisk(setup: DiskSetup, name: string): Promise<void> {
   await devices.mount(name, paths.disk)
   await copyState(paths)
   await writeHardware(directoryDisk(stateOn(paths)), await host.facts())
-  // The copy is durable before the disk counts as prepared.
+  // Unmounting makes the copy durable before the disk is marked as prepared.
   await devices.unmount(paths.disk)
   await devices.finish(name)
 }
@@ -176,8 +179,8 @@ async function renameInOrder(paths: DiskPaths, from: string, to: string): Promis
 }
 
 /**
- * Copies the state in memory over the state on the disk. After a power cut, the disk has the old files, or
- * `finishStateCopy` completes the new ones. A plain `cp` could leave an empty key, or one without its certificate.
+ * Copies the state in memory over the state on the disk. After a power cut, either the disk still has the old files, or
+ * `finishStateCopy` completes the copy. A plain `cp` could leave an empty key, or one without its certificate.
  */
 async function copyState(paths: DiskPaths): Promise<void> {
   await run('rm', '-rf', scratchOn(paths))
@@ -195,8 +198,8 @@ async function finishStateCopy(paths: DiskPaths): Promise<void> {
 }
 
 /**
- * Rejects with JGD_OTHER_HARDWARE when the disk was moved here from another machine, or when that machine uses it
- * at this moment. Nothing is written before this check.
+ * Rejects with JGD_OTHER_HARDWARE when the disk was moved here from another machine, or when another machine is using
+ * it right now. Nothing is written before this check.
  *
  * The journal is not replayed yet, so a file that was replaced just before a power cut may be unreadable. Therefore the
  * check reads only `hardware.json`, which rarely changes.

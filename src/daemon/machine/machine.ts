@@ -100,7 +100,8 @@ export async function isStateDurable(stateDirectory: string): Promise<boolean> {
 export function isOnDisk(mountInfo: string, directory: string): boolean {
   const sources = new Map<string, string>()
   for (const line of mountInfo.split('\n')) {
-    // `36 35 98:0 /root /mount/point options - type source options`. The last mount covers earlier ones.
+    // `36 35 98:0 /root /mount/point options - type source options`. A later mount on the same point hides the earlier
+    // ones.
     const point = line.split(' ')[4]
     const source = / - \S+ (\S+)/.exec(line)?.[1]
     if (point !== undefined && source !== undefined) sources.set(point, source)

@@ -6,7 +6,7 @@ const retryMsMin = 500
 const retryMsMax = 8000
 
 /**
- * Runs `connect` again and again while the tab is visible, and returns the function that ends this. A browser opens
+ * Runs `connect` again and again while the tab is visible, and returns a function that stops the loop. A browser opens
  * at most six connections to one node, so hidden tabs must not keep theirs. `connect` must not reject.
  */
 export function whileVisible(connect: (signal: AbortSignal) => Promise<void>): () => void {
@@ -31,7 +31,10 @@ export function whileVisible(connect: (signal: AbortSignal) => Promise<void>): (
   }
 }
 
-/** Rejects with the API's message and hint. `fetch` refuses a relative URL on a page whose URL has a password. */
+/**
+ * Rejects with the API's message and hint. Uses an absolute URL, because `fetch` refuses a relative one on a page whose
+ * URL contains a password.
+ */
 export async function request(path: string, options: RequestInit): Promise<Response> {
   const response = await fetch(`${location.origin}${path}`, options).catch(() => {
     throw new Error('The node did not answer.')

@@ -29,14 +29,17 @@ function setOffline(offline: string | undefined): void {
 }
 
 function draw(view: View = screen.view): void {
-  // After an upgrade of the node, its views may need another script.
+  // Reload after an upgrade of the node, because its views may need the new version of this script.
   if (view.frame.version !== screen.view.frame.version) return location.reload()
   screen = { ...screen, view, nowMs: Date.now() + clockOffsetMs }
   render(h(App, { screen, browser }), element('app'))
   if (document.title !== titleOf(screen)) document.title = titleOf(screen)
 }
 
-/** `EventSource` does not say why it has failed, so an ordinary request asks again. */
+/**
+ * Follows the event stream until it fails. `EventSource` gives no reason for a failure, so an ordinary request to the
+ * same URL then gets the error message.
+ */
 async function followView(signal: AbortSignal): Promise<void> {
   await readEvents(signal)
   if (signal.aborted) return
@@ -82,6 +85,6 @@ function readEvents(signal: AbortSignal): Promise<void> {
 
 hydrate(h(App, { screen }), element('app'))
 draw()
-// A page that the setting `status` hides has no stream.
+// If the cluster setting `status` hides this page, `node` is empty and there is no event stream.
 if (screen.view.frame.node !== '') whileVisible(followView)
 setInterval(() => document.hidden || draw(), 1000)

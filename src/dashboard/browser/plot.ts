@@ -5,18 +5,23 @@ import type { Browser } from '../context.ts'
 import { valueText } from '../format.ts'
 
 const font = '11px Inter, system-ui, sans-serif'
-/** The steps of an axis of sizes, so that its labels are round in KiB and MiB. */
+/** The tick intervals for an axis of byte sizes, so that its labels are round numbers in KiB and MiB. */
 const powersOfTwo = Array.from({ length: 50 }, (_, power) => 2 ** power)
-/** The steps of an axis of rows, which has no fractions. */
+/** The tick intervals for an axis that counts a job's rows: whole numbers only. */
 const wholeSteps = Array.from({ length: 7 }, (_, power) =>
   [1, 2, 5].map((digit) => digit * 10 ** power),
 ).flat()
-/** In seconds. uPlot's default steps are further apart, and can leave a graph of three minutes without a label. */
+/**
+ * The tick intervals for the time axis, in seconds. uPlot's default intervals are further apart, and can leave a graph
+ * of three minutes without a label.
+ */
 const timeSteps = [
   ...[1, 60].flatMap((unit) => [1, 2, 5, 10, 15, 30].map((count) => count * unit)),
   ...[1, 2, 3, 6, 12, 24, 48, 168, 672, 4032].map((hours) => hours * 3600),
 ]
-/** The least top of an axis. Without it, the noise of an idle unit would fill the graph. */
+/**
+ * For each unit, the y axis extends at least to this value. Otherwise the noise of an idle unit would fill the graph.
+ */
 const floors = { cores: 0.01, bytes: 1_048_576, 'bytes/s': 1024, rows: 1, 'rows/s': 1e-4 }
 
 const colour = (name: string) => (): string =>

@@ -149,7 +149,9 @@ const tileLegend = (): Markup =>
     span(i({ class: 'tile off' }), 'off or draining'),
   )
 
-/** A change keeps the objects of the other racks, so only one rack is drawn again. */
+/**
+ * Memoized. An update to one rack leaves the objects of the other racks unchanged, so only that rack is re-rendered.
+ */
 function Rack({ rack, isDense }: { rack: Details['racks'][number]; isDense: boolean }): Markup {
   return useMemo(() => {
     const { name, slots } = rack
@@ -186,7 +188,9 @@ const slab = ({
     meter('Memory', memory),
   )
 
-/** The tab key stops only at tiles with a problem. The list of machines has all of them. */
+/**
+ * The Tab key stops only at tiles with a problem. Keyboard users reach the other machines through the list of machines.
+ */
 function tile({ id, name, health, state, cpu, memory, units, jobInstances }: MachineSlot): Markup {
   const load = Math.min(4, Math.floor(Math.max(cpu ?? 0, memory ?? 0) / 20))
   const isGood = health === 'good' && units.bad === 0

@@ -73,7 +73,7 @@ const scheduleTable = (schedules: readonly ScheduleItem[]): Markup =>
     },
   ])
 
-/** Rounds down, so that only a job whose rows are all done has 100. Failed rows do not count. */
+/** Rounds down, so that a job shows 100% only when all its rows are done. Failed rows do not count as done. */
 const percentOf = ({ total, done }: JobItem): number => Math.floor((100 * done) / total)
 
 function progressBar(job: JobItem): Markup {

@@ -147,7 +147,7 @@ export const bootsPage = ({ pending, boots, silentNodes }: BootsPage, { scope }:
     ),
   )
 
-/** A pending machine may report the MAC address of another one. */
+/** The key includes the name, because a pending machine may report the MAC address of another machine. */
 const rowKeyOf = ({ mac, name }: { mac: string; name: string }): string => `${mac} ${name}`
 
 const pendingCard = (pending: NonNullable<BootsPage['pending']>, mayAdmit: boolean): Markup =>

@@ -105,7 +105,7 @@ function actionsOf({ service, isTemplate, file, targets, project }: UnitPage): M
 function Scale(properties: { count: number; max: number; actionFor: (count: number) => Action }) {
   const { count, max, actionFor } = properties
   const browser = useContext(InBrowser)
-  // The field follows the cluster until someone types into it.
+  // The field shows the current number of instances until someone types into it.
   const [typed, setTyped] = useState<string | undefined>(undefined)
   if (browser === undefined) return null
   const onSubmit = (event: Event): void => {

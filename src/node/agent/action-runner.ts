@@ -28,8 +28,8 @@ export interface ActionRunnerOptions extends Omit<StartsOptions, 'isStoppingCont
   readonly log: Log
   readonly specOf: (unit: UnitName, hash: string) => ContainerUnitSpec | undefined
   /**
-   * A start has ended, with any outcome. Called before the containers are listed again, and before the unit
-   * can have another action.
+   * Called when a start has ended, with any outcome. The call comes before the containers are listed again, and before
+   * the unit can have another action.
    */
   readonly onStartEnded: (action: StartAction, outcome: StartOutcome) => void
   /** Called when the image pull for a changed unit has ended. `failure` is the reason if it failed. */

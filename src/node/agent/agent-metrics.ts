@@ -25,7 +25,7 @@ export function countEngineCalls(containers: Containers, metrics: Metrics): Cont
       const method: unknown = Reflect.get(target, name, target)
       if (typeof method !== 'function') return method
       return (...args: readonly unknown[]): unknown => {
-        // The kernel answers `usage`, not the engine.
+        // `usage` reads from the kernel, so it is not a call to the engine.
         if (name !== 'usage') metrics.count('jangada_engine_calls_total', { call: name })
         return Reflect.apply(method, target, args)
       }

@@ -81,10 +81,10 @@ export interface AgentOptions extends Pick<
   readonly secretFiles: SecretFiles
   readonly resultDirectories: ResultDirectories
   readonly jobReports: JobReports
-  /** Another machine runs with this machine's identity: this process must end. */
+  /** Called when another machine runs with this machine's identity. This process must then exit. */
   readonly onDuplicateIdentity: () => void
   readonly fencer: Fencer
-  /** The Raft member on this machine; 0 when there is none. */
+  /** The id of the Raft member on this machine; 0 when there is none. */
   readonly memberId: () => number
   /** The number of machines that send heartbeats, as far as this machine knows. */
   readonly machineCount: () => number

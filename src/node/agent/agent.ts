@@ -268,8 +268,8 @@ export class Agent {
   }
 
   /**
-   * Checks the unit's spec or, once the placement is deleted, the label of the container, which exists for a
-   * moment longer.
+   * Checks the unit's spec. Once the placement is deleted, it checks the container's label instead, because the
+   * container exists for a moment longer.
    */
   isJobInstance({ unit, hash, containerId }: UnitStateRecord): boolean {
     const spec = this.#placedUnits.specOf(unit as UnitName, hash)
@@ -821,7 +821,8 @@ export class Agent {
       const outcome = await register(this.#options, () => this.#machineFacts(host))
       if (outcome === 'written') {
         this.#options.log.info('this machine is registered as ready')
-        // Only heartbeats from now on are acknowledged, and the fencer's deadline may be near.
+        // Send a heartbeat now: heartbeats are acknowledged only after the registration, and the fencer's deadline may
+        // be near.
         this.#heartbeatLoop.sendSoon()
       }
       if (outcome === 'left') await this.#pauseAfterLeaving()
@@ -829,7 +830,10 @@ export class Agent {
     })
   }
 
-  /** Waits before the next check, because the leader keeps asking this machine to register. */
+  /**
+   * Delays the next registration attempt of a machine that has left the cluster, because the leader keeps asking it to
+   * register.
+   */
   async #pauseAfterLeaving(): Promise<void> {
     const { log, clock } = this.#options
     if (!this.#hasLeft) log.warn('this machine has left the cluster: stopping its units')

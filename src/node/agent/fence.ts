@@ -2,7 +2,7 @@
  * The agent's side of fencing: tells the fencer which containers to guard, that is, to kill when a deadline
  * passes. Each acknowledged heartbeat postpones the deadline. A unit that must never run twice starts only
  * while heartbeats are acknowledged, and only under a placement that was read after the last gap in the
- * acknowledgements. So the placement cannot have been removed unnoticed.
+ * acknowledgements. This ensures that the leader has not removed the placement while the machine was out of contact.
  */
 import { describeError } from '../../base/errors.ts'
 import type { Generation, MachineId, UnitName } from '../../base/ids.ts'
@@ -39,7 +39,7 @@ export interface FenceOptions {
   readonly clock: Clock
   readonly log: Log
   readonly machineCount: () => number
-  /** Containers were fenced, or the first request to the fencer has ended. */
+  /** Called when containers were fenced, and when the first request to the fencer has succeeded or failed. */
   readonly onChange: () => void
   /**
    * The fencer has stopped these containers. After a restart of the agent, the same containers may be passed
@@ -147,8 +147,8 @@ export class Fence {
   }
 
   /**
-   * Resolves with the permit to pass to `guard`. Rejects with `StartNotAllowed` while the unit may not start
-   * here.
+   * Resolves with a permit to pass to `guard`. It is valid until the deadline next passes, and is unrelated to the
+   * leader's permits. Rejects with `StartNotAllowed` while the unit may not start here.
    */
   async permit(unit: UnitName, generation: Generation): Promise<number> {
     this.#checkDeadline()
@@ -178,7 +178,7 @@ export class Fence {
    */
   async guard(permit: number, container: GuardedContainer): Promise<void> {
     const { id } = container
-    // A host unit has the same id at every start. The fencer must first have forgotten the previous one.
+    // A host unit has the same id at every start. The fencer must first have forgotten the previous run.
     if (this.#fenced.has(id) || this.#dropped.has(id)) throw new StartNotAllowed()
     this.#starting.add(id)
     this.#guarded.set(id, container)
@@ -193,8 +193,9 @@ export class Fence {
   }
 
   /**
-   * The start of this container has ended, successfully or not. Call this only after a later listing. In an earlier one,
-   * the container would seem to be gone, and the fencer would stop guarding it.
+   * Marks the start of this container as finished, successfully or not. Call this only after the containers have been
+   * listed again. In a listing from before the start, the container would seem to be gone, and the fencer would stop
+   * guarding it.
    */
   startEnded(id: string): void {
     this.#starting.delete(id)

@@ -1,4 +1,4 @@
-/** Follows the host units in the machine's systemd, and carries out the actions of `core/reconcile/host-units.ts`. */
+/** Watches the host units in the machine's systemd, and carries out the actions of `core/reconcile/host-units.ts`. */
 import { memoize } from '../../base/collections/memoize.ts'
 import { assertNever } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
@@ -31,10 +31,12 @@ import type { AgentOptions } from './agent-options.ts'
 import { type Fence, StartNotAllowed } from './fence.ts'
 import { hostDependencyRules, type PlacedUnits } from './placed-units.ts'
 
-/** systemd is asked this often even without a signal, and also while it does not answer. */
+/** The interval for polling systemd. Polling runs even without change notifications, and while systemd is down. */
 const resyncEveryMs = 5000
 const pauseAfterFailureMs = 1000
-/** The time for a container that a stopped unit has left running. This is the default of `docker stop`. */
+/**
+ * The grace period for stopping a container that a stopped unit has left running. `docker stop` has the same default.
+ */
 const containerGraceMs = 10_000
 
 export interface HostUnitRunnerOptions extends Pick<
@@ -49,7 +51,7 @@ export interface HostUnitRunnerOptions extends Pick<
   readonly signal: AbortSignal
 }
 
-/** The placed units, by who runs them. */
+/** The placed units, split into container units and host units. */
 export interface UnitsByKind {
   readonly containerUnits: readonly DesiredUnit[]
   readonly host: HostFacts
@@ -65,7 +67,7 @@ export class HostUnitRunner {
   #history: ReadonlyMap<string, HostUnitHistory> = new Map()
   readonly #work = new Map<string, HostUnitAction['kind']>()
   readonly #failures = new Map<string, string>()
-  /** The names that the latest listing has asked systemd about, with or without success. */
+  /** The unit names that the latest listing looked up in systemd, whether or not the lookup succeeded. */
   #asked: ReadonlySet<string> = new Set()
   #hasAskedSystemd = false
   #listing: Promise<void> = Promise.resolve()
@@ -76,7 +78,7 @@ export class HostUnitRunner {
     this.#options = options
   }
 
-  /** Follows systemd until the signal aborts. */
+  /** Watches systemd until the signal aborts. */
   start(): void {
     const { hostUnits, signal } = this.#options
     hostUnits.watch(() => void this.#refresh(), signal)
@@ -105,8 +107,9 @@ export class HostUnitRunner {
   }
 
   /**
-   * Decides which units are host units. A unit that changes its kind belongs to its old runtime until it is gone
-   * there. `hasContainer` says whether the agent has or creates a container whose run is not recorded as ended.
+   * Decides which units are host units. A unit that changes its kind stays with its old runtime (systemd or the engine)
+   * until it has been removed from there. `hasContainer` returns true if the unit may have a container, existing or
+   * being created, whose run is not recorded as ended.
    */
   split(placed: readonly DesiredUnit[], hasContainer: (unit: DesiredUnit) => boolean): UnitsByKind {
     const { placedUnits } = this.#options
@@ -129,7 +132,7 @@ export class HostUnitRunner {
       const isPresent = installed.has(name) || this.#work.has(name)
       if (spec !== undefined) specs.set(name, spec)
       if (spec !== undefined || (isPresent && fileState.kind !== 'ready')) {
-        // The file that requires a started unit might not have been read yet.
+        // Keep a started unit running while files are still being read: one of them may require it.
         const isRequired =
           required.has(name) || (isReading && installed.get(name)?.owner.start !== undefined)
         const desiredState = isRequired ? 'launched' : unit.desiredState
@@ -145,8 +148,8 @@ export class HostUnitRunner {
   }
 
   /**
-   * systemd starts the loaded units that a host unit requires. The agent does the same for a container unit, except for
-   * those that a user has stopped since its launch.
+   * systemd starts the loaded units that a host unit requires. The agent does the same for the units that a container
+   * unit requires, unless a user has stopped them since the container unit was launched.
    */
   #requiredByContainers(placed: readonly DesiredUnit[]): ReadonlySet<string> {
     const stopRevisions = new Map<string, number | undefined>(
@@ -188,7 +191,7 @@ export class HostUnitRunner {
     for (const unit of this.#failures.keys())
       if (!result.history.has(unit)) this.#failures.delete(unit)
     for (const action of result.actions) void this.#run(action, host.desired.get(action.unit))
-    // Otherwise the agent would report its units as unknown after each restart.
+    // Report no states until systemd has answered. Otherwise the units would be `unknown` after each agent restart.
     return this.#hasAskedSystemd ? result : { ...result, unitStates: new Map() }
   }
 
@@ -256,7 +259,7 @@ export class HostUnitRunner {
     }
   }
 
-  /** A unit with `Fencing=stop` is guarded before it is installed, because systemd may start it at any time after. */
+  /** A unit with `Fencing=stop` is guarded before it is installed, because systemd may then start it at any time. */
   async #install(
     { name, hash, generation }: DesiredHostUnit,
     spec: HostUnitSpec,
@@ -346,7 +349,7 @@ export class HostUnitRunner {
       this.#installed = byName(all)
       this.#hasAskedSystemd = true
       const ofMachine = names.length === 0 ? [] : await hostUnits.findMachineUnits(names)
-      // The units of another cluster are left alone, like those of the machine.
+      // The agent leaves the units of another cluster alone, as it does the machine's own units.
       const taken = new Set([
         ...ofMachine,
         ...all.filter((each) => !isOwn(each)).map(({ name }) => name),

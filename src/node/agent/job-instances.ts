@@ -1,7 +1,7 @@
 /**
- * The instances of jobs on this machine: their results directories, their time limits, and the reports that take their
- * results to the leader. The container and its directory stay until the leader has stored the result and deleted the
- * unit. So a restarted agent can send the report again.
+ * Manages the job instances on this machine: their results directories, their time limits, and the reports that send
+ * their results to the leader. The container and its directory stay until the leader has stored the result and deleted
+ * the unit. So a restarted agent can send the report again.
  */
 import type { ContainerSpec } from '../../base/units/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
@@ -108,7 +108,7 @@ export class JobInstances {
   readonly #activities = new Map<string, Activity>()
   /** The directories that may exist. */
   readonly #directories = new Set<string>()
-  /** The instances that have lost a container, with the hashes of their files. */
+  /** The instances that have lost a container (see `hasLostContainer`), each with the hash of its unit file. */
   readonly #restarted = new Map<UnitName, string>()
   #hasListed = false
 
@@ -117,7 +117,10 @@ export class JobInstances {
     options.signal.addEventListener('abort', () => this.#endAllBut(new Set()), { once: true })
   }
 
-  /** Gives the container of an instance its variables and an empty results directory. Other units stay as they are. */
+  /**
+   * Gives the container of an instance its variables and an empty results directory. The containers of other units are
+   * returned unchanged.
+   */
   async addToContainer(
     container: ContainerSpec,
     { job }: ContainerUnitSpec,
@@ -141,7 +144,10 @@ export class JobInstances {
     }
   }
 
-  /** Call this after each reconciliation for which the engine has answered. `reported` is that of `ReconcileInput`. */
+  /**
+   * Call this after each reconciliation for which the engine has answered. `reported` contains the last reports of the
+   * previous agent process (`ReconcileInput.reported`).
+   */
   update(
     desired: readonly DesiredUnit[],
     containers: readonly ContainerFacts[],
@@ -152,7 +158,7 @@ export class JobInstances {
     for (const { name: unit, hash } of desired) {
       const [spec, history] = [this.#options.specOf(unit, hash), histories.get(unit)]
       if (history?.hash !== hash) continue
-      // `reported` comes only once, and the unit's file might not have been read by then.
+      // A unit is in `reported` only once, perhaps before its file is read. So treat an unread unit as an instance.
       const mayBeInstance = spec === undefined || spec.job !== undefined
       if (mayBeInstance && hasLostContainer(history, containers, reported.get(unit))) {
         this.#restarted.set(unit, hash)
@@ -276,7 +282,8 @@ export class JobInstances {
     return {
       ...{ unit, hash, files, output, failure: cutText(failure, 1024) },
       exitCode: result.kind === 'exited' ? result.exitCode : null,
-      // Docker notes the start only after the runtime has answered, which may be after the exit of a short command.
+      // Docker records the start time only after the runtime has answered, which may be after the exit of a short
+      // command.
       startedMs: Math.min(container?.startedAtMs ?? Infinity, finishedMs),
       finishedMs,
       ...(this.#restarted.get(unit) === hash && { wasRestarted: true }),
@@ -345,7 +352,8 @@ export class JobInstances {
 
 /**
  * Whether a container has run for this placement, and has ended without a result: in a reboot, in a restart of the engine,
- * or by fencing. If the machine has lost the container too, only the state from the previous agent process shows it.
+ * or by fencing. If the container no longer exists, the only evidence is the state that the previous agent process
+ * reported.
  */
 function hasLostContainer(
   { hash, generation, stoppedOnPurpose, lastRun }: UnitHistory,

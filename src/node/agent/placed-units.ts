@@ -59,7 +59,7 @@ export class PlacedUnits implements RangeCopy {
   readonly #options: PlacedUnitsOptions
   readonly #view: RecordView<PlacementRecord, [string, string]>
   readonly #files = new Map<UnitName, PlacedFile>()
-  /** The placement for which each entry of `#files` was read. */
+  /** The generation of the placement for which each entry of `#files` was read. */
   readonly #generations = new Map<UnitName, Generation>()
   #signal: AbortSignal | undefined
   /** The highest revision at which the agent has read these placements. */
@@ -105,12 +105,15 @@ export class PlacedUnits implements RangeCopy {
     return spec?.runsAs === 'host' ? spec : undefined
   }
 
-  /** A container unit as a host unit, so that a timer, path or socket can activate it. Undefined if it may not be one. */
+  /**
+   * Parses a container unit as a host unit, so that a timer, path or socket can activate it. Undefined if the unit may
+   * not run as a host unit.
+   */
   specIfActivated(unit: UnitName, hash: string): HostUnitSpec | undefined {
     return this.#fileOf(unit, hash)?.asHostUnit?.()
   }
 
-  /** The units that a container unit requires, if its sender had the permission to start host units. */
+  /** The units that a container unit requires. Empty unless its submitter had the permission `host-units`. */
   mayStart(unit: UnitName, hash: string): readonly string[] {
     const spec = this.specOf(unit, hash)
     return spec?.mayRunOnHost ? [...spec.dependencies.requires, ...spec.dependencies.bindsTo] : []
@@ -254,7 +257,7 @@ export class PlacedUnits implements RangeCopy {
         ...(isFromOlderRelease && { allowsUnsafeEmptyVariables: true }),
         ...(record.mayRunOnHost && { mayRunOnHost: true }),
       }
-      // Docker's own client does not know secrets and blobs.
+      // A host unit runs the `docker` CLI, which cannot provide Jangada's secrets and blobs.
       const mayRunOnHost =
         record.mayRunOnHost === true && spec.secrets.length + spec.blobs.length === 0
       return {
@@ -271,7 +274,10 @@ export class PlacedUnits implements RangeCopy {
   }
 }
 
-/** No other machine can take over a global unit, and a job counts the attempts of its instances itself. */
+/**
+ * Global units and job instances have no start limit: no other machine can take over a global unit, and a job counts
+ * the attempts of its instances itself.
+ */
 const noStartLimit = { burst: Infinity, resetAfterMs: 0 }
 
 /** Returns a function that parses the file at its first call. */

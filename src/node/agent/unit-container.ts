@@ -37,7 +37,7 @@ export interface ContainerContext {
 }
 
 /**
- * The container of one start, with the labels and variables of the agent. Rejects like `resolveContainer`.
+ * Builds the container spec for one start, with the agent's labels and variables. Rejects like `resolveContainer`.
  */
 export async function containerForStart(
   context: ContainerContext,
@@ -167,7 +167,7 @@ function withAgentValues(
     Labels: {
       ...container.Labels,
       ...labels,
-      // An empty label replaces that of the image.
+      // Set this label even if it is empty, to override a label of the same name in the image.
       [jobLabel]: spec.job?.job ?? '',
       // Scripts that run as root trust this label, so neither the file nor the image may set it.
       [givenNameLabel]: (spec.mayRunOnHost && spec.containerName) ?? '',

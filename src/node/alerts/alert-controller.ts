@@ -125,8 +125,8 @@ export class AlertController {
   }
 
   /**
-   * Commits `then` if all alerts of `group` are still as `expected`. They are not if an earlier transaction with an
-   * unknown outcome was committed after all.
+   * Commits `then` if all alerts of `group` are still in the `expected` state. This check fails if an earlier
+   * transaction with an unknown outcome was in fact committed.
    */
   #commit(
     group: readonly AlertRecord[],

@@ -1,4 +1,4 @@
-/** Connects the parts of alerting on one node: the leader's controllers, the watch of the quorum, and test messages. */
+/** Connects the parts of alerting on one node: the leader's controllers, the quorum watch, and test messages. */
 import * as Type from 'typebox'
 import { alertOf } from '../../core/alerts/evaluate.ts'
 import { sleep } from '../../ports/clock.ts'
@@ -66,8 +66,8 @@ export class Alerting {
   }
 
   /**
-   * Lets the leader send a test alert and its resolution to a receiver, without retries. Rejects with JGD_NOT_FOUND or
-   * JGD_NO_QUORUM.
+   * Asks the leader to send a test alert and its resolution to a receiver, without retries. Rejects with JGD_NOT_FOUND
+   * or JGD_NO_QUORUM.
    */
   async sendTestAlert(name: string): Promise<SendResult> {
     const { leaderMachine, machine, connections } = this.#options

@@ -2,7 +2,7 @@
  * The leader sends the stored notifications to the receivers. Each receiver gets them in order, and no receiver waits
  * for another. The leader records its position for each receiver after every attempt, so the next leader continues
  * there. Delivery is at least once: a notification is repeated if the receiver's response is lost, or if the term ends
- * between the response and the record of it.
+ * before the leader has recorded the response.
  */
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
@@ -51,7 +51,7 @@ export class Deliveries {
   readonly #notifications
   /** Keyed by the name of a receiver: the task that sends to it. A receiver has only one, so attempts never overlap. */
   readonly #senders = new Map<string, CoalescedTask>()
-  /** Keyed by the name of a receiver: the pause before its next attempt, which a change of the receiver ends. */
+  /** Keyed by the name of a receiver: the pause before its next attempt. Changing the receiver ends the pause. */
   readonly #pauses = new Map<
     string,
     { readonly modRevision: number; readonly end: AbortController }
@@ -96,12 +96,12 @@ export class Deliveries {
       if (next === undefined) return
       const result = await this.#send(receiver.value, next.value)
       const { then, pauseMs } = this.#outcomeOf(receiver, delivery?.value, next, result)
-      // A receiver that was removed meanwhile must not get a record again.
+      // Do not recreate the delivery record of a receiver that was removed meanwhile.
       const compare: Compare[] = [
         { target: 'createRevision', key: receiver.key, is: '=', to: receiver.createRevision },
         unchanged(deliveries.key(name), delivery),
       ]
-      // Only the write is repeated after an error of the store, never the attempt.
+      // After a store error, retry only the write. Do not send the notification again.
       await this.#retry(() => this.#commit(compare, then))
       if (pauseMs === undefined) this.#cleanUp.request()
       else await this.#pause(receiver, pauseMs)
@@ -120,7 +120,7 @@ export class Deliveries {
     if (result.kind === 'accepted')
       return { then: [deliveries.put({ ...done, deliveredMs: atMs }, name)] }
     const { reason } = result
-    // Failures with earlier settings do not count.
+    // The count of attempts restarts when the receiver's settings change.
     const attempts = 1 + (before?.failure?.settingsMs === changedMs ? before.attempts : 0)
     const failed = {
       doneRevision: 0,
@@ -154,7 +154,7 @@ export class Deliveries {
   /** Deletes the notifications for which no receiver waits, and the oldest ones beyond `pendingNotificationsMax`. */
   async #deleteNotifications(): Promise<void> {
     const { store } = this.#context
-    // The receivers are read after the notifications, so the list has every receiver that is older than one of them.
+    // Read the notifications first. The list of receivers then includes every receiver that may wait for one of them.
     const all = [...this.#notifications.items.values()]
     const positions = new Map(
       (await listRecords(store, deliveries, 'local')).map(({ key, value }) => [key, value]),

@@ -54,7 +54,7 @@ export class FactSource {
 
   /**
    * Undefined until all records are read, because missing facts would resolve alerts. Also undefined while the
-   * cluster's feature level has no alerts.
+   * cluster's feature level is too low for alerts.
    */
   read(): ClusterFacts | undefined {
     const { records } = this.#leader.placement
@@ -108,7 +108,7 @@ export class FactSource {
     })
   }
 
-  /** Empty for a unit that is not a job instance. */
+  /** The name of the unit's job. Empty for a unit that is not a job instance. */
   #jobOf(unit: string): string {
     const record = this.#leader.placement.records.units.get(unit)?.value
     return (record && unitFileOf(record).job) ?? ''
@@ -116,7 +116,7 @@ export class FactSource {
 
   *#unplaced(): Generator<{ unit: string; job: string; reason: string }, undefined> {
     for (const [unit, counts] of this.#leader.placement.unplaced) {
-      // The first two are reported as failing. Replacements that wait for the rate limit start by themselves.
+      // Crash-paused and start-limit-hit units are reported as failing. Rate-limited replacements start by themselves.
       if (counts.crashPause ?? counts.startLimitHit ?? counts.rateLimited) continue
       yield { unit, job: this.#jobOf(unit), reason: describeObstacleCounts(counts) }
     }

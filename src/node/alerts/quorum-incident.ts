@@ -22,7 +22,7 @@ const incidentSchema = Type.Object({
   alert: alertSchema,
   /** Absent while the alert fires. */
   resolvedMs: Type.Optional(timeMs),
-  /** The names of the receivers that have yet to get the alert, and its resolution. */
+  /** The names of the receivers that still need the alert (`firing`), and those that still need its resolution. */
   waiting: Type.Object({ firing: Type.Array(text), resolved: Type.Array(text) }),
 })
 export type Incident = Type.Static<typeof incidentSchema>

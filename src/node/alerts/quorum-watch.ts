@@ -58,8 +58,9 @@ export async function watchQuorum(options: QuorumWatchOptions): Promise<void> {
 }
 
 /**
- * Creates an incident and stores it. Every receiver waits for the resolution too: it may get the alert without
- * answering, or be out of reach until the incident is over.
+ * Creates an incident and stores it. The resolution is queued for every receiver, even if its alert is never
+ * acknowledged: the receiver may have got the alert without answering, or may be unreachable until the incident is
+ * over.
  */
 async function beginIncident(watch: Watch): Promise<Incident> {
   const { store, clusterId, clock, entropy, log, file } = watch
@@ -89,7 +90,7 @@ async function waitUntil(
   forMs: number,
 ): Promise<void> {
   const { clock, signal } = options
-  // Counting checks, and not time, means that a paused process does not mistake its pause for a lasting state.
+  // Count checks instead of elapsed time. Otherwise the time for which this process was paused would count too.
   for (let checks = 0; checks * checkEveryMs <= forMs && !signal.aborted;) {
     await sleep(clock, checkEveryMs, signal)
     checks = (await isTrue(options)) ? checks + 1 : 0

@@ -20,7 +20,7 @@ import { readCa } from '../enrol/ca.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 
-/** The leader sends to all receivers at the same time. */
+/** The number of receivers is limited, because the leader sends to all of them at the same time. */
 export const receiversMax = 16
 
 const namePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/
@@ -69,7 +69,7 @@ export async function saveReceiver(
 ): Promise<ReceiverRecord> {
   const { store, crypto, clock } = context
   requireValid(name, settings)
-  // The sealed content has the name, so that it cannot be stored under the name of another receiver.
+  // The sealed content includes the receiver's name, so that it cannot be reused for another receiver.
   const plain = utf8(JSON.stringify({ name, settings: withoutUnknownFields(settings) }))
   return commitAndAwaitApplied(store, async () => {
     const ca = await readCa(store)
@@ -160,7 +160,7 @@ export async function requireReceiver(
   const isName = namePattern.test(name)
   const found = isName ? await readRecord(store, receivers, name) : undefined
   if (found !== undefined) return found
-  // A text that is no name may be a URL that the user has put in the wrong place.
+  // Do not quote an invalid name: it may be a secret URL that the user passed as the name by mistake.
   throw new JangadaError(
     'JGD_NOT_FOUND',
     `there is no receiver ${isName ? name : 'with this name'}`,

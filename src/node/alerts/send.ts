@@ -14,7 +14,7 @@ import { openReceiver } from './receivers.ts'
 export interface SenderOptions extends Pick<EnrolContext, 'clusterId' | 'clusterKeys'> {
   readonly notifier: Notifier
   readonly metrics: Metrics
-  /** The web page of this node. */
+  /** The URL of this node's web page. */
   readonly url: () => string
 }
 
@@ -29,7 +29,7 @@ export const createSender =
   async (receiver, notification) => {
     const result = await send(options, receiver, notification).catch(
       (error: unknown): SendResult => {
-        // The message of an unexpected error could quote the settings.
+        // Report only the code: the message of an unexpected error could quote the secret settings.
         const code = isJangadaError(error) ? error.code : 'JGD_INTERNAL'
         return { kind: 'unavailable', reason: `this machine cannot read the settings (${code})` }
       },

@@ -189,8 +189,8 @@ function callerFieldsOf({ caller, url, body }: AuditedRequest): Pick<AuditEntry,
 }
 
 /**
- * Only a client with a correct secret or a listed key gets these codes. With any other code, the client may
- * have invented the id.
+ * Only a client with a correct secret or a listed key gets these error codes, so its claimed id can be trusted. With
+ * any other code, the client may have invented the id.
  */
 const codesThatProveIdentity: ReadonlySet<string> = new Set([
   'JGD_FORBIDDEN',

@@ -57,7 +57,8 @@ export async function authorize(
 }
 
 /**
- * Adds the hint that root needs no token. With a bad token in its environment, root could not even create a new token.
+ * Adds the hint that root needs no token. Without the hint, root would be stuck: a bad token in its environment blocks
+ * even the creation of a new token.
  */
 const withRootHint = (error: unknown): unknown =>
   isJangadaError(error)

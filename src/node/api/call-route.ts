@@ -16,7 +16,7 @@ export interface RouteCall extends Pick<ApiRequest, 'url' | 'headers' | 'body'> 
 export interface RouteResponse {
   readonly status: number
   readonly headers: Readonly<Record<string, string>>
-  /** Undefined for JSON. */
+  /** The content type. Undefined for JSON. */
   readonly type: string | undefined
   /** The value that the handler returned. */
   readonly value: unknown

@@ -89,7 +89,7 @@ export interface ApiContext {
    */
   readonly connect: (address: string) => Promise<string>
   /**
-   * Makes the machine `to` the leader, and resolves once it leads. Rejects with JGD_NO_QUORUM or
+   * Makes the machine `to` the leader, and resolves once it has become the leader. Rejects with JGD_NO_QUORUM or
    * JGD_CONFLICT.
    */
   readonly transferLeader: (to: MachineId) => Promise<void>
@@ -119,16 +119,19 @@ export interface ApiContext {
   readonly sendWakeOnLanFrom: SendWakeOnLanFrom
   /** Enables Wake-on-LAN on a machine. Rejects when the machine does not answer. */
   readonly preparePowerOff: (machine: MachineId) => Promise<WakeReport>
-  /** Lets the leader send a test to a receiver of alerts. Rejects with JGD_NOT_FOUND or JGD_NO_QUORUM. */
+  /** Asks the leader to send a test alert to a receiver. Rejects with JGD_NOT_FOUND or JGD_NO_QUORUM. */
   readonly sendTestAlert: (name: string) => Promise<SendResult>
-  /** Whether a secret of a project has this value. Only a voter can tell, so this may reject with JGD_UNREACHABLE. */
+  /**
+   * Whether a secret of a project has this value. Only a voter can decrypt the secret, so this may reject with
+   * JGD_UNREACHABLE.
+   */
   readonly secretMatches: (request: SecretComparison) => Promise<boolean>
   /** The files and images of projects, and the tables and results of jobs. Absent only in tests. */
   readonly blobs?: Pick<Blobs, 'exists' | 'findOnlyOn' | 'receive' | 'replicate' | 'read'>
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: Program
-  /** The files for browsers. Absent only in tests. */
+  /** The static files served to browsers. Absent only in tests. */
   readonly staticFiles?: StaticFiles
   /** Absent in the simulation. `stopSignal` aborts when the node stops. */
   readonly dashboard?: {
@@ -149,5 +152,7 @@ export interface ApiContext {
   ) => Promise<StoredImage>
 }
 
-/** The part of the context that decisions about records need. The leader's controllers have it too. */
+/**
+ * The part of the context that is needed to read records and build transactions. The leader's controllers have it too.
+ */
 export type StoreContext = Pick<ApiContext, 'store' | 'clock' | 'entropy' | 'author'>

@@ -24,8 +24,8 @@ export function notFound(
 }
 
 /**
- * The cause of an unexpected error may hold secrets, so it goes to this machine's log and not to
- * the client.
+ * Converts any error to a `JangadaError`. The cause of an unexpected error may contain secrets, so it goes to this
+ * machine's log and not to the client.
  */
 export function codedError(
   { log, machineName }: ApiContext,

@@ -1,4 +1,7 @@
-/** Short forms of the typebox schemas that the responses of the API consist of. Each takes the text for the document. */
+/**
+ * Short forms of the typebox schemas that the responses of the API consist of. Each takes a description for the OpenAPI
+ * document.
+ */
 import * as Type from 'typebox'
 
 const about = (description: string | undefined): Type.TSchemaOptions =>
@@ -41,8 +44,8 @@ export const namedSchema = <Properties extends Type.TProperties>(
 ): Type.TObject<Properties> => Type.Object(properties, { title, description })
 
 /**
- * The fields of a record's schema that `descriptions` names, with these descriptions. A response uses them where it
- * passes on a record, or a part of one.
+ * Picks the fields that are listed in `descriptions` from a record's schema, and adds the descriptions. For responses
+ * that contain a record, or a part of one.
  */
 export function fieldsOf<Properties extends Type.TProperties, Name extends keyof Properties>(
   { properties }: { readonly properties: Properties },

@@ -1,7 +1,7 @@
 /**
  * Forwards requests that users send to a restricted worker (a machine that was admitted only as a worker).
  * The worker may read and write only its own records, so it sends each request to a voter or a standby, with
- * the user's token. That member checks the token and answers. Only the user's permissions count, not those of the
+ * the user's token. That member checks the token and answers. Only the user's permissions apply, not those of the
  * worker. Below, "voter" also means a standby.
  */
 import * as Type from 'typebox'
@@ -51,7 +51,7 @@ const requestSchema = Type.Object({
   query: Type.Record(text, Type.Unknown()),
   headers: texts,
   body: Type.Unknown(),
-  /** Set when the body is a stream: the voter asks the worker for it. */
+  /** Set when the body is a stream: the name under which the voter fetches the body from the worker. */
   upload: Type.Optional(text),
   listener: Type.Union([Type.Literal('plain'), Type.Literal('tls')]),
   bearer: Type.Optional(text),
@@ -88,7 +88,10 @@ export class ApiForwarder implements Forwarder {
   readonly #options: ApiForwarderOptions
   /** For each worker, the number of its forwarded requests that this node is answering. */
   readonly #answering = new Map<string, number>()
-  /** Request bodies that the voter has not fetched yet. Each has a random name that only its voter gets. */
+  /**
+   * Request bodies that the voter has not fetched yet. Each has a random name, which is sent only to the voter that
+   * handles the request.
+   */
   readonly #uploads = new Map<string, AsyncIterable<Uint8Array>>()
 
   /** In-flight responses to requests that need no token, by route, content type and query. */

@@ -31,7 +31,7 @@ interface OpenRequest {
 
 export interface OpenRequestsOptions {
   readonly clock: Clock
-  /** Rejects when the client may not send this request any more. Reads records that are current. */
+  /** Rejects when the client may not send this request any more. Reads up-to-date records. */
   readonly authorize: (client: ApiClient, route: RoutePermissions) => Promise<Caller>
 }
 
@@ -212,7 +212,7 @@ function untilAborted<T>(
   const onAbort = (): void => {
     stop()
     fail(signal.reason)
-    // A generator that waits for data handles `return` only afterwards. The `disconnectSignal` of
+    // A generator that waits for data handles `return` only when that wait has ended. The `disconnectSignal` of
     // `clientWith` ends the wait.
     iterator.return?.().catch(() => undefined)
   }

@@ -44,8 +44,8 @@ export interface Permissions {
   /** Undefined means all units and machines. */
   readonly limits: TokenLimits | undefined
   /**
-   * The client is a dashboard. Responses to it omit any text that may quote a unit file or the output of a
-   * container.
+   * The caller has only the scope `monitor`, as a dashboard does. Responses to it omit any text that may quote a unit
+   * file or the output of a container.
    */
   readonly hasMonitorScope: boolean
 }
@@ -123,7 +123,8 @@ export const hasJobAccess = (
       staysOnMachines(limits, { metadata: job.permissions.limits?.machines ?? {} })))
 
 /**
- * A unit whose file this node cannot read might run on any machine, so a limit to some machines excludes it.
+ * A unit whose file this node cannot read might run on any machine, so a token that is limited to some machines does
+ * not cover it.
  */
 function coversUnit(limits: TokenLimits, record: UnitRecord): boolean {
   if (!allowsUnit(limits, record.name)) return false
@@ -258,7 +259,7 @@ export interface VisibleRecords {
   /** For the scheduler, whose decisions depend on all units. Pass the scheduler's messages through `redactOthers`. */
   readonly all: ClusterRecords
   readonly isVisible: (unit: string) => boolean
-  /** Replaces the names of other units in a text. */
+  /** Replaces, in a text, the names of units that the caller may not see. */
   readonly redactOthers: (text: string) => string
   /** Returns the events that the caller may see. */
   readonly visibleEvents: (events: readonly PublicEvent[]) => readonly PublicEvent[]
@@ -301,7 +302,7 @@ function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord
   const isVisible = (name: string): boolean => {
     const record = units.get(name)
     if (record !== undefined) return coversUnit(limits, record)
-    // Without a record, only the name can tell whose unit it was.
+    // Without a record, only the name can be checked against the limits.
     return limits.machines === undefined && allowsUnit(limits, name)
   }
   const redactOthers = (text: string): string =>
@@ -329,7 +330,7 @@ export async function readUnitVisibility(
   return visibilityOf(limits, units)
 }
 
-/** The events that the caller may see, without the names of other units. */
+/** The events that the caller may see, without the names of units that the caller may not see. */
 export async function readVisibleEvents(
   store: RecordReader,
   permissions: Permissions,

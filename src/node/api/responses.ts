@@ -52,14 +52,14 @@ export const bytes = (description: string): Content =>
   content('application/octet-stream', Type.String({ format: 'binary' }), description)
 
 /**
- * A stream with one JSON value in each line. OpenAPI 3.1 has no words for streams, so the schema is that of the
+ * A stream with one JSON value in each line. OpenAPI 3.1 cannot describe streams, so the schema is that of the
  * array of all items, as OpenAPI 3.2 defines it ("Sequential Media Types").
  */
 export const jsonLines = (line: Type.TSchema, description: string): Content =>
   content('application/x-ndjson', Type.Array(line), description)
 
 /**
- * A stream of server-sent events, with the schema of the JSON in `data` for each name of an event. The form is that
+ * A stream of server-sent events, with the schema of the JSON in `data` for each event name. The form is that
  * of OpenAPI 3.2 ("Special Considerations for Server-Sent Events").
  */
 export function serverSentEvents(

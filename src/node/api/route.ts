@@ -27,12 +27,12 @@ export interface ApiClient {
   /** The token: the text after `Bearer` in the Authorization header, or a browser's password. */
   readonly bearer?: string
   /**
-   * The user that the client certificate names. The client has proved that it holds the certificate's
+   * The user in the client certificate. The client has proved that it holds the certificate's
    * private key. The API checks that the user's record lists the key.
    */
   readonly user?: { readonly name: string; readonly keyHash: string }
   /**
-   * The machine that the client certificate names. The API still checks that the machine's admission record
+   * The machine in the client certificate. The API still checks that the machine's admission record
    * lists the key.
    */
   readonly machine?: PeerIdentity

@@ -1,4 +1,4 @@
-/** Turns records into the rows of responses. A response holds only the fields that are named here. */
+/** Turns records into the rows of responses. A response contains only the fields that this file copies explicitly. */
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
@@ -68,7 +68,8 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
   }
   return sortedMachines(records).map((machine) => {
     const { id, name, address, metadata, conditions = [] } = machine
-    // The machines act on the report that the leader has accepted, which may differ from this machine's latest report.
+    // Show the encryption report that the leader has accepted, because the other machines use that one. It may differ
+    // from this machine's latest report.
     const encryption = records.overlaySubnets.get(id)?.encryption
     return {
       id,
@@ -536,7 +537,10 @@ const publicTexts: ReadonlyMap<string, string> = new Map([
   ['job.blocked', 'starts no more rows'],
 ])
 
-/** The public messages by the first word of the kind. The full messages name what only an admin may list. */
+/**
+ * The public messages, keyed by the first word of the event's kind. The full messages contain names that only an admin
+ * may list.
+ */
 const publicMessages: ReadonlyMap<string, string> = new Map([
   ['user', 'a user was added, changed or removed'],
   ['token', 'a token was created or revoked'],

@@ -1,10 +1,10 @@
-/** Reads an upload so that its caller gets the error, even if the upload is refused in the middle. */
+/** Reads an upload so that the client receives the error, even if the upload is refused in the middle. */
 import { isJangadaError } from '../../base/errors.ts'
 
 /**
- * Passes the chunks to `use`. If it rejects, discards up to `restBytesMax` further bytes, unless the error is
- * JGD_BAD_REQUEST. A client cannot foresee a full quota or disk. If the connection were closed while it still sends, it would
- * see a broken pipe in place of the error.
+ * Passes the chunks to `use`. If `use` rejects, discards up to `restBytesMax` further bytes, unless the error is
+ * JGD_BAD_REQUEST. A client cannot foresee a full quota or disk. If the connection were closed while the client is
+ * still sending, the client would see a broken pipe instead of the error.
  */
 export async function readUpload<T>(
   chunks: AsyncIterable<Uint8Array>,
@@ -13,7 +13,7 @@ export async function readUpload<T>(
 ): Promise<T> {
   const source = chunks[Symbol.asyncIterator]()
   try {
-    // `use` must not close the source, because its rest may have to be read.
+    // `use` must not close the source, because the remaining bytes may have to be discarded.
     return await use({ [Symbol.asyncIterator]: () => ({ next: () => source.next() }) })
   } catch (error) {
     if (!isJangadaError(error, 'JGD_BAD_REQUEST')) await discard(source, restBytesMax)

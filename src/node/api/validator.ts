@@ -31,8 +31,8 @@ export function readBodyOf<Schema extends TSchema>(
 }
 
 /**
- * Caches the compiled validators. Compiling a schema takes about a millisecond, and every forwarded request asks for
- * its validator again.
+ * Caches the compiled validators. Compiling a schema takes about a millisecond, and every forwarded request looks its
+ * validator up again.
  */
 const validatorOf = memoize((schema: TSchema): Validator => Compile(schema))
 

@@ -1,6 +1,6 @@
 /**
- * Boot files, stored by their digest in `assets/sha256/HEX`. `assets/images/NAME.json` names the files of
- * an image. Any node that has an image can boot machines with it.
+ * Boot files, stored by their digest in `assets/sha256/HEX`. `assets/images/NAME.json` lists the files of an image. Any
+ * node that has an image can boot machines with it.
  *
  * A file gets its final name only after its digest was checked and its bytes are durable. An image's record
  * is written after all its files. So every file and image that can be found is complete.
@@ -36,15 +36,15 @@ const incomingDirectory = `${root}/incoming`
 const partialDirectory = `${root}/partial`
 
 /**
- * A file is synced after each of these pieces. Otherwise the disk would write the whole file at the end, and a
- * sync of the member's log would have to wait for it.
+ * A file is synced each time this many bytes have been written. Otherwise the disk would write the whole file at the
+ * end, and a sync of the member's log would have to wait for it.
  */
 const syncEveryBytes = 8 * 1024 * 1024
 
-/** Boot files leave this space on the disk, because the member's log needs it. */
+/** Boot files must leave this much disk space free, because the member's log needs it. */
 const reservedBytes = 256 * 1024 * 1024
 
-/** The largest number of images. Each name holds one image. */
+/** The largest number of images. Each name refers to one image. */
 export const imagesMax = 16
 
 export interface StoredImage {
@@ -183,7 +183,7 @@ export class Assets {
     return replaceFile(this.#environment.disk, recordPath(image.manifest.name), encodeRecord(image))
   }
 
-  /** Runs one change of the records after the other. */
+  /** Serializes the changes of the image records. */
   #changeRecords(change: () => Promise<void>): Promise<void> {
     const result = this.#lastChange.then(change)
     this.#lastChange = result.catch(() => undefined)
@@ -195,7 +195,7 @@ export class Assets {
     return this.#environment.disk.list(filesDirectory)
   }
 
-  /** Removes these files, and the parts of all files that are not in `wanted`. */
+  /** Removes `files`, and the partial copies of all files that are not in `wanted`. */
   async removeFiles(files: readonly string[], wanted: ReadonlySet<string>): Promise<void> {
     const { disk } = this.#environment
     for (const sha256 of files) await disk.remove(filePath(sha256))
@@ -206,9 +206,10 @@ export class Assets {
   }
 
   /**
-   * Stores a file that `read` returns from an offset on. If an earlier call was interrupted, this one continues
-   * after the bytes that are on the disk. `onProgress` gets the number of bytes that are here. Rejects with
-   * JGD_DIGEST_MISMATCH, JGD_DISK_FULL, `DiskError`, or as `read`. Only one call may run at a time.
+   * Stores a file. `read` must return the file's bytes from the given offset on. If an earlier call was interrupted,
+   * this one continues after the bytes that are on the disk. `onProgress` gets the number of bytes stored so far.
+   * Rejects with JGD_DIGEST_MISMATCH, JGD_DISK_FULL, `DiskError`, or the errors of `read`. Only one call may run at a
+   * time.
    */
   async receiveFile(
     { name, sha256, size }: ImageFile,
@@ -239,7 +240,7 @@ export class Assets {
       checkDigest(name, digest.digestHex(), sha256)
     } catch (error) {
       await file.close()
-      // A part with wrong bytes must not be continued, and a full disk needs the space.
+      // A partial copy with wrong bytes must not be continued, and a full disk needs the space.
       const isUseless = isJangadaError(error, 'JGD_DIGEST_MISMATCH') || error instanceof DiskError
       if (isUseless) await disk.remove(path)
       throw error
@@ -419,7 +420,10 @@ export const filePath = (sha256: string): string => `${filesDirectory}/${sha256}
 const partialPath = (sha256: string): string => `${partialDirectory}/${sha256}`
 const recordPath = (name: string): string => `${imagesDirectory}/${name}.json`
 
-/** `isPublished` is absent in the records of earlier builds, whose images the cluster does not know either. */
+/**
+ * `isPublished` is absent in records that earlier builds wrote. The cluster has no record of those images, so they are
+ * treated as new.
+ */
 type ImageOnDisk = Omit<StoredImage, 'isNew'> & { readonly isPublished?: boolean }
 
 const encodeRecord = ({ isNew, ...image }: StoredImage): Uint8Array =>

@@ -1,9 +1,8 @@
 /**
- * Keeps the cluster's system images on the nodes that boot machines. The record of an image names its files by
- * digest. Each boot node copies the missing ones from nodes that have them, one file at a time, and announces
- * in its own record what it has. It also copies the `jangada` binaries of the other boot nodes: a machine that
- * has its boot script from another node may continue its downloads here, even while the nodes run different
- * versions.
+ * Keeps the cluster's system images on the nodes that boot machines. The record of an image lists its files by digest.
+ * Each boot node copies the missing ones from nodes that have them, one file at a time, and announces in its own record
+ * what it has. It also copies the `jangada` binaries of the other boot nodes: a machine that has its boot script from
+ * another node may continue its downloads here, even while the nodes run different versions.
  */
 import * as Type from 'typebox'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -63,13 +62,17 @@ export interface ImageCopiesOptions {
   readonly signal: AbortSignal
 }
 
-/** This node refuses further transfers at the same time. The other node then asks a different one, or tries again later. */
+/**
+ * Maximum number of concurrent transfers from this node. A node that is refused tries another source, or retries later.
+ */
 const transfersMax = 4
 /** Small, because the receiver keeps up to `streamingWindow` pieces in memory. */
 const pieceBytes = 64 * 1024
-/** The pause after a copy that failed. A change of the records ends it. */
+/** The pause after a copy that failed. A change of the records triggers a retry at once. */
 const retryMs = 5000
-/** How often the node announces its progress with one file. Each time is a write. */
+/**
+ * How many times the node announces its progress while it copies one file. Each announcement is a write to the store.
+ */
 const announcementsPerFile = 10
 
 const readFileMethod = 'boot-files.read'
@@ -151,7 +154,8 @@ export class ImageCopies {
 
   /**
    * Imports an image into the cluster. `name` replaces the name in its manifest. Rejects like `Assets.importImage`, or
-   * with JGD_NO_QUORUM when the other nodes cannot learn of the image yet. This node then tells them later.
+   * with JGD_NO_QUORUM when the image's record cannot be written to the store yet. This node then writes the record
+   * later.
    */
   async import(
     archive: AsyncIterable<Uint8Array>,
@@ -238,8 +242,9 @@ export class ImageCopies {
   }
 
   /**
-   * Writes the image's record, in place of an older image with the same name. With `replacesNewer`, an operator has
-   * just imported the image. Without it, the import may be old, because this node was off.
+   * Writes the image's record, in place of an older image with the same name. Set `replacesNewer` when an operator has
+   * just imported the image: it then replaces a newer image too. Otherwise the import may be outdated, because this
+   * node may have been off since.
    */
   async #publish(
     { sha256, manifest, importedMs = 0 }: StoredImage,
@@ -319,7 +324,9 @@ export class ImageCopies {
     }
   }
 
-  /** Asks the nodes that have the file, in random order, until one has sent it to its end. */
+  /**
+   * Tries the nodes that have the file, in random order, until one has sent all of it. Resolves with false if none has.
+   */
   async #copyFile(file: ImageFile): Promise<boolean> {
     const { machineId, entropy, signal } = this.#options
     const sources = this.#nodes.values
@@ -391,7 +398,7 @@ export class ImageCopies {
     await assets.removeFiles(toDelete, used)
   }
 
-  /** Writes what this node has, if that has changed. */
+  /** Writes the record that lists this node's boot files, if it has changed. */
   async #announce(): Promise<void> {
     const { assets, machineId, store } = this.#options
     const files = await assets.files()

@@ -21,7 +21,7 @@ export interface FileStream {
   readonly size: number
   readonly start: number
   readonly end: number
-  /** Can be iterated once. Closes the file when the iteration ends or is left. */
+  /** Can be iterated once. Closes the file when the iteration ends, even early. */
   readonly chunks: AsyncIterable<Uint8Array>
   /** For a caller that does not iterate `chunks`. Idempotent. */
   close(): Promise<void>

@@ -25,7 +25,7 @@ const quotas = {
   changes: 12 * mebibyte,
   /** Programs write keys all the time, and must not displace what operators did. */
   keys: 8 * mebibyte,
-  /** A failure costs its caller nothing, so failures must not displace changes. */
+  /** A caller can easily produce many failed requests, and these must not displace changes. */
   failures: 4 * mebibyte,
   refusals: 4 * mebibyte,
 } as const
@@ -35,7 +35,7 @@ const keysUrl = /^\/(v1\/kv|v2\/|v3\/)/
 
 /** Requests with the same address, result and caller id are counted for this long before the count is written. */
 const countForMs = 600_000
-/** The number of different refusals that are counted separately in this time. */
+/** Maximum number of different refusals that are counted separately within `countForMs`. */
 const repeatCountersMax = 100
 
 /** Entries may be out of order by this much, because the clock may have been set back. */

@@ -56,8 +56,8 @@ export class BlobFiles {
   }
 
   /**
-   * Stores the chunks, and resolves with their digest. Rejects with JGD_TOO_LARGE, JGD_DISK_FULL, `DiskError`, or as
-   * `chunks` does. Nothing is left behind then.
+   * Stores the chunks, and resolves with their digest. Rejects with JGD_TOO_LARGE, JGD_DISK_FULL, `DiskError`, or an
+   * error of `chunks`. A failure leaves no file behind.
    */
   async receive(chunks: AsyncIterable<Uint8Array>): Promise<string> {
     await this.#prepare()

@@ -8,8 +8,8 @@
  * a blob when a unit needs it, and keep no copy. A machine that has lost its member hands over the blobs that no member
  * has, and a machine leaves the cluster only after that (`findOnlyOn`).
  *
- * The exception is a pack of results that was written while no second member was ready. Another machine, its holder,
- * keeps a copy (`copyToOneOf`), and members that lack the pack get it from there.
+ * The exception is a pack (a blob of job results) that was written while no second member was ready. Another machine,
+ * its holder, keeps a copy (`copyToOneOf`), and members that lack the pack get it from there.
  */
 import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -51,7 +51,10 @@ const copyPauseMsMax = 300_000
 export const unusedMsMax = 3_600_000
 /** An unused pack of results is removed sooner, because it is never used again and the quota no longer counts it. */
 const unusedPackMsMax = 30_000
-/** A restricted worker asks this often which packs it must keep. The leader records a new pack much sooner. */
+/**
+ * The interval at which a restricted worker asks a member which packs it must keep. The leader records a new pack well
+ * within this time, so the answer includes the pack.
+ */
 const heldPackCheckMs = 300_000
 const responseTimeoutMs = 5000
 /** A pack has a few megabytes at most. */
@@ -104,7 +107,9 @@ export class Blobs {
   readonly #listing = new Set<string>()
   /** The member that most recently failed to store a copy. It is asked last, because its disk may hang. */
   #lastRefusedBy: string | undefined
-  /** False until this node has seen that the members have all of its used blobs, and again while it has a member. */
+  /**
+   * True once this node has confirmed that the members have all of its used blobs. Always false while it has a member.
+   */
   #isHandedOver = false
 
   constructor(options: BlobsOptions) {
@@ -154,8 +159,8 @@ export class Blobs {
   }
 
   /**
-   * The digests of the used blobs that would be lost with the machine, because none of `others` has them. Machines
-   * that do not answer get the cautious assumption: `machine` has all blobs, and the others have none.
+   * The digests of the used blobs that would be lost with the machine, because none of `others` has them. If `machine`
+   * does not answer, it is assumed to have all blobs. If one of `others` does not answer, it is assumed to have none.
    */
   async findOnlyOn(machine: string, others: readonly string[]): Promise<ReadonlySet<string>> {
     const { store } = this.#options
@@ -248,7 +253,10 @@ export class Blobs {
     }
   }
 
-  /** Throws JGD_OVERLOADED for a second call at a time, because each call reads the records of all packs. */
+  /**
+   * Throws JGD_OVERLOADED while another call for the same machine is in progress, because each call reads the records
+   * of all packs.
+   */
   async #listHeld(machine: string): Promise<readonly string[]> {
     if (this.#listing.has(machine)) {
       throw new JangadaError('JGD_OVERLOADED', 'the packs of this machine are being listed already')
@@ -287,7 +295,10 @@ export class Blobs {
     else if (!this.#isHandedOver) await this.#handOver()
   }
 
-  /** Members copy blobs only from each other. So a new member would never get a blob that only a former member has. */
+  /**
+   * Replicates the blobs that only this former member has. Members copy blobs only from each other, so they would
+   * otherwise never get these blobs.
+   */
   async #handOver(): Promise<void> {
     const digests = await this.findOnlyOn(this.#options.machineId, this.#otherMembers)
     this.#isHandedOver = digests.size === 0
@@ -325,13 +336,13 @@ export class Blobs {
       const response = await this.#call(member, 'blob.listHeld', {}, responseTimeoutMs)
       if (response === undefined) continue
       const held = new Set(checkDigests(response))
-      // All held packs then expire together, so that one question covers them.
+      // All held packs then expire together, so that one request to a member covers them.
       for (const digest of held) this.#unusedSinceMs.delete(digest)
       return this.#remove(expired, held)
     }
   }
 
-  /** The time since the blob was last used or requested. The first call after that starts the time. */
+  /** The time since the blob was last used or requested. It is measured from the first call after that use. */
   #unusedMs(digest: string): number {
     const nowMs = this.#options.clock.monotonicMs()
     const sinceMs = this.#unusedSinceMs.get(digest) ?? nowMs
@@ -542,7 +553,8 @@ async function readUsedBlobs(
   consistency: 'local' | 'linearizable',
 ): Promise<ReadonlySet<string>> {
   const found = await listRecords(store, projects, consistency)
-  // Schedules come first: a schedule may create a job and be removed between the two reads.
+  // Read the schedules before the jobs. In the other order, a schedule that creates a job and is removed between the
+  // two reads would be missed, and so would its job.
   const allSchedules = await listRecords(store, schedules, consistency)
   const allJobs = await listRecords(store, jobs, consistency)
   return new Set([

@@ -92,7 +92,8 @@ export class Builds {
     signal: AbortSignal,
   ): Promise<string> {
     const { blobs, archives } = this.#options
-    // Return a build failure instead of throwing it. Otherwise `blobs.read` would retry the build with each source.
+    // Return a build failure instead of throwing it. Otherwise `blobs.read` would repeat the build with each other copy
+    // of the blob.
     const buildFrom = async (
       context: AsyncIterable<Uint8Array>,
     ): Promise<string | JangadaError> => {

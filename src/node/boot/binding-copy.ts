@@ -1,6 +1,6 @@
 /**
- * This node's copy of the bindings in the store. It may lag, so it only selects an address to try: the
- * transaction decides whether the address is free.
+ * This node's copy of the bindings in the store. The copy may lag, so it is used only to select an address to try. The
+ * transaction that writes the binding decides whether the address is free.
  */
 import { assertPresent } from '../../base/assert.ts'
 import type { Revision } from '../../base/ids.ts'
@@ -19,14 +19,14 @@ export type StoredBinding = Pick<Stored<BindingRecord>, 'value' | 'modRevision'>
 /** Exceeds the number of changes per second when a whole row of racks is switched on. */
 const rememberedChangesMax = 4096
 
-/** Follows `bindingsByAddress`: the other key of each binding has the same content. */
+/** Copies only the range `bindingsByAddress`. Each binding is also in `bindingsByMachine`, with the same content. */
 export class BindingCopy implements RangeCopy {
   readonly #byAddress = new Map<Ipv4, StoredBinding>()
   /** The addresses of each network card, including declined addresses. */
   readonly #addressesOf = new Map<Mac, Set<Ipv4>>()
   /**
-   * Addresses that had no record after a transaction of this node, with the revision of the transaction. The
-   * watch may still report their older records. It has reported them all when it reaches that revision.
+   * Addresses that had no record after a transaction of this node, with the revision of the transaction. Until the
+   * watch reaches that revision, it may still deliver older records of the address, which are ignored.
    */
   readonly #absentAt = new Map<Ipv4, Revision>()
   /** Addresses with a record that this build cannot read, because a newer release wrote it. */
@@ -68,7 +68,7 @@ export class BindingCopy implements RangeCopy {
     )
   }
 
-  /** Takes a record of `bindingsByAddress`. */
+  /** Decodes a key-value pair of `bindingsByAddress` and adds it to the copy. */
   putItem(item: KeyValue): void {
     const binding = bindingsByAddress.read(item)
     if (binding !== undefined) return this.put(binding)

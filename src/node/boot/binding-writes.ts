@@ -31,7 +31,7 @@ const machineKeyOf = ({ mac, subnet }: BindingRecord): string =>
   bindingsByMachine.key(mac, subnetKeyPart(subnet))
 const addressKeyOf = ({ address }: BindingRecord): string => bindingsByAddress.key(address)
 
-/** The keys of a binding. A declined address has no key by machine. */
+/** The keys of a binding. A declined address has no key in `bindingsByMachine`. */
 const keysOf = (record: BindingRecord): readonly string[] =>
   record.declinedMs === undefined
     ? [addressKeyOf(record), machineKeyOf(record)]
@@ -63,7 +63,7 @@ export function replaceBindings(
   return { revisions, operations, record }
 }
 
-/** Changes a write that deletes the binding `left`, so that it puts the address into quarantine instead. */
+/** `write` deletes `left`, the binding that a machine gives up. The result quarantines that address instead. */
 export function withMovedAddress(
   write: GuardedWrite,
   { reserved: _reserved, ...left }: BindingRecord,
@@ -81,8 +81,8 @@ const operationsPerKey = 2
 const keysPerTransactionMax = Math.floor(maxOperationsPerTransaction / operationsPerKey)
 
 /**
- * Maximum number of pending writes; enough for a row of racks that boots at once. The queue needs a limit because it
- * does not drain without a quorum.
+ * Maximum number of pending writes; enough for a row of racks that boots at once. The queue needs a limit because
+ * nothing is committed while the cluster has no quorum.
  */
 const waitingWritesMax = 4096
 
@@ -119,8 +119,8 @@ export class BindingWriter {
   }
 
   /**
-   * Resolves with false when another writer was faster. Rejects as `StoreAccess.transact` does, or with JGD_OVERLOADED
-   * when too many writes wait.
+   * Resolves with true once the change is committed, or with false if another writer has changed one of its keys first.
+   * Rejects as `StoreAccess.transact` does, or with JGD_OVERLOADED when too many writes wait.
    */
   write(change: GuardedWrite): Promise<boolean> {
     assert(change.revisions.size <= keysPerTransactionMax, 'a write fits into one transaction')

@@ -49,7 +49,7 @@ export interface Bindings {
    * itself.
    */
   bind(request: BindRequest): Promise<Binding>
-  /** Notes that the machine has got or renewed a lease. Most calls write nothing. */
+  /** Records that the machine has received or renewed a lease. Most calls write nothing. */
   noteUse(mac: Mac, subnet: ServedSubnet): void
   /**
    * Takes `address` from `mac` and puts it in quarantine, because another host on the link uses it. Ends the

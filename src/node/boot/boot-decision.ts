@@ -55,7 +55,7 @@ export type BootDecision =
     }
 
 export interface ScriptRequest extends BootingMachine {
-  /** The machine that has the address of the client. */
+  /** The machine to which `address` is assigned; undefined if this node knows of none. */
   readonly machine: MachineAtAddress | undefined
   readonly address: Ipv4
   /** The subnet of the boot link, with this node's address. */
@@ -83,7 +83,8 @@ export async function decideBoot(
   if (!options.boots.isInProgress(mac)) {
     return wait('this node has not seen this machine begin to boot', 'new-boot')
   }
-  // The cluster may have no quorum because this machine is missing. Then only its own disk can start it.
+  // The cluster may have no quorum because this machine is missing. In that case the machine can only boot from its own
+  // disk.
   const fallback = drives > 0 ? 'disk' : 'retry'
   const profile = await options.cluster.profileFor(request).catch((error: unknown) => {
     options.log.warn('cannot read the boot profiles', { mac, error: describeError(error) })

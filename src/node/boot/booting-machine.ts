@@ -5,7 +5,7 @@ import { admissionsByMac, isApproved } from '../../core/trust/admission.ts'
 import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 
 /**
- * The ids that the machine may have, the best first. The request alone does not give the id: its UUID may be in
+ * The ids that the machine may have, the most likely first. The request alone does not give the id: its UUID may be in
  * either byte order or missing, and the id may come from another network card or from an earlier mainboard.
  */
 export function idsOfBootingMachine(
@@ -21,7 +21,7 @@ export function idsOfBootingMachine(
   const withCard = admissions.filter(
     ({ macs, admittedHardware }) => macs.includes(mac) || admittedHardware?.macs.includes(mac),
   )
-  // A machine that is not admitted may have reported the network card of another one.
+  // A machine that is not admitted may have reported another machine's network card.
   const admitted = withCard.filter(isApproved)
   const knownId =
     derivedIds.find((id) => hasId(admitted, id)) ??

@@ -2,7 +2,7 @@
  * The machines that are currently booting over the network. Only they get a boot nonce and boot files.
  *
  * A boot begins when DHCP receives a DISCOVER from firmware or iPXE. `findClientSubnet` accepts a DISCOVER only
- * from 0.0.0.0, so it comes from a link of this node, or from a relay that an operator has listed. A container cannot
+ * from 0.0.0.0, which means from a link of this node, or from a relay that an operator has listed. A container cannot
  * send a DISCOVER on behalf of its machine, because its packets leave the machine with the machine's address, and because
  * machines keep their containers away from relays (`platform/network/container-firewall.ts`).
  *
@@ -10,8 +10,8 @@
  * a container could get a nonce, which is issued for the address that it shares with its machine, and could
  * enrol as that machine while the machine's agent is silent.
  *
- * In proxy mode, the list also has the addresses that the other DHCP server gives to the booting machines. A
- * machine names its address and the server in a request from 0.0.0.0, so no container can claim an address either.
+ * In proxy mode, the list also has the addresses that the other DHCP server gives to the booting machines. This node
+ * reads them from the machines' DHCP requests. These come from 0.0.0.0 too, so a container cannot forge them.
  *
  * The list is kept in memory. After a restart of this node, a machine that is still booting repeats its DHCP
  * request (`ipxe/wait.ipxe`) or restarts.
@@ -61,7 +61,7 @@ export interface MachineAtAddress {
   readonly hasForeignAddress: boolean
 }
 
-/** Follows the store until `signal` aborts. */
+/** Watches the store until `signal` aborts. */
 export class BootsInProgress {
   readonly #clock: Clock
   /**
@@ -75,7 +75,7 @@ export class BootsInProgress {
     const shared = { store, clock, log, signal }
     const known = new RecordView(admissions, () => undefined)
     const enrolments = newValues(admissions, enrolmentOf, ({ value }) => {
-      // A machine that is not admitted runs no containers, and may have reported the network card of another one.
+      // A machine that is not admitted runs no containers, and may have reported another machine's network card.
       const others = isApproved(value) ? [] : known.values.filter(isApproved)
       this.#end(value.macs.filter((mac) => !others.some(({ macs }) => macs.includes(mac))))
     })
@@ -115,8 +115,8 @@ export class BootsInProgress {
   }
 
   /**
-   * The machine starts a system that does not join the cluster. From now on, any of its programs can request a boot
-   * script, with an invented serial number. So the machine gets no boot nonce until its firmware boots again.
+   * The machine starts a system that does not join the cluster. From now on, any program on that machine can request a
+   * boot script, with an invented serial number. So the machine gets no boot nonce until its firmware boots again.
    */
   setOtherSystem(mac: Mac): void {
     const boot = this.#boots.get(mac)
@@ -147,8 +147,8 @@ export class BootsInProgress {
   }
 
   /**
-   * The machine has chosen a boot node of this cluster, so it uses its binding. This node expected another server, for
-   * example because it has just started.
+   * The machine has chosen a boot node of this cluster, so it uses its binding. This node may have expected another
+   * DHCP server to assign the address, for example just after this node has started.
    */
   useBinding(mac: Mac): void {
     const boot = this.#boots.get(mac)
@@ -200,8 +200,8 @@ const registrationOf = ({ status, bootId, statusSinceMs }: MachineRecord): strin
   status === 'ready' ? `${bootId} ${statusSinceMs}` : undefined
 
 /**
- * Calls `onNew` for each record for which `valueOf` returns a different value than before. This includes all
- * records of the first list, because what happened before it is not known.
+ * Calls `onNew` for each record for which `valueOf` returns a different value than before. This includes all records of
+ * the initial list, because their earlier values are unknown.
  */
 function newValues<T, Parts extends readonly string[]>(
   kind: RecordKind<T, Parts>,

@@ -101,8 +101,9 @@ export class DhcpModeDetector {
   }
 
   /**
-   * A client has chosen a server that is not a known boot node of this cluster. It may be a new boot node, whose
-   * record has not arrived yet. So `auto` changes the mode only after a probe.
+   * A client has chosen a server that is not a known boot node of this cluster. That server may be a new boot node
+   * whose record has not arrived yet. So with the setting `auto`, the mode changes only after a probe has found the
+   * server.
    */
   reportServer(server: Ipv4, mac: Mac): void {
     const { link, onForeignServer } = this.#options

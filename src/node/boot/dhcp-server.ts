@@ -62,7 +62,7 @@ export type OnUnknownRelay = (relay: {
   readonly address: Ipv4
   /** The address of the relay on the link of its clients. */
   readonly clientAddress: Ipv4
-  /** The clients' subnet, if it has another relay. */
+  /** The clients' subnet, if it is already configured with a different relay. */
   readonly subnet: RelayedSubnet | undefined
 }) => void
 
@@ -88,7 +88,7 @@ const errorsBurstMax = 5
  */
 const alarmsPerSecondMax = 1 / 20
 const alarmsBurstMax = 3
-/** A foreign server shows itself only when a client chooses it. It counts as present for this long afterwards. */
+/** A foreign server is detected only when a client chooses it. It is assumed to exist for this long afterwards. */
 const foreignServerKeptMs = 30 * 60_000
 /** Bounded because any host can forge relay packets. */
 const reportedRelaysMax = 32
@@ -263,8 +263,8 @@ class Server implements DhcpServer {
 
   /**
    * All boot nodes of the link receive the first DISCOVER of a new machine. Only one of them answers, so that the others
-   * cause no conflicting writes. That node may be down, so all nodes answer when the machine asks again. A relay may
-   * send its packets to this node alone.
+   * cause no conflicting writes. That node may be down, so all nodes answer when the machine asks again. Relayed
+   * packets are always answered, because a relay may send them only to this node.
    */
   #isLeftToOther({ mac, messageType, subnet }: ClientPacket): boolean {
     const { cluster, link } = this.#options
@@ -334,8 +334,8 @@ class Server implements DhcpServer {
   }
 
   /**
-   * A machine without an address has chosen a boot node of this cluster. Other packets do not count: a container
-   * could send them with the address of its machine.
+   * Records that a machine has chosen a boot node of this cluster. Ignores packets from a client that already has an
+   * address, because a container could send them with the address of its machine.
    */
   #onClusterChosen({ mac, ciaddr }: DhcpPacket): void {
     if (ciaddr === unspecified) this.#options.boots.useBinding(mac)
@@ -370,7 +370,7 @@ class Server implements DhcpServer {
 
   #reportRelay({ giaddr }: DhcpPacket, address: Ipv4): void {
     const { cluster, link, relayedSubnets, onUnknownRelay } = this.#options
-    // The nodes on that link answer the client themselves.
+    // Do not report a relay on a subnet that has boot nodes, because they answer the client directly.
     const served = [link, ...cluster.dhcpSubnets()]
     if (served.some((subnet) => isHostIn(subnet, giaddr))) return
     const relay = `${address} ${giaddr}`

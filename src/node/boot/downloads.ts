@@ -2,8 +2,8 @@
  * The connections over which machines download boot files.
  *
  * GRUB uses the same TCP ports after each start of a machine. If the machine was reset during a download, its old
- * connection is still open here, and GRUB gets no response on that port. So the firmware's next DHCP request ends the old
- * connections.
+ * connection is still open here, and GRUB gets no response on that port. So this node closes the old connections when
+ * the firmware sends its next DHCP request.
  */
 import type { BootStep } from '../../core/netboot/boots/step.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'

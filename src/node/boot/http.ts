@@ -127,7 +127,7 @@ const loaderOfScript: ReadonlyMap<string, Loader> = new Map([
   ['script.grub', 'grub'],
 ])
 
-/** The initramfs fetches `/boot/report/WORD` to tell this node how far the machine has come. */
+/** The initramfs fetches `/boot/report/WORD` to report the progress of the boot to this node. */
 const reportPath = 'report/'
 
 function recordReport(options: BootHttpOptions, mac: Mac, text: string): BootResponse {
@@ -205,7 +205,7 @@ async function sendScript(
 /** Longer serial numbers are cut off. The standard for SMBIOS has no limit. */
 const serialMax = 64
 
-/** `diskStarts` has the latest starts last, and at most as many as there are boots in progress. */
+/** `diskStarts` is sorted by time, oldest first, and has at most `bootsMax` entries. */
 function rememberDiskStart(diskStarts: Map<Mac, number>, mac: Mac, nowMs: number): void {
   diskStarts.delete(mac)
   diskStarts.set(mac, nowMs)
@@ -280,7 +280,8 @@ async function findFile(options: BootHttpOptions, path: string): Promise<ServedF
   // Compress only `jangada` binaries, because any host on the link can send this request.
   if (isCompressed && !isOwnBinary && !options.cluster.isBootNodeBinary(sha256)) return undefined
   if (isOwnBinary || isCompressed) {
-    // Without a compressed copy, the machine asks the other boot nodes for it, and then for the original.
+    // If this node has no compressed copy, the machine asks the other boot nodes for one, and then requests the
+    // uncompressed binary.
     const content = isCompressed ? binary.compressed?.(sha256) : binary
     return content && { name: name.replace(/\.zst$/, ''), size: content.size, open: content.open }
   }

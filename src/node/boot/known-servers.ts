@@ -1,7 +1,7 @@
 /**
  * The other DHCP servers that this node has found, by the subnet of a link. They are saved to a file for two reasons.
- * After a power cut, this node often starts before the office router, and must not assign addresses in its place. And
- * a restart must not resolve the alert about a foreign server.
+ * After a power cut, this node often starts before the office router, and must not assign addresses while the router's
+ * DHCP server is still down. And a restart must not resolve the alert about a foreign server.
  */
 import * as Type from 'typebox'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'

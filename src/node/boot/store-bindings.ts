@@ -3,7 +3,7 @@
  * address. One transaction writes both, each only if it has not changed. So no address is ever bound twice, even
  * when nodes compete.
  *
- * An address that its machine has declined is in *quarantine* for as long as a lease. If the DECLINE was false, the
+ * An address that its machine has declined is in *quarantine* for one lease time. If the DECLINE was false, the
  * machine renews the address within that time and gets it back, and meanwhile no other machine can get it. Each
  * machine has at most one address in quarantine, so that no host can exhaust the pool by impersonating one machine.
  *
@@ -62,7 +62,10 @@ const usedMax = 1024
 /** One write removes at most this many old quarantine records of a machine. Normally there is one. */
 const declinedMax = 16
 
-/** Uses are batched for this long, then recorded in one transaction. Shorter than a quarter of the shortest lease. */
+/**
+ * Calls of `noteUse` are batched for this long, then recorded in one transaction. Shorter than a quarter of the
+ * shortest lease.
+ */
 const usesDelayMs = 10_000
 
 /** The longest that a known client waits while the use of its address is recorded. Firmware asks again after 1 s. */
@@ -74,12 +77,15 @@ const renewalMsMax = 500
  */
 const freeBindingsMax = 256
 const cleanupEveryMs = 60_000
-/** Only one write of a cleanup waits at a time, and it leaves room for new bindings in its transaction. */
+/** A cleanup queues one write at a time. This limit leaves room for new bindings in the same transaction. */
 const deletionsPerWriteMax = 64
 
 const poolFullEveryMs = 600_000
 
-/** Reading the addresses of this machine takes as long as the rest of a new binding, so they are read less often. */
+/**
+ * How long the reserved addresses are cached. Reading this machine's own addresses takes as long as all other work for
+ * a new binding.
+ */
 const reservedEveryMs = 1000
 
 /** An address that this node is about to bind. */
@@ -92,7 +98,7 @@ interface Claim {
   readonly previous: StoredBinding | undefined
 }
 
-/** Follows the store until `signal` aborts. It has no bindings until the first listing arrives. */
+/** Watches the store until `signal` aborts. It has no bindings until the first listing arrives. */
 export class StoreBindings implements Bindings {
   readonly #options: StoreBindingsOptions
   readonly #copy = new BindingCopy()
@@ -101,7 +107,7 @@ export class StoreBindings implements Bindings {
   readonly #claims = new Map<Ipv4, BindRequest>()
   /** Addresses that other hosts use, with the time until which they are not tried again. */
   readonly #usedUntilMs = new Map<Ipv4, number>()
-  /** Uses that are not recorded yet. */
+  /** The leases that were passed to `noteUse`, and are not written to the store yet. */
   readonly #uses = new Map<Ipv4, { readonly mac: Mac; readonly leaseSeconds: number }>()
   /** Renewals that are not committed yet. A client retransmits until it gets a reply, so its requests share one write. */
   readonly #renewals = new Map<Ipv4, Promise<void>>()
@@ -265,7 +271,9 @@ export class StoreBindings implements Bindings {
     return Promise.race([write, sleep(clock, renewalMsMax).then(() => false)])
   }
 
-  /** Records that the client uses its address. Resolves when this, or another write of the binding, is committed. */
+  /**
+   * Records that the client uses its address. Resolves when this write, or another write of the binding, is committed.
+   */
   #startRenewal(existing: StoredBinding, { subnet, isNetbootClient }: BindRequest): Promise<void> {
     // Record the longer lease time: if the reply is lost, the client's previous lease still applies.
     const leaseSeconds = Math.max(subnet.settings().leaseSeconds, existing.value.leaseSeconds ?? 0)
@@ -317,8 +325,9 @@ export class StoreBindings implements Bindings {
   }
 
   /**
-   * Deletes the free bindings beyond `freeBindingsMax`. A write fails if one of its clients has returned meanwhile. With
-   * a wrong wall clock, bindings in use seem free, so the monotonic clock must agree.
+   * Deletes the free bindings beyond `freeBindingsMax`. A write fails if one of its clients has returned meanwhile. A
+   * wrong wall clock can make a binding in use seem free, so the binding must also have been unused for long enough on
+   * the monotonic clock.
    */
   async #deleteOldBindings(subnet: ServedSubnet): Promise<void> {
     const { clock, signal } = this.#options
@@ -366,8 +375,8 @@ export class StoreBindings implements Bindings {
   }
 
   /**
-   * Chooses a free address that no other host uses, and keeps it from other requests of this node until it is deleted
-   * from `#claims`. Rejects with JGD_POOL_FULL.
+   * Chooses a free address that no other host uses, and adds it to `#claims`. Other requests on this node skip the
+   * address until the caller deletes that entry. Rejects with JGD_POOL_FULL.
    */
   async #claimAddress(request: BindRequest): Promise<Claim> {
     const { probe, clock, log } = this.#options
@@ -518,11 +527,11 @@ interface ReservedAddresses {
   readonly addresses: ReadonlySet<Ipv4>
 }
 
-/** The addresses of one pool that clients without admission hold. */
+/** The addresses of one pool that are bound to clients that are not admitted. */
 class UnadmittedHolders {
   /** The pool, the lease time, the revision of the admissions and the second for which the addresses were read. */
   readonly validFor: string
-  /** The changes of the copy up to this number are included. */
+  /** The value of `BindingCopy.changeCount` when this object was last updated. */
   changeCount = 0
   /** Whether the client of each address boots over the network. */
   readonly boots = new Map<Ipv4, boolean>()

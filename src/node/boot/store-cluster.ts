@@ -81,7 +81,7 @@ const profileReader =
     }
   }
 
-/** Follows the machine records until `signal` aborts. */
+/** Watches the machine records until `signal` aborts. */
 export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
   const { ownAddress, enrolPort, caPin, ...followOptions } = options
   let addresses: readonly Ipv4[] = []

@@ -39,7 +39,7 @@ interface ComputedSettings {
   readonly settings: SubnetSettings
 }
 
-/** Follows the records until `signal` aborts. */
+/** Watches the subnet records until `signal` aborts. */
 export function storeSubnets(options: StoreSubnetsOptions): StoreSubnets {
   let records: ReadonlyMap<string, SubnetRecord> = new Map()
   let relayed: readonly RelayedSubnet[] = []

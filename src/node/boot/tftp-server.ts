@@ -41,16 +41,17 @@ export interface TftpServer {
 }
 
 /**
- * The number of transfers at the same time. Further clients get no response, and firmware gives up after a few
+ * The maximum number of concurrent transfers. Further clients get no response, and firmware gives up after a few
  * requests. So the limit covers as many machines as DHCP binds at the same time.
  */
 export const transfersMax = 1024
 /**
- * The number of transfers whose client has acknowledged no block yet. Its address may be forged, and then takes up one of the
+ * The maximum number of transfers whose client has acknowledged no block yet. The client's address may be forged, and
+ * each forged address takes up one of the
  * 1,024 entries of the kernel's ARP table. Real clients answer within milliseconds.
  */
 export const unansweredMax = 256
-/** The same for one address, so that one faulty client does not lock out the others. */
+/** Like `unansweredMax`, but per client address, so that one faulty client does not lock out the others. */
 export const unansweredPerAddressMax = 32
 /** Ethernet's MTU. For files of about a megabyte, a larger one would save almost no time. */
 const mtuBytesMax = 1500
@@ -97,8 +98,8 @@ class Server implements TftpServer {
     const address = parseIpv4(from.address)
     const { link, relayedSubnets } = this.#options
     const subnets = [link, ...relayedSubnets()]
-    // The sender address of other requests may be forged, and the host with that address would receive many times the
-    // bytes of the request.
+    // Serve only these subnets, to prevent amplification attacks: the sender address may be forged, and the host with
+    // that address would receive many times the bytes of the request.
     if (address === undefined || !subnets.some((subnet) => isHostIn(subnet, address))) {
       return this.#countDropped('off-link')
     }
@@ -137,7 +138,8 @@ class Server implements TftpServer {
     // The first response was lost or is late. The running transfer repeats it by itself.
     const running = this.#transfers.get(client)
     if (running?.isBegunBy(request) === true) return this.#countDropped('repeated-request')
-    // The client was reset, or wants another file. It would take blocks of the old transfer for those of the new one.
+    // The client was reset, or wants another file. Close the old transfer, or the client would mistake its blocks for
+    // those of the new one.
     running?.close()
     if (!this.#hasRoomFor(from)) return this.#countDropped('too-many-transfers')
     const content = assertPresent(files.get(name), 'a file of the allow-list')
@@ -180,7 +182,10 @@ class RunningTransfer {
   #transfer: Transfer | undefined
   #connection: DatagramConnection | undefined
   #timer: Timer | undefined
-  /** False after the first timeout, because a faulty network card may lose all blocks that are sent together. */
+  /**
+   * Whether several blocks are sent in one call. False after the first timeout, because a faulty network card may lose
+   * all blocks that are sent together.
+   */
   #sendsTogether = true
   #ended = false
 

@@ -1,4 +1,4 @@
-/** Asks many machines the same question. */
+/** Sends the same request to many machines. */
 import { isJangadaError } from '../../base/errors.ts'
 import { machineId, type MachineId } from '../../base/ids.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'

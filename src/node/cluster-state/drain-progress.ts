@@ -7,12 +7,12 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import { type ClusterRecords, snapshotOf } from './cluster-records.ts'
 import { unitFileOf } from './unit-files.ts'
 
-/** The plan examines at most this many units, because it compares each unit with all machines. */
+/** `findUnmovableUnits` examines at most this many units, because it compares each unit with all machines. */
 const examinedUnitsMax = 1000
 
 /**
- * Why the machine is not ready for its reboot. Undefined when it has only units that cannot move. `waitsForJobs`: the
- * instances of jobs still have time to finish.
+ * Why the machine is not ready for its reboot. Undefined when it has only units that cannot move. `waitsForJobs` is
+ * true while job instances may still finish on the machine.
  */
 export async function findDrainObstacle(
   records: ClusterRecords,
@@ -97,8 +97,9 @@ async function createMoveCheck(
   clock: Clock,
 ): Promise<(unit: string, machine: string) => Promise<boolean>> {
   const slices = new TimeSlices(clock)
-  // Ignore faults: they must not justify stopping the only healthy copy of a unit. The upgrade waits until an
-  // operator fixes the fault.
+  // Ignore temporary faults, such as crash loops and broken engines. Otherwise a fault could make a unit seem
+  // unmovable, and the reboot would stop its only healthy copy. The upgrade instead waits until an operator fixes the
+  // fault.
   const snapshot = withoutFaults(await snapshotOf(records, clock))
   const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(snapshot))
   const units = new Map(snapshot.units.map((unit) => [unit.name as string, unit]))

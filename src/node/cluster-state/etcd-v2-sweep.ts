@@ -21,7 +21,7 @@ type SweptStore = Pick<StoreAccess, 'range' | 'transact' | 'leaseRevoke'>
 const keysPerTransaction = 250
 const directoriesPerRound = 1000
 
-/** Does nothing while a node exists at the path. Rejects as `StoreAccess.transact`. */
+/** Does nothing while a v2 key or directory exists at the path. Rejects as `StoreAccess.transact`. */
 export async function sweepDirectory(store: SweptStore, directory: Path): Promise<void> {
   const contents = descendantsRange(directory)
   const compare = [unchanged(nodeKey(directory), undefined)]

@@ -25,7 +25,7 @@ const retryAfterMs = 200
 export interface EventWriter {
   readonly clock: Pick<Clock, 'wallMs'>
   readonly entropy: Entropy
-  /** The author of events that name none: the sender of the current request, or the leader. */
+  /** The default author of events: the sender of the current request, or the leader. */
   readonly author?: () => Author | undefined
 }
 
@@ -39,7 +39,7 @@ export function putEvent(writer: EventWriter, event: NewEvent): Operation {
   return events.put(record, eventKey(atMs, toHex(writer.entropy.bytes(6)), event))
 }
 
-/** Writes the event about an action that changes no record. Never rejects, because the action has happened. */
+/** Writes the event about an action that changes no record. Never rejects, because the action has already succeeded. */
 export async function reportAction(
   writer: EventWriter & { readonly store: Pick<StoreAccess, 'transact'>; readonly log: Log },
   event: NewEvent,
@@ -133,7 +133,7 @@ async function* readEventsAfter(
       batch.push(item)
     }
   }
-  // This node's copy may be older than the copy of the node that the reader has asked before.
+  // `after` may come from another node whose copy of the store is newer. The revision must not go back.
   yield { events: recordsOf(batch), revision: revision(Math.max(after, keys.revision)) }
 }
 

@@ -24,7 +24,7 @@ export interface StoredVersions {
   }
 }
 
-/** Undefined for an image of a later release, whose format this release does not know. */
+/** Undefined without a record, and for an image from a later release, whose format this release cannot read. */
 export function manifestOf(record: SystemImageRecord | undefined): ImageManifest | undefined {
   try {
     return record && parseImageManifest(record.manifest)

@@ -1,4 +1,7 @@
-/** The last step of the removal of a machine. The API takes it, or the leader if the client has stopped asking. */
+/**
+ * The last step of the removal of a machine. The API performs this step. If the client has stopped polling, the leader
+ * performs it.
+ */
 import {
   admissions,
   bootFiles,
@@ -28,9 +31,9 @@ export type RemainingUnits =
   | 'fenced'
 
 /**
- * Whether the unit stays on its machine until the agent reports, however long that takes. The fence was added or made
- * stricter after the unit was placed. An agent that was told to stop the unit, or that has not reported this content, may
- * not know the new fence.
+ * Whether the unit must stay on its machine until the agent reports, however long that takes. This happens when fencing
+ * was added or made stricter after the unit was placed, and the agent may not know the new setting: either the agent
+ * was told to stop the unit, or it has not reported the hash of the new unit file.
  */
 export const needsAgentReport = (
   { fence }: PlacementRecord,
@@ -85,7 +88,7 @@ export async function findUnrevoked(store: RecordReader): Promise<readonly Unrev
     const machine = await readLocalRecord(store, machines, id)
     if (machine?.value.status !== 'left') continue
     const admission = await readLocalRecord(store, admissions, id)
-    // With another key, the machine has joined again, and is about to register.
+    // If the admission has a different key, the machine has joined again and is about to register.
     if (admission?.value.keyHash !== machine.value.keyHash) continue
     if (memberRecords.some((each) => each.value.machineId === id)) continue
     found.push({ machine, admission, remaining: await remainingUnitsOn(store, id) })
@@ -95,7 +98,7 @@ export async function findUnrevoked(store: RecordReader): Promise<readonly Unrev
 
 async function remainingUnitsOn(store: RecordReader, id: string): Promise<RemainingUnits> {
   const placed = await listRecords(store, placements, 'local', { under: [id] })
-  // The revocation deletes the unit states, so no content is confirmed afterwards.
+  // Pass `false`, because the revocation deletes the unit states, which contain the reported file hashes.
   if (placed.some(({ value }) => needsAgentReport(value, false))) return 'fenced'
   // The scheduler deletes a placement together with its state. The leaving record stays until the agent reports that the
   // container is gone, so a machine that is cut off keeps its key, and can still learn that it must stop its units.

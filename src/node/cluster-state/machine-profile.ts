@@ -45,7 +45,7 @@ export function profileOfAdmitted(
 /**
  * Reads this node's copy of the store, so that a machine boots without a quorum. Adds what the cluster knows of the
  * machine from earlier boots: its other network cards, its serial number and its labels. `ids` are the ids that
- * the machine may have, the best first.
+ * the machine may have, the most likely first.
  */
 export async function readProfileOf(
   store: RecordReader,

@@ -75,7 +75,10 @@ export async function commitAndAwaitApplied<T>(
   return value
 }
 
-/** Ignores every `JangadaError`, because the decision is already written. */
+/**
+ * Waits until this node's copy has reached revision `to`. Ignores every `JangadaError`, because the caller's write is
+ * already committed.
+ */
 export async function waitForLocalCopy(
   store: RecordReader & Pick<StoreAccess, 'view'>,
   to: Revision,

@@ -80,7 +80,7 @@ export class SchedulerInput {
   /** Pairs of machine and unit: placements, and units that are leaving. */
   readonly #placements = new Pairs()
   readonly #leaving = new Pairs()
-  /** Each volume with the machines that have it, and each volume with the units that use it. */
+  /** `#volumes` pairs each volume with the machines that have it, and `#volumeUsers` with the units that use it. */
   readonly #volumes = new Pairs()
   readonly #volumeUsers = new Pairs()
   /** Each group with its units, including unloaded units. */

@@ -113,7 +113,7 @@ export function toSchedulerMachine(
       power: status === 'ready' ? 'switchingOff' : power.state === 'waking' ? 'waking' : 'off',
     }),
     capacity: capacityOf(record),
-    // `Fencing=` came with the feature level of `failureKeys`.
+    // `Fencing=` was introduced at the feature level `features.failureKeys`.
     ...((record.featureLevel ?? firstFeatureLevel) < features.failureKeys
       ? { cannotFence: true as const }
       : {}),

@@ -68,7 +68,7 @@ export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
 
 /** The limit for the texts in `sharedFiles` together. When it is reached, all are dropped. */
 const sharedCharactersMax = 4_000_000
-/** Keyed by text: the files that mean the same for every instance that has them. */
+/** Keyed by file text: the parsed files that do not depend on the name of the instance. */
 const sharedFiles = new Map<string, UnitFile>()
 let sharedCharacters = 0
 
@@ -92,7 +92,7 @@ function parseOrShare(name: string, text: string): UnitFile {
   return file
 }
 
-/** An escape such as `\x25` can spell a specifier. A backslash at the end of a line only continues it. */
+/** An escape such as `\x25` can encode the `%` of a specifier. A backslash at the end of a line is not an escape. */
 const specifierOrEscape = /%|\\(?!\n)/
 
 /**

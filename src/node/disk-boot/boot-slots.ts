@@ -2,8 +2,8 @@
  * The two boot slots on a machine's own disk, from which it boots when no boot node answers. `slot-updates.ts` chooses
  * the version to store. The last version that has run stays in the other slot.
  *
- * Invariant: a slot that `grubenv` names is complete, durable, and does not change. A slot is first removed
- * from `grubenv`, then written, and then named again. So a power cut at any time leaves a bootable disk.
+ * Invariant: a slot that is listed in `grubenv` is complete, durable, and does not change. A slot is first removed from
+ * `grubenv`, then written, and then listed again. So a power cut at any time leaves a bootable disk.
  */
 import { assert } from '../../base/assert.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
@@ -66,7 +66,8 @@ export class BootSlots {
     const state = parseBootState(await disk.readFile(stateFile))
     if (state === undefined || runningSlot === undefined) return state
     const isComplete = runningSlot === state.slot || runningSlot === state.other
-    // GRUB counts each boot, and the node resets the count. Later in the same boot, a new binary may confirm its slot.
+    // GRUB increments `tries` at each boot, and the node resets it. Confirm the running slot only before that reset,
+    // because a new binary may confirm its own slot later in the same boot.
     const isNewBoot = state.tries > 0 || state.confirmed === undefined
     return isComplete && isNewBoot ? { ...state, confirmed: runningSlot } : state
   }
@@ -92,9 +93,10 @@ export class BootSlots {
    * into the confirmed slot. `open` returns the file with the given digest. Rejects with `JGD_DIGEST_MISMATCH`,
    * `DiskError`, or the errors of `open`; the machine then boots the version in the confirmed slot.
    *
-   * `isRunning` says that the machine runs the root image and the binary of `version`. This confirms its slot, unless the
-   * machine has started from a slot with another kernel or initramfs. A slot that GRUB has abandoned after failed boots
-   * is reactivated only with `mayRetrySlot`: a binary may work after an upgrade, and still fail at boot.
+   * `isRunning` says that the machine runs the root image and the binary of `version`. The slot of `version` then
+   * becomes the confirmed (known good) slot, unless the machine has booted from a slot with a different kernel or
+   * initramfs. A slot that GRUB has abandoned after failed boots is reactivated only with `mayRetrySlot`: a binary may
+   * work after an upgrade, and still fail at boot.
    */
   async store(
     version: SlotVersion,
@@ -171,7 +173,10 @@ export class BootSlots {
     return (await this.#readConfig(slot)) === slotConfig(version)
   }
 
-  /** After a start from the disk, the confirmed slot has the running kernel. After a network boot, it is unknown. */
+  /**
+   * After a boot from disk, the confirmed slot has the running kernel, so `version` is compared with that slot. After a
+   * network boot, the running kernel is unknown, and the result is true.
+   */
   async #hasBootedImageOf(version: SlotVersion, { confirmed }: BootState): Promise<boolean> {
     if (this.#options.runningSlot === undefined) return true
     return confirmed !== undefined && hasSameImage(await this.#readConfig(confirmed), version)

@@ -56,7 +56,7 @@ export async function readNextImage(
   return manifest?.joins === false ? undefined : manifest
 }
 
-/** Reads the images locally. A machine that may vote has copies of all of them. */
+/** Reads the images from this machine's own copies. A machine that may vote has copies of all images. */
 export const storedImages = (
   machineId: string,
   store: RecordReader,

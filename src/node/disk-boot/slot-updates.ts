@@ -3,7 +3,8 @@
  * - After a boot over the network: the running image.
  * - After a boot from the disk: the image that a boot node would give the machine. Otherwise a machine whose firmware
  *   always tries the disk first would never get another image.
- * - Before a reboot for an upgrade: the new image, for as long as a boot node would give it to the machine too.
+ * - Before a reboot for an upgrade: the new image. It stays chosen only while a boot node would also give it to the
+ *   machine.
  */
 import { assertPresent } from '../../base/assert.ts'
 import { isJangadaError } from '../../base/errors.ts'
@@ -28,7 +29,7 @@ export interface SlotUpdatesOptions {
   /** See `BootSlots.markBootSuccessful`. */
   readonly machineArguments: () => readonly string[] | undefined
   readonly binary: () => Promise<NodeBinary>
-  /** Whether an upgrade may still replace the binary with this digest by the previous one. */
+  /** Whether the binary with this digest is on trial: an upgrade may still roll it back to the previous binary. */
   readonly isOnTrial: (sha256: string) => Promise<boolean>
   /** Called whenever the disk has a complete boot slot, and GRUB. */
   readonly onStored: () => void
@@ -41,7 +42,7 @@ export class SlotUpdates {
   readonly #options: SlotUpdatesOptions
   /** The root image that this process has last given to `BootSlots.store`. */
   #stored: string | undefined
-  /** The root image that an upgrade has asked for. */
+  /** The root image that `prepare` has stored for an upgrade. */
   #prepared: string | undefined
   /** Settles when the last change of the slots has ended. Never rejects. */
   #lastChange: Promise<unknown> = Promise.resolve()
@@ -50,7 +51,7 @@ export class SlotUpdates {
     this.#options = options
   }
 
-  /** Records that the node runs. */
+  /** Records that this boot has succeeded. */
   markBootSuccessful(): Promise<void> {
     return this.#change(() => this.#markBootSuccessful())
   }
@@ -136,7 +137,7 @@ export class SlotUpdates {
     return slots.markBootSuccessful(machineArguments())
   }
 
-  /** Runs one change of the slots after the other. */
+  /** Runs `change` after all earlier changes of the slots have ended. */
   #change<T>(change: () => Promise<T>): Promise<T> {
     const result = this.#lastChange.then(change)
     this.#lastChange = result.catch(() => undefined)

@@ -30,7 +30,9 @@ const sourcesMax = 16
 /** A worker gives up a file after this many attempts in a row without data. */
 const failuresMax = 5
 const retryMs = 2000
-/** This limit leaves one of a node's transfers free, so that workers cannot keep boot nodes from copying images. */
+/**
+ * One less than a node's total limit on image transfers, so that workers cannot keep boot nodes from copying images.
+ */
 const transfersMax = 3
 
 const checkDescription = checker(

@@ -36,8 +36,8 @@ const requestedMs = (admission: AdmissionRecord): number =>
 
 export interface AdmitOptions {
   /**
-   * Approve only if the machine asks with this key. The operator has compared it with the machine's
-   * console.
+   * Approve only if the machine's request has this key. The operator has compared the hash with the one on the
+   * machine's console.
    */
   readonly keyHash?: string
   readonly roleCeiling?: RoleCeiling

@@ -13,7 +13,7 @@ import { checker } from '../replica/wire-schemas.ts'
 import { readCa } from './ca.ts'
 import type { EnrolContext } from './context.ts'
 
-/** The encrypted text names its profile, so that a record cannot be reused for a different profile. */
+/** The encrypted text includes the name of its profile, so that a record cannot be reused for a different profile. */
 const checkOpened = checker(Type.Object({ profile: Type.String(), text: Type.String() }))
 
 /** The parts of a transaction that stores the cloud-config of a profile. */

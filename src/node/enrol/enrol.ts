@@ -1,7 +1,7 @@
 /**
  * The cluster's side of joining: `POST /v1/enrol`. A machine sends a proof (a join token or a boot nonce)
- * and a certificate request. One guarded transaction spends the proof and lists the machine's key. Only
- * then is the certificate signed. The node that handles the request must hold the CA's key.
+ * and a certificate request. One guarded transaction spends the proof and writes the machine's key to its admission
+ * record. Only then is the certificate signed. The node that handles the request must hold the CA's key.
  */
 import { toBase64 } from '../../base/encoding/bytes.ts'
 import { assertNever } from '../../base/assert.ts'
@@ -123,7 +123,7 @@ const reportRefusal = (
     ...(machineId === undefined ? {} : { machineId }),
   })
 
-/** Tries the ids that the machine may have, the best first, until one does not belong to other hardware. */
+/** Tries the ids that the machine may have, in order of preference, and skips those that belong to other hardware. */
 async function decideForMachine(
   context: EnrolContext,
   checked: CheckedProof,
@@ -246,7 +246,10 @@ function grantOfProfile(
   return { ...grantDisk(admission, machine, disks, settings), profileLabels: { ...labels } }
 }
 
-/** A machine with its key on a disk gets the current labels of its profile. */
+/**
+ * Updates the admission with the profile's current labels, for a machine that boots again with the key stored on its
+ * disk.
+ */
 function changeLabels(
   admission: AdmissionRecord | undefined,
   { labels }: Profile,

@@ -59,8 +59,8 @@ const isNextIdentity = compileLazily<NextIdentity>(() => Compile(nextIdentitySch
 const isPeersFile = compileLazily<Type.Static<typeof peersSchema>>(() => Compile(peersSchema))
 
 /**
- * An identity that replaces another one is first stored in a single file. Otherwise a power cut could leave the new key
- * with the old certificate.
+ * When the identity replaces an existing one, it is first written as a whole to `identity-next.json`. Otherwise a power
+ * cut could leave the new key with the old certificate.
  */
 export async function writeIdentity(disk: Disk, files: IdentityFiles): Promise<void> {
   if (!(await disk.exists(identityPath))) return writeFiles(disk, files)
@@ -137,7 +137,10 @@ export async function loadOrCreateKey(disk: Disk, crypto: Crypto): Promise<KeyPa
 
 const json = (value: unknown): Uint8Array => utf8(`${JSON.stringify(value, undefined, 2)}\n`)
 
-/** Every command begins with this check, so it reports a state directory that cannot be entered. */
+/**
+ * Like `disk.exists`, but explains why the state directory is not accessible, because this is the first disk access of
+ * every command.
+ */
 async function exists(disk: Disk, path: string): Promise<boolean> {
   try {
     return await disk.exists(path)

@@ -110,7 +110,7 @@ interface BootProof {
   readonly pin: string
   /** See `EnrolRequest`. */
   readonly isMember?: boolean
-  /** Resolves with another nonce from the boot node, or undefined if it gives none. Never rejects. */
+  /** Resolves with another nonce from the boot node, or undefined if the boot node issues none. Never rejects. */
   readonly newNonce?: () => Promise<string | undefined>
 }
 
@@ -138,8 +138,8 @@ export async function joinWithNonce(
 
 /**
  * Spends the nonce of a machine that reuses the identity on its disk. `isNew` is false when the cluster knows
- * the machine's key. The cluster has another key if it admitted the machine while the disk was missing, and none if it
- * removed the machine. The machine then asks for admission again, with a new key.
+ * the machine's key. The key is unknown if the cluster has removed the machine, or has admitted it with another key
+ * while the disk was missing. The machine then requests admission again with a new key, and `isNew` is true.
  */
 export async function confirmMembership(
   deps: JoinDeps,

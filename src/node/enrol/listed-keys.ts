@@ -16,8 +16,8 @@ import type { KeyStatus, PeerIdentity } from '../../ports/network/streams.ts'
 import type { RangeCopy } from '../cluster-state/follow.ts'
 
 /**
- * The number of removed keys that are remembered. The oldest is forgotten first; after that only the list
- * decides.
+ * The number of removed keys that are remembered. The oldest is forgotten first, and is then treated like any other
+ * unknown key.
  */
 export const removedKeysMax = 10_000
 

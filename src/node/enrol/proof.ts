@@ -33,7 +33,7 @@ interface ProofUse {
   /** The operations that spend the proof: a token has one use less, and a nonce is marked as redeemed. */
   readonly spend: (machineId: MachineId) => Operation[]
   /**
-   * The refusal of a genuine proof that is spent or too old. A nonce is not refused if the machine's
+   * Returns a refusal if the proof is genuine, but spent or too old. A nonce is not refused if the machine's
    * admission already has the key of the request: a machine that waits for an operator repeats its request
    * with the same nonce.
    */

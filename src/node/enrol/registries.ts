@@ -1,6 +1,6 @@
 /**
  * Credentials of container registries. They are sealed to the CA's key, which every voter holds. So any node
- * can store them, and a voter opens them for a machine with a unit that pulls from the registry. Nothing
+ * can store them, and a voter decrypts them for a machine with a unit that pulls from the registry. Nothing
  * needs to be sealed again when a machine joins. A diskless machine, which has a new key after each boot, needs no
  * special case.
  */
@@ -33,8 +33,8 @@ export const registryLoginSchema = Type.Object({
 })
 export type RegistryLogin = Type.Static<typeof registryLoginSchema>
 /**
- * The sealed content. It names its registry, so that the record of one registry cannot be stored under the
- * name of another.
+ * The sealed content. It includes the name of its registry, so that the record of one registry cannot be stored under
+ * the name of another.
  */
 const checkSealed = checker(
   Type.Object({ registry: Type.String(), ...registryLoginSchema.properties }),
@@ -77,7 +77,7 @@ export async function deleteRegistry(context: Context, registry: string): Promis
 
 /**
  * Whether a unit on `machine` may pull images from the registry: its file names the registry, or uses an environment
- * file that might name it. For Docker Hub any unit is enough, because most files do not name it.
+ * file that might name it. Any unit may pull from Docker Hub, because most image names omit that registry.
  */
 export async function pullsFrom(
   store: RecordReader,
@@ -95,7 +95,7 @@ export async function pullsFrom(
 }
 
 /**
- * Opens the credentials for a machine that pulls an image. Rejects with JGD_NOT_LEADER when this machine
+ * Decrypts the credentials for a machine that pulls an image. Rejects with JGD_NOT_LEADER when this machine
  * does not hold the CA's key, and with JGD_NOT_FOUND when there are none or they were sealed by another
  * cluster.
  */

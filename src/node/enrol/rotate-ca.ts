@@ -115,7 +115,7 @@ const outdatedSecretsError = (): JangadaError =>
 
 /**
  * Seals the new keys for the machines that hold the current ones and may still vote. Removes the copies of
- * all other machines. A machine that becomes a voter again gets its copy then.
+ * all other machines. Such a machine gets a new copy if it becomes a voter again.
  */
 async function sealForHolders(
   { store, crypto }: RotationContext,

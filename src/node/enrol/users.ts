@@ -62,7 +62,7 @@ export async function addUser(
   const expiresMs = Math.floor((createdMs + lifetimeMs) / 1000) * 1000
   const recordAfter = (old: UserRecord | undefined): UserRecord => {
     if (old !== undefined && !replace) throw userExistsError(name)
-    // The record lists the key, so the old certificate would stay valid.
+    // With the same key, the old certificate would stay valid, because the record identifies it only by its key.
     if (old?.keyHash === keyHash) throw sameKeyError(name)
     return { v: 1, name, keyHash, ...permissionsAfter(requested, old), createdMs, expiresMs }
   }

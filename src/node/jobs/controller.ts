@@ -1,4 +1,7 @@
-/** The leader's job controller: runs the current round of each job, and removes jobs whose retention time is over. */
+/**
+ * The leader's job controller: runs the current round of each job (its first run or a rerun), and removes jobs whose
+ * retention time is over.
+ */
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { jobNameOf } from '../../base/units/jobs.ts'
@@ -20,10 +23,13 @@ import { InstancePlacements } from './instances.ts'
 import { PackCopies } from './pack-copies.ts'
 import { JobRound, type JobRoundOptions } from './round.ts'
 
-/** The results of all jobs that may wait in the leader's memory. Further ones wait on their machines. */
+/**
+ * The maximum size of the results, of all jobs, that are queued in the leader's memory. Further results wait on their
+ * machines.
+ */
 const queuedBytesMax = 64 * 2 ** 20
 const retryMs = 500
-/** The longest wait for a time on the wall clock, which may be changed meanwhile. */
+/** The longest timer. Deadlines depend on the wall clock, which may be changed during a wait. */
 const waitMsMax = 60_000
 /** Within this time after its election, a leader finds out whether its own clock is wrong. */
 const clockCheckMs = 30_000
@@ -33,13 +39,16 @@ export class JobController {
   readonly #copies: PackCopies
   readonly #jobs = new ChangeTrackingView(keyspace.jobs, () => this.#jobsChanged())
   readonly #runners = new Map<string, JobRunner>()
-  /** The runners whose job runs. */
+  /** The runners of the jobs that are running. */
   readonly #active = new Set<JobRunner>()
   readonly #placements = new InstancePlacements(
     (name) => this.#runners.has(name),
     (job, unit) => this.#runners.get(job)?.placementsChanged(unit),
   )
-  /** Undefined until a job runs. A cluster without jobs does not follow its placements a second time. */
+  /**
+   * Undefined until the first job runs, so that a cluster without jobs needs no second
+   * watch on the placements.
+   */
   #placementsListed: Promise<void> | undefined
 
   constructor(context: JobsContext) {
@@ -67,7 +76,10 @@ export class JobController {
     round.receive(machine, report)
   }
 
-  /** See `MayMoveInstance`. A job that is not loaded yet has no reports, but ready machines may have them. */
+  /**
+   * See `MayMoveInstance`. If the job is not loaded yet, the leader has received no reports, but a ready machine may
+   * have one to send.
+   */
   mayMove(unit: string, options: { readonly awaitsReport: boolean }): boolean {
     return this.#roundOf(unit)?.mayMove(unit, options) ?? !options.awaitsReport
   }
@@ -81,7 +93,7 @@ export class JobController {
     return this.#runners.get(jobNameOf(unit) ?? '')?.round
   }
 
-  /** Tells the round if there is no room for a report. */
+  /** Whether the leader has room for another report. If not, notifies the round that the report was refused. */
   #admitsReport(
     round: JobRound,
     machine: string,

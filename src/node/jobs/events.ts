@@ -1,9 +1,12 @@
-/** The events about jobs. Instances cause none, because a million of them would displace all other events. */
+/** The events about jobs. Instances cause no events, because a million instances would displace all other events. */
 import { templateOfJob } from '../../base/units/jobs.ts'
 import type { JobStatusRecord } from '../../core/records/schemas/job.ts'
 import type { NewEvent } from '../cluster-state/events.ts'
 
-/** Events name a job by the template of its instances, so that tokens that are limited to them see the events. */
+/**
+ * The `unit` of a job event is the template of the job's instances, so that a token limited to those units sees the
+ * event.
+ */
 export const jobEvent = (
   job: string,
   event: Pick<NewEvent, 'kind' | 'severity' | 'message'>,

@@ -1,7 +1,8 @@
 /**
  * The instances of a job that have ended, and whose results are not stored yet. The scheduler must not move them: their
- * machines would delete the results, and the rows would run again. The field `ended` of a unit prevents that, but costs
- * two writes. So a job records an end only when the result has to wait, or the scheduler wants to move the instance.
+ * machines would delete the results, and the rows would run again. Setting the field `ended` in the unit's record
+ * prevents a move, but costs two writes. So the job sets it only when storing the result is delayed, or when the
+ * scheduler wants to move the instance.
  */
 import { assertPresent } from '../../base/assert.ts'
 import type { Instance } from './instances.ts'
@@ -25,7 +26,7 @@ export class InstanceEnds {
     return this.#unreported
   }
 
-  /** If an instance ends on two machines, the first one counts. */
+  /** If an instance ends on two machines, only the first machine is kept. */
   add(
     instance: Instance,
     machine: string,

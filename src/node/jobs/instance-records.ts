@@ -1,4 +1,4 @@
-/** Reads facts about instances from the store that a leader does not have in its memory. */
+/** Reads from the store those facts about instances that the leader does not keep in memory. */
 import { isJangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
 import { resultLostSubState } from '../../base/units/jobs.ts'

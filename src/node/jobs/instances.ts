@@ -26,8 +26,8 @@ export interface Instance extends JobInstance {
   /** When the phase began, on the leader's monotonic clock. */
   sinceMs: number
   /**
-   * The oldest placement. While its machine is drained, an instance may have two. An instance that has ended has the
-   * placement that has reported.
+   * The oldest placement. While its machine is drained, an instance may have two. For an ended instance, this is the
+   * placement that sent the report.
    */
   placement: InstancePlacement | undefined
   /** The machine whose report says that it had to start the container again. */
@@ -109,7 +109,7 @@ export class InstancePlacements implements RangeCopy {
     this.#onChange = onChange
   }
 
-  /** The placements of the unit with this content, the oldest first. */
+  /** The placements of the unit that have this file hash, the oldest first. */
   of({ unit, hash }: Pick<Instance, 'unit' | 'hash'>): readonly InstancePlacement[] {
     return this.#byUnit.get(unit)?.filter((each) => each.hash === hash) ?? []
   }

@@ -58,8 +58,9 @@ export class Jobs implements JobReports {
   }
 
   /**
-   * Call this as soon as the node begins to stop. The machine may be shutting down. A container that then gets SIGTERM
-   * may exit with 0, although its work is not done. If only the node restarts, its next process sends the reports.
+   * Stops sending reports. Call this as soon as the node begins to stop, because the machine may be shutting down: a
+   * container that gets SIGTERM may exit with 0 although its work is not done, and must not be reported as successful.
+   * If only the node restarts, its next process sends the reports.
    */
   stopReports(): void {
     this.#isStopping = true

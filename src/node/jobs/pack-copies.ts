@@ -1,7 +1,7 @@
 /**
- * Stores a pack on two machines: the leader's and another member's. While no second member is ready, any other machine
- * takes its place. That machine may be a restricted worker, which must not read the results of other machines. So it
- * gets the pack encrypted, and only the pack's record has the key.
+ * Stores a pack (a blob of job results) on two machines: the leader's and another member's. While no second member is
+ * ready, any other machine takes its place. That machine may be a restricted worker, which must not read the results of
+ * other machines. So it gets the pack encrypted, and only the pack's record has the key.
  */
 import { toHex } from '../../base/encoding/bytes.ts'
 import { chooseSecondCopy } from '../../core/jobs/second-copy.ts'
@@ -29,7 +29,10 @@ export class PackCopies {
     this.#context = context
   }
 
-  /** Resolves when two machines have the pack, or the only machine of the cluster. Rejects with the reason and the next step. */
+  /**
+   * Resolves when two machines have the pack; in a single-machine cluster, one copy is enough. The message of a
+   * rejection says what the operator should do next.
+   */
   async store(results: Uint8Array): Promise<StoredPack> {
     const { blobs, readyMembers } = this.#context
     const second = readyMembers() >= 2 ? undefined : this.#chooseSecondCopy()
@@ -51,7 +54,8 @@ export class PackCopies {
 
   async #storeEncrypted(results: Uint8Array, candidates: readonly string[]): Promise<StoredPack> {
     const { blobs, crypto, entropy, machines } = this.#context
-    // The key depends on the content. So no key encrypts two contents, and a repeated write leaves no second file.
+    // Derive the key from the content, so that a key is never reused for different data, and a retry produces the same
+    // blob.
     const key = crypto.hmacSha256((this.#secret ??= entropy.bytes(32)), results)
     const digest = await receiveBytes(blobs, crypto.aes256Ctr(key, results))
     const holder = await blobs.copyToOneOf(digest, candidates, copyTimeoutMs)

@@ -1,6 +1,6 @@
 /**
- * Collects the outcomes of a job's instances, and stores them as a pack on two machines. The job then records the pack,
- * and only that makes its rows done. One pack is written at a time.
+ * Collects the outcomes of a job's instances, and stores them as a pack (a blob of results) on two machines. The rows
+ * are done only once the job has committed the pack's record. One pack is written at a time.
  */
 import { concat } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
@@ -80,7 +80,7 @@ export class PackWriter {
     return this.#queuedBytes
   }
 
-  /** Why the last write has failed, with the next step. Undefined if it has succeeded. */
+  /** Why the last write has failed, and what the operator should do. Undefined if it has succeeded. */
   get problem(): string | undefined {
     return this.#failure?.reason
   }
@@ -96,7 +96,7 @@ export class PackWriter {
 
   /**
    * Begins a write if the oldest outcome has waited for `delayMs`, or if a batch is full. Returns the monotonic time at
-   * which to call again, or Infinity if `onChange` or `add` comes first.
+   * which to call again, or Infinity if there is nothing to do until the next `onChange` or `add`.
    */
   writeIfDue(delayMs: number): number {
     const [oldest] = this.#queue

@@ -14,10 +14,10 @@ import type { JobBlobs, JobsContext } from './context.ts'
 import type { FoundJob } from './decisions.ts'
 import { readBlob } from './tables.ts'
 
-/** The packs that one reader keeps in memory. */
+/** The maximum total size of the packs that one reader keeps in memory. */
 export const cacheBytesMax = 64 * 2 ** 20
 
-/** Users name the columns, so a row may have a key `toJSON`. */
+/** `useToJSON` is off because users choose the column names, so a row may have the key `toJSON`. */
 const packr = new Packr({ useRecords: false, useToJSON: false })
 
 export const encodeResults = (results: readonly RowResult[]): Uint8Array =>
@@ -44,7 +44,7 @@ export interface ResultsContext extends PackSource {
 
 /**
  * Yields the result of each row that has one, in the order of the rows. It works on any node that may read the store,
- * and while the job runs. Throws JGD_NOT_FOUND if no member that answers has a pack, or if the job was removed.
+ * and while the job runs. Throws JGD_NOT_FOUND if a pack is on no reachable member, or if the job was removed.
  */
 export async function* readResults(
   { store, blobs, crypto, clock }: ResultsContext,
@@ -89,7 +89,7 @@ const missingResultError = (job: string, row: number): JangadaError =>
     hint: 'bring back the members that are down: see "jangada members". A snapshot contains no results',
   })
 
-/** Rows finish roughly in order, so a few packs at a time have all the next rows. */
+/** Caches decoded packs. Rows finish roughly in order, so reading them in order needs only a few packs at a time. */
 class PackCache {
   readonly #source: PackSource
   /** The results that were not taken yet, by row. The oldest pack comes first. */

@@ -1,5 +1,6 @@
 /**
- * Runs one round of a job on the leader: turns rows into instances, and the reports of instances into results.
+ * Runs one round of a job (its first run or a rerun) on the leader: turns rows into instances, and the reports of
+ * instances into results.
  *
  * Each step changes the state in memory, and commits the same changes in one transaction. After an error the caller
  * drops this object and loads a new one, as a new leader does. Only reports are lost then, and agents repeat them.
@@ -63,7 +64,9 @@ const packDelayMs = { usual: 1000, whileUnplaced: 200 }
 /** A status in which only `running` and `waiting` have changed is written at most this often. */
 const countsEveryMs = 500
 const sampleDelayMsMax = 500
-/** How often the instances in memory are compared with the store, from which somebody may have deleted one. */
+/**
+ * How often the instances in memory are compared with the store, because somebody may have deleted an instance's unit.
+ */
 const verifyEveryMs = 10_000
 const tableRetryMs = 5000
 /** The pause while a new leader waits for the clocks of the members. */
@@ -78,9 +81,15 @@ const missingReportMs = 300_000
 const checkUnreportedEveryMs = 1000
 /** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
 const resumeEveryMs = 100
-/** The status says that the rate holds rows back once an instance has waited this long for a machine. */
+/**
+ * Once an instance has waited this long for a machine, the job's status reports that `--rate` is delaying further
+ * starts.
+ */
 const heldBackMessageMs = 5000
-/** The results of this job that may wait in the leader's memory. Further ones wait on their machines. */
+/**
+ * The maximum size of this job's results that are queued in the leader's memory. Further results wait on their
+ * machines.
+ */
 const queuedBytesMax = 16 * 2 ** 20
 
 export interface JobRoundOptions {
@@ -174,8 +183,8 @@ export class JobRound {
   }
 
   /**
-   * Gives the instances that have moved since the job's last commit their earlier placement. The first step then records
-   * these interruptions, which the previous leader has missed.
+   * Restores, in memory, the earlier placement of each instance that has moved since the job's last commit. The first
+   * step then records these interruptions, which the previous leader has missed.
    */
   async #recallPlacements(lastCommit: Revision): Promise<void> {
     const mayHaveMoved = [...this.#instances.inPhase('unplaced')].filter(
@@ -320,7 +329,10 @@ export class JobRound {
     this.#options.onChange()
   }
 
-  /** Rows fail without another attempt if its variables, such as JANGADA_ATTEMPT, give a unit that must not run. */
+  /**
+   * Failed rows are not retried if the variables of the next attempt, such as JANGADA_ATTEMPT, would make the unit
+   * invalid or forbidden.
+   */
   #outcomeOf(instance: Instance, report: InstanceReport, origin: Origin): Outcome {
     const { spec } = this.#job
     const outcome = outcomeOf(instance, report, origin, spec.attempts)
@@ -390,7 +402,8 @@ export class JobRound {
     if (placed + unplaced === 0 && this.#nextRow === undefined) return 0
     const [longestWaiting] = this.#instances.inPhase('unplaced')
     if (longestWaiting === undefined) return packDelayMs.usual
-    // An instance that has ended still holds its memory, ports and place, which the waiting one may need.
+    // An instance that has ended keeps its memory, ports and placement until its result is stored. The waiting instance
+    // may need them, so store the results sooner.
     const hurryMs = longestWaiting.sinceMs + packDelayMs.whileUnplaced
     if (this.#context.clock.monotonicMs() >= hurryMs) return 0
     this.#stepAt(hurryMs)
@@ -432,7 +445,8 @@ export class JobRound {
     }
     for (const { instance, retried } of ended) {
       if (instance === undefined) continue
-      // A report may be repeated until this transaction commits, so an earlier record could be written twice.
+      // Record the restart only now. The agent may repeat its report until this transaction commits, so recording it
+      // any earlier could count it twice.
       if (instance.restartedOn !== undefined) {
         this.#recordInterruption(instance, instance.restartedOn, transaction, 'restarted')
       }
@@ -642,7 +656,7 @@ export class JobRound {
     }
   }
 
-  /** Whether a start that is due must wait for the unplaced instances. Notes the answer for the status. */
+  /** Whether the next start must wait until unplaced instances are placed. Saves the result for the status message. */
   #holdsBack(): boolean {
     this.#isHeldBack = !this.#rate.allowsMore(this.#instances.counts)
     return this.#isHeldBack
@@ -672,7 +686,7 @@ export class JobRound {
     return rows
   }
 
-  /** Rows that cannot have a unit fail at once, without another attempt. */
+  /** If the unit is invalid, forbidden or has a name that is taken, its rows fail at once, without another attempt. */
   #createInstance(rows: readonly JobRow[], transaction: Transaction): void {
     const nowMs = this.#context.clock.wallMs()
     const name = instanceName(this.#job.name, rows[0]?.row ?? 0)
@@ -731,15 +745,19 @@ export class JobRound {
   }
 
   /**
-   * Before this time, an instance that seems to run may have ended before the wind-down began. Later refusals do not prolong
-   * the wait, because a blocked job must stop its instances too.
+   * The wind-down does not stop placed instances before this time, because an instance that seems to run may already
+   * have ended, with its report still to come. Reports that are refused after the wind-down began do not extend the
+   * wait, because a blocked job must stop its instances too.
    */
   get #reportsCompleteMs(): number {
     const refusedMs = Math.min(this.#reportRefusedMs, this.#windDownSinceMs)
     return Math.max(this.#reportsRepeatedMs, refusedMs + endedStateMs)
   }
 
-  /** From this time on, the job does not wait for reports. The time counts only while the leader can take and store them. */
+  /**
+   * From this time on, the job does not wait for reports. The timeout restarts whenever the leader refuses a report or
+   * cannot store results.
+   */
   get #reportsOverdueMs(): number {
     return Math.max(this.#windDownSinceMs, this.#blockedMs, this.#reportRefusedMs) + missingReportMs
   }

@@ -1,7 +1,7 @@
 /**
  * Limits the disk space of tables to the setting `tables-quota-mib`. The quota covers the tables of all jobs and
- * schedules, and the blocks uploaded to this node in the last hour. Every block counts as full, because records do not
- * have the sizes of blocks.
+ * schedules, and the blocks uploaded to this node in the last hour. Every block is counted at its maximum size, because
+ * records do not have the sizes of blocks.
  */
 import { toHex } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'

@@ -13,9 +13,12 @@ import type { JobSpec, StoredTable } from '../../core/records/schemas/job.ts'
 import { limitSize } from '../blobs/blobs.ts'
 import type { JobBlobs } from './context.ts'
 
-/** No block is larger. A client may name any blob as a block, such as an image. */
+/**
+ * No valid block is larger. Reads need this limit because a client may pass any blob as a block, even a container
+ * image.
+ */
 const blobBytesMax = 2 ** 20
-/** Blocks and packs are small. After this time, another machine is asked to copy one. */
+/** The time that a machine gets to copy a block or pack, before the next machine is tried. Both are small. */
 export const copyTimeoutMs = 5000
 
 /** Stores `bytes` on this node, and resolves with their digest. */

@@ -35,8 +35,8 @@ const historyRounds = 10
  */
 const noncesKeptMs = 24 * 3_600_000
 /**
- * How long a machine that has left may stop its units before it loses its key. A stolen worker could report a unit for
- * ever. The time is measured like `noncesKeptMs`, and begins after the drain.
+ * How long a machine that has left gets to stop its units before its key is revoked. Without a limit, a stolen worker
+ * could keep its key by reporting a unit forever. The time is measured like `noncesKeptMs`, and begins after the drain.
  */
 const stopUnitsMsMax = 3_600_000
 /** The maximum number of delete operations for events and nonces per round. An operation can delete a range of events. */
@@ -87,8 +87,8 @@ export class Housekeeping {
   }
 
   /**
-   * Waits for one round first. `jangada leave` on the leaving machine must take this step itself, because it can ask
-   * nothing afterwards.
+   * Revokes the keys of machines that have left. Waits one round first, so that `jangada leave` on the leaving machine
+   * can do this itself: once its key is revoked, the command can send no more requests.
    */
   async #finishRemovals(): Promise<void> {
     const found = await findUnrevoked(timeSlicedReader(this.#context))

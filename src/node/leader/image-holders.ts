@@ -5,7 +5,10 @@
 import { normalizeImageName } from '../../core/image-gc/image-names.ts'
 import type { UnitReport } from '../replica/heartbeat-messages.ts'
 
-/** An image outlasts its container, for example while a unit restarts or moves. */
+/**
+ * How long an image stays listed after its last report. An image outlasts its container, for example while a unit
+ * restarts or moves.
+ */
 export const rememberMs = 600_000
 /** Above this limit, the machine's least recently reported image is forgotten. */
 export const imagesPerMachineMax = 256
@@ -50,8 +53,8 @@ export class ImageHolders {
   }
 
   /**
-   * The machines that have an image of this name, among those that `isAllowed` accepts. If the name stands for several
-   * images, only the image of the newest container counts.
+   * The machines that have an image of this name, among those that `isAllowed` accepts. If the name refers to different
+   * images on different machines, returns only the machines with the image of the newest container.
    */
   find(
     name: string,

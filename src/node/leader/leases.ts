@@ -83,8 +83,8 @@ export class LeaseController {
   }
 
   /**
-   * Takes over the leases in parts, because the event loop also has to handle heartbeats and writes. A lease
-   * that is granted, kept alive or revoked meanwhile is already known, or gone, when its part is reached.
+   * Takes over the leases in batches, because the event loop also has to handle heartbeats and writes. A lease that is
+   * granted, kept alive or revoked meanwhile is skipped, because it already has a deadline or no longer exists.
    */
   async #takeOver(): Promise<void> {
     const { clock, store } = this.#context
@@ -125,7 +125,8 @@ export class LeaseController {
     const { store, log } = this.#context
     const { term } = this.#leaderTerm
     this.#revoking.add(id)
-    // A new grant of this id may follow the pending revocation in the log. Another revocation would end that lease.
+    // Do not propose a second revocation while one is pending. The log may grant this id again after the first, and the
+    // second would then end the new lease.
     if (store.revocations.mayInclude(id)) return
     try {
       const { result } = await store.revocations.propose({ kind: 'leaseRevoke', id, term })

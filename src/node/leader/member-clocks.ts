@@ -10,7 +10,9 @@ export interface MemberClocksOptions {
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>
   /** The machine of the leader. */
   readonly machineId: string
-  /** The machines that have a member. Other machines do not count, because they may be restricted workers. */
+  /**
+   * The machines that have a member. The clocks of other machines are ignored, because they may be restricted workers.
+   */
   readonly memberMachines: () => readonly string[]
 }
 

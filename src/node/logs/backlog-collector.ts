@@ -47,7 +47,7 @@ export class BacklogCollector {
     this.#restartTimer()
   }
 
-  /** A source that is still reading is worth waiting for. */
+  /** Extends the wait, because a source is still reading. */
   onProgress(): void {
     if (this.#timer !== undefined) this.#restartTimer()
   }
@@ -77,7 +77,7 @@ export class BacklogCollector {
     if (!isCurrent && count >= this.#tail) return
     const shown = isCurrent ? lines : lastItems(lines, this.#tail - count)
     this.#counts.set(unit, count + shown.length)
-    // The lines are in memory already, so waiting for room would save nothing.
+    // Ignore backpressure: the lines are already in memory, so waiting would save nothing.
     void emit([...shown, ...notices])
   }
 }

@@ -24,7 +24,7 @@ export class CopyFinder {
   /** Keyed by `machine/unit`: the copies that are listed so far, and a promise for the first of them. */
   readonly #found = new Map<string, { copies: HeldCopy[]; first: PromiseWithResolvers<void> }>()
 
-  /** Begins to ask. `onListed` gets the response of each member. */
+  /** Starts asking the members for their lists of copies. `onListed` gets the response of each member. */
   constructor(
     { logs, clock }: { readonly logs: LogAccess; readonly clock: Clock },
     units: readonly string[],

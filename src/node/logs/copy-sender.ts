@@ -1,7 +1,8 @@
 /**
  * Copies the last lines of this machine's containers to two members on other machines, so that the lines survive the
- * loss of this machine. Each round reads the runs that have printed since the last one. So an idle container causes
- * no work, and a container that prints without pause causes one short read in each round.
+ * loss of this machine. These members are the *holders*. Each round reads the runs (containers or journals) that have
+ * printed since the last round. So an idle container causes no work, and a container that prints without pause causes
+ * one short read in each round.
  *
  * A job may have a million rows. So an instance is copied only when it has run for a while, and its copy is deleted
  * together with its container.
@@ -22,12 +23,15 @@ import type { LocalRuns, Run } from './runs.ts'
 const roundMs = 2500
 /** A job instance that ends within this time causes no read and no call. Its result contains its output. */
 const instanceDelayMs = 2000
-/** A full holder deletes its oldest copies. Those of idle containers are sent again, so that they outlast old runs. */
+/**
+ * A full holder deletes its oldest copies. The copies of idle containers are resent at this interval, so that the
+ * holder deletes those of ended runs first.
+ */
 const refreshMs = 30 * 60_000
 const parallelReadsMax = 4
 const readTimeoutMs = 5000
 const sendTimeoutMs = 2000
-/** A call ends with the copy that reaches this size. Heartbeats use the same connection. */
+/** No more copies are added to a call once it reaches this size, because heartbeats use the same connection. */
 const callBytesMax = 262_144
 /** A removed run is forgotten after this many rounds, whether or not a member has taken its last lines. */
 const roundsAfterRemovalMax = 4
@@ -61,11 +65,11 @@ interface Holder {
   /** A holder that restarts loses its copies, so they count as sent only while this connection lasts. */
   readonly connection: HolderConnection
   sent: WeakSet<RunCopy>
-  /** When `sent` was empty, on the monotonic clock. */
+  /** When `sent` was last cleared, on the monotonic clock. */
   sentSinceMs: number
 }
 
-/** All journals have the same id. */
+/** The key includes the unit, because the journals of all host units have the same run id. */
 const keyOf = ({ unit, id }: Run): string => `${unit}/${id}`
 
 export class CopySender {
@@ -81,7 +85,7 @@ export class CopySender {
   readonly #sendTasks = [true, false].map((prefersOtherDomain) =>
     this.#createSendTask(prefersOtherDomain),
   )
-  /** The machines that a task uses or tries. */
+  /** The machines that a send task is using or trying, so that the two tasks choose different holders. */
   readonly #chosen = new Set<string>()
 
   constructor(options: CopySenderOptions) {
@@ -106,8 +110,8 @@ export class CopySender {
   }
 
   /**
-   * An empty copy is sent immediately. It tells readers where the unit has run, and a holder accepts the first copy
-   * only while the unit is placed here.
+   * Sends an empty copy of each new run immediately. It tells readers where the unit has run, and a holder accepts the
+   * first copy only while the unit is placed here.
    */
   #trackNewRuns(): void {
     const { runs, clock } = this.#options
@@ -158,7 +162,9 @@ export class CopySender {
     }
   }
 
-  /** While the engine is down, its containers are not listed, although they may still run. */
+  /**
+   * Also checks `isRunning`, because containers are not listed while the engine is down, although they may still run.
+   */
   #isFinishedInstance({ run, copy }: TrackedRun): boolean {
     return run.isJobInstance === true && !run.isRunning() && copy.isDeleted !== true
   }

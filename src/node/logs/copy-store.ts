@@ -16,7 +16,7 @@ import {
   type RunCopy,
 } from './messages.ts'
 
-/** A copy has only the beginning of a longer line. */
+/** Longer lines are truncated in a copy. */
 const copiedLineLengthMax = 2000
 /** The current run, and the one before it, which may tell why the unit was restarted. */
 const runsMax = 2
@@ -30,7 +30,7 @@ const listedMax = 4000
 
 export function encodeCopy(lines: readonly OutputLine[]): Uint8Array {
   const cut = lines.map((line) => ({ ...line, text: cutText(line.text, copiedLineLengthMax) }))
-  // zlib returns a part of a buffer of 16 KiB, which would stay in memory.
+  // Copy the result: zlib returns a view of a 16 KiB buffer, which would otherwise stay in memory.
   return new Uint8Array(deflateRawSync(utf8(JSON.stringify(cut))))
 }
 
@@ -97,7 +97,7 @@ export class CopyStore {
 
   /**
    * Like `put`, for a unit that is not placed on the machine any more. Its container may still print while it stops.
-   * Returns false for a run that is not known, and when it is too late.
+   * Returns false for an unknown run, and once `stoppingMsMax` has passed since the first such copy.
    */
   putAfterPlacement(machine: string, copy: RunCopy, nowMs: number): boolean {
     const known = this.#runsOf(machine, copy.unit).find(({ run }) => run === copy.run)
@@ -117,7 +117,7 @@ export class CopyStore {
     // An agent that restarts sends empty copies before it has read its containers.
     if (same !== undefined && lastUs === 0) return true
     if (same !== undefined) this.#remove(same)
-    // `bytes` is a part of a whole message, which would stay in memory.
+    // Copy `bytes`: it is a view of the whole received message, which would otherwise stay in memory.
     const fields = { machine, unit, run, lastUs, bytes: new Uint8Array(bytes) }
     const copy = {
       ...fields,

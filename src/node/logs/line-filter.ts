@@ -1,6 +1,6 @@
 /**
- * Selects lines by time and by text. Anyone who may read output chooses the regular expression, and the thread that
- * matches it also runs Raft. JavaScript's own engine can take years for one line, so RE2 is used: its time is at
+ * Selects lines by time and by text. Any user who may read logs can supply a regular expression, and it is matched on
+ * the thread that also runs Raft. JavaScript's own engine can take years for one line, so RE2 is used: its time is at
  * most proportional to the size of the expression times the length of the line.
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
@@ -11,7 +11,10 @@ import type { LineFilter } from './messages.ts'
 
 /** In RE2's instructions. Each character of an expression takes about one, and `x{50}` takes 50. */
 const programSizeMax = 200
-/** The instructions times the characters that are searched in one line. The worst expressions take 30 ms for it. */
+/**
+ * Limits the number of instructions multiplied by the number of characters searched in one line. At this limit, the
+ * worst expressions take 30 ms.
+ */
 const stepsPerLineMax = 400_000
 /** With `(?i)`, each range of characters that ends beyond ASCII can take 4 ms to compile. */
 const wideRangesMax = 4

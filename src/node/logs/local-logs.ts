@@ -29,22 +29,22 @@ import {
 import { journalId, type LocalRuns, type Run } from './runs.ts'
 
 /**
- * A batch costs as much time as many lines, so the next lines are collected for a while after each batch. The pause
- * adapts to get batches of this size, about half of what fits into the socket from the engine.
+ * Each batch has a high fixed cost, so reading pauses after a batch to let more lines accumulate. The pause adapts to
+ * produce batches of this size, about half of what the socket from the engine can buffer.
  */
 const batchSizeWanted = 20_000
 const collectMsMax = 128
 /** The pause after the engine has ended a stream, in which the agent usually learns that the container has exited. */
 const reopenMs = 100
-/** An engine that has sent lines within this time is not down. */
+/** An engine that has sent lines within this time is considered busy rather than down. */
 const busyEngineMs = 5000
-/** A long search shows this often that it goes on. */
+/** The interval at which a long search sends an empty batch, to show that it is still running. */
 const progressMs = 200
 /** A reader's position is first searched among the last lines, because the engine reads all lines to find a time. */
 const recentLines = 1000
-/** The engine takes the time of stdout and of stderr separately, so times may be out of order by this much. */
+/** The engine timestamps stdout and stderr separately, so lines may be out of order by this much. */
 const disorderUs = 1_000_000
-/** `startedAgoMs` is this much older at most when the request arrives. */
+/** The time allowed for a request to reach this machine. It is added to the request's `startedAgoMs`. */
 const transitMs = 1000
 
 export interface LocalLogsContext {
@@ -101,7 +101,7 @@ async function runsToRead(runs: LocalRuns, request: ReadRequest): Promise<readon
   return run !== undefined && (run.generation ?? 0) >= generationMin ? [run] : []
 }
 
-/** The output of a container is saved a moment before the container is removed. */
+/** A container's output is saved just before the container is removed, so `previous` may also be in `current`. */
 const withPrevious = (previous: Run | undefined, current: readonly Run[]): readonly Run[] =>
   previous === undefined || current.some(({ id }) => id === previous.id)
     ? current
@@ -124,8 +124,8 @@ function positionAfter(lines: readonly OutputLine[]): LinePosition | undefined {
 }
 
 /**
- * Yields the lines after the reader's positions, and then each new line, also of runs that start later. A run begins
- * after all lines of the runs that have ended. Rejects with JGD_ENGINE_DOWN.
+ * Yields the lines after the reader's positions, and then each new line, also of runs that start later. All lines of
+ * ended runs come before those of a new run. Rejects with JGD_ENGINE_DOWN.
  */
 export async function* followLocalLogs(
   context: LocalLogsContext,
@@ -238,7 +238,7 @@ class UnitFollower {
   async #update(): Promise<void> {
     if (this.#signal.aborted) return
     const { unit, endsWhenStopped } = this.#request
-    // In this order, a container that is removed in between is in at least one of the two.
+    // Read the current runs first, so that a container that is removed between the two calls is in at least one result.
     const current = this.#context.runs.currentRunsOf(unit)
     const runs = withPrevious(await this.#context.runs.previousRunOf(unit), current)
     this.#firstRuns ??= new Set(runs.map(({ id }) => id))
@@ -313,7 +313,7 @@ class UnitFollower {
   }
 }
 
-/** Yields the lines of a run that follow `last`, after `gap` if the first of them no longer exist. */
+/** Yields the lines of a run that follow `last`. If some of them were deleted, it yields `gap` first. */
 async function* readAfter(
   run: Run,
   last: LinePosition,

@@ -1,6 +1,6 @@
 /**
  * Answers one request for the output of units: finds the machines that have it, reads them at the same time, and
- * merges their lines by time. A machine that fails becomes a notice, and never an error of the request.
+ * merges their lines by time. If a machine fails, the response gets a notice, and the request does not fail.
  */
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { jobNameOf } from '../../base/units/jobs.ts'
@@ -29,9 +29,11 @@ import {
 
 /** New lines wait this long for earlier lines from other machines. */
 const mergeWindowMs = 50
-/** The lines that wait, as `sizeOfLines` counts them. Each source may add one batch to this. */
+/** The size limit of the queued lines, as measured by `sizeOfLines`. Each source may exceed it by one batch. */
 const queueSizeMax = 1024 * 1024
-/** The past lines from a machine that the unit has left. The machine keeps no more of a removed container. */
+/**
+ * The size limit of past lines from a machine that the unit has left. A machine saves no more per removed container.
+ */
 const earlierSizeMax = 256 * 1024
 /** The size of the records that are yielded together. */
 const batchSizeMax = 65_536
@@ -106,7 +108,7 @@ class LogReader {
   readonly #sources = new Map<string, LogSource>()
   /** The sources that read past lines or follow new ones. Invariant: at most `sourcesMax`. */
   readonly #active = new Set<LogSource>()
-  /** The named units that will not run again, each with a message. */
+  /** The units that the query selects by name and that will not run again, each with the message of its notice. */
   readonly #ended = new Map<string, string>()
   #hasSkipped = false
   #failure: { readonly error: unknown } | undefined
@@ -250,7 +252,10 @@ class LogReader {
     await this.#followPlacements()
   }
 
-  /** The machines where the unit has ended, last failed or was interrupted. Members may lack a copy of that output. */
+  /**
+   * The machines where the unit has ended, last failed or was interrupted. They are asked directly, because members may
+   * lack a copy of that output.
+   */
   async #earlierMachines({
     name,
     record,

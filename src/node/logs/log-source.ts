@@ -34,7 +34,7 @@ const idleTimeoutMs = 3000
 /** The timeout of a read: enough to search a container's whole output on a busy machine. */
 const readMsMax = 120_000
 const retryMs = 1000
-/** The reason of a failure may come from a worker. */
+/** The reason for a failure is truncated, because it may come from an untrusted worker. */
 const reasonLengthMax = 300
 
 export interface LogsContext {
@@ -82,11 +82,14 @@ export class LogSource {
   #failure: string | undefined
   /** The status of the machine when it was last read. */
   #status: MachineRecord['status'] = 'ready'
-  /** A batch without lines shows that the machine answers again, but not that its engine does. */
+  /**
+   * Whether the machine itself was unreachable, rather than only its engine. If so, even an empty batch ends the
+   * failure.
+   */
   #wasDisconnected = false
-  /** The copies were read after the machine's last batch. */
+  /** Whether the members' copies have been read since the machine's last batch. */
   #hasReadCopies = false
-  /** The unit is placed on the machine and may run again. */
+  /** Whether the unit is placed on the machine and may run again. */
   #isExpected = false
   /** Ends the current call of `logs.follow`. */
   #call = new AbortController()
@@ -248,7 +251,8 @@ export class LogSource {
   async #reportFailure(reason: string, emit: Emit): Promise<void> {
     const isReported = this.isFailing
     this.#failure = reason
-    // A copy has truncated lines. So it is not used while the machine may only be out of this node's reach.
+    // Copies have truncated lines, so they are not used while the machine is `ready` and may only be unreachable from
+    // this node.
     if (this.#status !== 'ready' && !this.#hasReadCopies) await this.#continueFromCopies(emit)
     const message = `${reason}: later output of ${this.#name} is missing`
     if (!isReported) await emit([notice('missing', message, this.unit)])
@@ -277,7 +281,7 @@ export class LogSource {
     setNewest(this.#runs, run, last ?? this.#runs.get(run), positionsMax)
   }
 
-  /** A machine that is recorded as lost is not asked, because its silence would take time. */
+  /** Why the machine is down according to its record; undefined if it is ready. A call to it would only time out. */
   async #readWhyDown(): Promise<string | undefined> {
     const { store, machineId } = this.#context
     const { id, name } = this.machine

@@ -21,7 +21,7 @@ const batchLinesMax = batchSizeMax / sizeOfLine({ text: '' })
 export const grepLengthMax = 200
 /** A reader remembers its position in this many runs of a unit on one machine. */
 export const positionsMax = 16
-/** The lines in the copy of a run. */
+/** The maximum number of lines in a copy: the last lines of a run, which members keep in case its machine is lost. */
 export const copiedLinesMax = 100
 /** The size limit of a copy: enough for `copiedLinesMax` truncated lines of any characters, before compression. */
 export const copyBytesMax = 1_500_000
@@ -66,19 +66,28 @@ const followSchema = Type.Object({
   filter: filterSchema,
   /** The last line that the reader has of each run. */
   positions: Type.Array(Type.Object({ run: name, ...position }), { maxItems: positionsMax }),
-  /** How long ago the reader began. Other runs are read from then on. A duration needs no synchronised clocks. */
+  /**
+   * How long ago the reader began. Runs without a position are read from that time on. A duration needs no synchronised
+   * clocks.
+   */
   startedAgoMs: Type.Number({ minimum: 0 }),
-  /** The call ends when the unit does not run on the machine. Otherwise it waits for the next run. */
+  /** If true, the call ends when the unit is not running on the machine. Otherwise it waits for the next run. */
   endsWhenStopped: Type.Boolean(),
 })
 export type FollowRequest = Readonly<Type.Static<typeof followSchema>>
 export const checkFollowRequest = checker(followSchema)
 
-/** An item of `logs.read` and `logs.follow`. Without lines, it shows that the run exists or that a search goes on. */
+/**
+ * An item of `logs.read` and `logs.follow`. Without lines, it shows that the run exists or that a search is still
+ * running.
+ */
 export interface LogBatch {
   readonly run: string
   readonly lines: readonly OutputLine[]
-  /** The last line that was read, even if the filter has left it out. Only its `serial` reaches another machine. */
+  /**
+   * The last line that was read, even if the filter has left it out. It is the only line whose `serial` is sent to
+   * another machine.
+   */
   readonly last?: LinePosition
   /** Lines before these are missing: they are deleted (`logs.follow`), or exceed a limit (`logs.read`). */
   readonly isAfterGap?: true
@@ -121,7 +130,7 @@ const copyFields = {
   run: name,
   /** Absent for a journal. */
   generation: Type.Optional(natural),
-  /** The time of the last line, or 0 without lines. The greater time tells the newer of two copies of a run. */
+  /** The time of the last line, or 0 without lines. Of two copies of a run, the newer has the greater time. */
   lastUs: natural,
 }
 

@@ -54,7 +54,10 @@ const holderTimeoutMs = 2000
 /** A connection for output is closed when the other machine has been silent for this long. */
 const idleTimeoutMs = 2500
 const handshakesMax = 32
-/** The readers of this machine's units at the same time. Each takes a socket to the engine, or a journalctl. */
+/**
+ * The maximum number of concurrent readers of this machine's units. Each uses a socket to the engine, or a journalctl
+ * process.
+ */
 const readersMax = 2048
 
 /** The part of `ClusterCore` that this folder uses. */
@@ -89,7 +92,7 @@ async function* packed(batches: AsyncIterable<LogBatch>): AsyncGenerator {
   for await (const batch of batches) yield packBatch(batch)
 }
 
-/** With a later generation, a worker could make its lines look like those of a later unit of the same name. */
+/** Caps the generation. Otherwise a worker could make its lines look like those of a later unit of the same name. */
 const withGenerationUpTo = (copy: RunCopy, generation: number): RunCopy => ({
   ...copy,
   generation: Math.min(generation, copy.generation ?? generation),
@@ -98,7 +101,10 @@ const withGenerationUpTo = (copy: RunCopy, generation: number): RunCopy => ({
 export class NodeLogs implements LogAccess {
   readonly #options: NodeLogsOptions
   readonly #copies = new CopyStore()
-  /** Keyed by machine: the connection for output. Output must not queue ahead of heartbeats, so it has its own. */
+  /**
+   * Keyed by machine: the connection for output. It is a separate connection, so that output never queues ahead of
+   * heartbeats.
+   */
   readonly #connections = new Map<string, Promise<CallStream>>()
   readonly #handshakes = new ConcurrencyLimit(handshakesMax)
   #readers = 0
@@ -250,8 +256,8 @@ export class NodeLogs implements LogAccess {
   }
 
   /**
-   * Members that this machine is connected to come first, because each further connection costs the member pings.
-   * Apart from that, different machines begin with different members.
+   * The members to which copies may be sent. Connected members come first, because each new connection adds pings for
+   * the member. Apart from that, the order differs between machines, to spread the load.
    */
   #candidates(): readonly string[] {
     const { machineId, core } = this.#options

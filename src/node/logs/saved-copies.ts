@@ -1,6 +1,7 @@
 /**
- * Keeps the copies of lost machines in the state directory. A machine that is up sends its copies again when this member
- * has restarted, but a lost machine cannot. Each machine has one file, which is written once.
+ * Saves this member's copies of the output of lost machines in the state directory. A machine that is up sends its
+ * copies again when this member has restarted, but a lost machine cannot. Each machine has one file, which is written
+ * once.
  */
 import { pack } from 'msgpackr/pack'
 import { unpack } from 'msgpackr/unpack'
@@ -17,7 +18,7 @@ import { runCopySchema } from './messages.ts'
 const directory = 'log-copies'
 /** Saved copies expire, because log lines may be sensitive and a machine may never return. */
 const keptMs = 7 * 86_400_000
-/** The size of all files, as `sizeOfCopy` counts it. They share their disk with the Raft log. */
+/** The size limit of all files together, as measured by `sizeOfCopy`. They share their disk with the Raft log. */
 const savedBytesMax = 64 * 1024 * 1024
 
 const checkFile = checker(

@@ -24,14 +24,14 @@ import { positionsMax } from './messages.ts'
 import { journalId, type LocalRuns } from './runs.ts'
 import type { SentLine, SyslogProgress } from './syslog-progress.ts'
 
-/** As `sizeOfLines` counts: about 25,000 ordinary lines. As many again may be on their way to the server. */
+/** As measured by `sizeOfLines`: about 25,000 ordinary lines. As many again may be on their way to the server. */
 const queueSizeMax = 4 * 1024 * 1024
 /** The size of the lines in one write. */
 const writeSizeMax = 32_768
 const retryMs = 1000
 /** The pause after the engine has refused to read a container, for example because of its log driver. */
 const refusedMs = 60_000
-/** More than a machine has previous runs and ended containers. */
+/** The maximum number of units whose positions are kept. A machine has fewer previous runs and ended containers. */
 const stoppedUnitsMax = 4096
 /** `docker ps` shows a container's id with this length. */
 const shortIdLength = 12
@@ -69,7 +69,7 @@ export class SyslogForwarder {
    * run.
    */
   readonly #positions = new Map<string, Map<string, LinePosition>>()
-  /** The lines that were dropped since the server was last told of such lines. */
+  /** The number of lines dropped since the last notice to the server about dropped lines. */
   #dropped = 0
   #connection: SyslogConnection | undefined
   /** Closes `#connection`. */

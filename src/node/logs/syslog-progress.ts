@@ -68,7 +68,7 @@ export class SyslogProgress {
     return Math.max(0, Math.min(agoMs, lookBackMs))
   }
 
-  /** The last line that was sent of each run that has printed lately. */
+  /** For each run with recent output, the last line that was sent. */
   get positions(): readonly SentLine[] {
     const oldestUs = (this.#options.clock.wallMs() - positionKeptMs) * 1000
     return [...this.#sent.values()].filter(({ timeUs }) => timeUs >= oldestUs)

@@ -1,4 +1,4 @@
-/** The units that a request for output names, their placements, and whether they will run again. */
+/** Finds the units that a log request selects, their placements, and whether they will run again. */
 import { JangadaError } from '../../base/errors.ts'
 import { globMatcher } from '../../base/text/glob.ts'
 import type { Revision } from '../../base/ids.ts'
@@ -17,7 +17,7 @@ import { RecordView } from '../cluster-state/record-view.ts'
 import type { LogsContext } from './log-source.ts'
 import { sourcesMax } from './messages.ts'
 
-/** Each pattern is matched with the name of each unit. */
+/** Patterns are limited, because each one is matched against every unit name. */
 const patternsMax = 16
 /** `restart` stops a unit and then launches it. A unit that stays stopped for this long is not being restarted. */
 const stoppedMs = 10_000
@@ -191,7 +191,7 @@ function requireMatcher(pattern: string): (name: string) => boolean {
   throw new JangadaError('JGD_BAD_REQUEST', `${pattern} is not a valid pattern`)
 }
 
-/** The placements with some keys. The other records are not even parsed. */
+/** A view of only the placements whose keys pass `isWanted`. Other records are not parsed. */
 class SelectedPlacements extends RecordView<PlacementRecord, [string, string]> {
   readonly #isWanted: (key: string) => boolean
 

@@ -1,10 +1,11 @@
 /**
- * Keeps the frames of the history on a member's disk, so that they survive a restart.
+ * Keeps the metrics history on a member's disk, so that it survives a restart. A frame holds the rows of one table at
+ * one time, and an archive holds the frames of one table at one resolution.
  *
  * The frames of an archive are appended to files named `TABLE-STEP_MS-NUMBER.v1`, and a file is removed when the history
- * has dropped all of its frames. A frame is a CRC-32 of the rest, the length of the rows (uint32), its time (float64) and
- * the rows, all big-endian. No file is synced, because that would delay the member's log: after a power cut, the other
- * members supply the frames that are missing or damaged.
+ * has dropped all of its frames. On disk, a frame consists of a CRC-32 of the remaining fields, the length of the rows
+ * (uint32), its time (float64) and the rows, all big-endian. No file is synced, because that would delay the member's
+ * log: after a power cut, the other members supply the frames that are missing or damaged.
  */
 import { crc32 } from 'node:zlib'
 import { describeError } from '../../base/errors.ts'
@@ -20,7 +21,7 @@ const headerBytes = 16
 /** A file gets no more frames when it has this many, or this size. Both bound the dropped frames that stay on the disk. */
 const fileFramesMax = 30
 const fileBytesMax = 4 * 2 ** 20
-/** The last free space belongs to the member's log. With less, new frames stay in memory only. */
+/** This much disk space is left for the Raft log. With less free space, new frames stay in memory only. */
 const freeBytesMin = 256 * 2 ** 20
 
 interface HistoryFile extends Pick<Frame, 'table' | 'stepMs'> {

@@ -40,19 +40,19 @@ import {
 import { Recorder, reportIntervalMsMin, rowKeyOf } from './recorder.ts'
 
 const callTimeoutMs = 3000
-/** The other members give the leader this long to make its frames. */
+/** After each step begins, the other members wait this long for the leader to make its frames before they copy them. */
 const copyDelayMs = 1000
 /** A response has up to 1.6 MB, which takes this long at 0.5 Mbit/s. */
 const framesTimeoutMs = 30_000
 /**
- * A response gets no more frames when it has this size, and the next request follows after a pause. So a new member that
- * copies a whole day does not fill the network.
+ * No more frames are added to a response once it reaches this size, and the next request follows after a pause. This
+ * keeps a new member that copies a whole day from saturating the network.
  */
 const responseBytesMax = 262_144
 const responsePauseMs = 50
-/** `machineLoads` does not return older values. This covers the gap after an election. */
+/** The maximum age of the values that `machineLoads` returns. It covers the gap after an election. */
 const loadsAgeMsMax = 60_000
-/** `latestUsage` does not return older values. The limit tolerates one missed frame. */
+/** The maximum age of the values that `latestUsage` returns. It tolerates one missed frame. */
 const usageAgeMsMax = 2.5 * finestStepMs
 /** A machine deletes its history when it has had no member for this long. */
 const withoutMemberMsMax = 600_000
@@ -197,7 +197,10 @@ export class HistoryKeeper implements MetricsHistory {
     return found
   }
 
-  /** The present on the leader's wall clock, which dates the frames. A member uses its own until its first copy. */
+  /**
+   * The current time on the leader's wall clock, which timestamps the frames. A member uses its own clock until it has
+   * first copied frames from the leader.
+   */
   #nowMs(): number {
     const { clock } = this.#options
     const offsetMs = this.#leaderClockOffsetMs
@@ -241,7 +244,10 @@ export class HistoryKeeper implements MetricsHistory {
     return { atMs, machines }
   }
 
-  /** Drops all but one report of a machine in each interval, because relayed heartbeats share the connection to the leader. */
+  /**
+   * Accepts one report per machine and interval, because reports share the connection to the leader with relayed
+   * heartbeats.
+   */
   async #acceptReport(machine: string, body: unknown): Promise<void> {
     const nowMs = this.#options.clock.monotonicMs()
     if (nowMs - this.#reporters.sinceMs >= reportIntervalMsMin) {
@@ -324,8 +330,8 @@ export class HistoryKeeper implements MetricsHistory {
   }
 
   /**
-   * Uses a connection of its own, so that no heartbeat waits behind a frame. `onTime` gets the present of `machine` with
-   * each response.
+   * Uses a connection of its own, so that no heartbeat waits behind a frame. `onTime` is called with the current time
+   * of `machine` after each response.
    */
   async #copyFrames(machine: string, onTime?: (nowMs: number) => void): Promise<void> {
     const { clock, core, signal } = this.#options
@@ -393,7 +399,7 @@ export class HistoryKeeper implements MetricsHistory {
     return (await this.#options.core().connectToMember()).call(method, body, callTimeoutMs)
   }
 
-  /** Elections, silent members and members of an older release only leave a gap, or delay a copy. */
+  /** Logs and ignores errors. An election, a silent member or an older release only leaves a gap or delays a copy. */
   async #tolerate(verb: string, work: () => Promise<unknown>): Promise<void> {
     try {
       await work()

@@ -1,6 +1,6 @@
 /**
- * The metrics of jobs for Prometheus. No series names an instance, because a job may have a million of them. The label is
- * `job_name`, as in kube-state-metrics, because Prometheus sets `job` itself.
+ * The metrics of jobs for Prometheus. There are no series per instance, because a job may have a million of them. The
+ * label is `job_name`, as in kube-state-metrics, because Prometheus sets `job` itself.
  */
 import { templateOfJob } from '../../base/units/jobs.ts'
 import { jobStates, type JobStatusRecord } from '../../core/records/schemas/job.ts'

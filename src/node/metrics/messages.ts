@@ -54,7 +54,7 @@ export const checkFramesResponse = checker(
   Type.Object({
     frames: Type.Array(Type.Object({ ...archiveFields, atMs: timeMs, rows: bytes })),
     hasMore: Type.Boolean(),
-    /** The present on the clock that dates the frames. */
+    /** The current time on the clock that timestamps the frames. */
     nowMs: timeMs,
   }),
 )
@@ -64,7 +64,7 @@ const querySchema = Type.Object({
   scope: Type.Union([
     Type.Object({ kind: Type.Literal('cluster') }),
     Type.Object({ kind: Type.Literal('machine'), id }),
-    /** The name of a template stands for the sum of its instances. */
+    /** The name of a template selects the sum over its instances. */
     Type.Object({ kind: Type.Literal('unit'), name: id }),
   ]),
   rangeMs: Type.Integer({ minimum: 1, maximum: historyMs }),
@@ -84,7 +84,7 @@ export const checkGraph = checker(
   }),
 )
 
-/** The response to `metrics.loads`, which takes nothing. */
+/** The response to `metrics.loads`, which has no parameters. */
 const loadsSchema = Type.Object({
   /** When the values were recorded. Null when the cluster has no recent values. */
   atMs: Type.Union([Type.Number(), Type.Null()]),

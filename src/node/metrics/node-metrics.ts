@@ -26,14 +26,16 @@ import {
   unitSamples,
 } from './samples.ts'
 
-/** How long a measurement or a text is reused, so that any number of scrapes costs as much as one. */
+/**
+ * How long a measurement or a rendered scrape response is cached, so that any number of scrapes costs as much as one.
+ */
 const cacheTtlMs = 1000
 /** The first report comes sooner than the others, so that a new cluster soon has graphs. */
 const firstReportMs = 2000
 const scrapeTimeoutMs = 5000
 const checkText = checker(Type.String())
 
-/** The values of the setting `status`: `counts` hides the names of units, and `off` also their numbers by state. */
+/** The values of the setting `status`: `counts` hides the names of units, and `off` also hides the counts by state. */
 type Detail = ClusterSettingsRecord['status']
 
 export interface NodeMetricsOptions extends HistoryKeeperOptions {
@@ -51,7 +53,10 @@ export class NodeMetrics {
   readonly #jobUsage = new JobUsage()
   readonly #measure: () => Promise<Measurement>
   readonly #texts: Readonly<Record<Detail, () => Promise<string>>>
-  /** The running calls for the texts of other machines, by id. Callers share them, so each machine has at most one. */
+  /**
+   * The pending calls that fetch the metrics of other machines, by machine id. Callers share them, so each machine has
+   * at most one.
+   */
   readonly #fetches = new Map<string, Promise<string>>()
 
   constructor(options: NodeMetricsOptions) {

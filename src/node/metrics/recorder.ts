@@ -1,4 +1,4 @@
-/** The leader keeps the latest report of each machine, and makes the finest frames of the history from them. */
+/** The leader keeps the latest report of each machine, and makes the history's highest-resolution frames from them. */
 import { utf8 } from '../../base/encoding/bytes.ts'
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { type MachineStatus, statusOf } from '../../base/machines/status.ts'
@@ -20,16 +20,16 @@ import type { Clock } from '../../ports/clock.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import type { Report, UnitCounts } from './messages.ts'
 
-/** A report counts for this long, so that one lost report leaves no gap. */
+/** A report stays valid for this long, so that one lost report leaves no gap. */
 const reportAgeMsMax = 2.5 * finestStepMs
 /** A new leader waits this long for the reports of all machines. Without them, its sums would be too low. */
 const firstReportsMs = 1.2 * finestStepMs
-/** The leader ignores a report that follows another one of its machine sooner than this. */
+/** The minimum interval between two reports of a machine. The leader ignores a report that comes sooner. */
 export const reportIntervalMsMin = 1000
 
 /**
- * The key of the row of a machine's id or a unit's name: 52 bits of its SHA-256. Two of 100,000 names have the same key
- * with a probability of 1 in 900,000.
+ * The row key for a machine id or a unit name: 52 bits of its SHA-256. Among 100,000 names, the probability of a
+ * collision is 1 in 900,000.
  */
 export function rowKeyOf(name: string, newSha256: NewSha256): RowKey {
   const hash = newSha256()
@@ -129,7 +129,7 @@ export class Recorder {
     }
     builders.cluster.add(clusterKey, this.#clusterValues(facts, reports, nowMs))
     yield* forEachYielding(reports, ({ key, usage }) => {
-      // The first series of the cluster are those of a machine.
+      // The cluster's row begins with the same series as a machine's row, so the usage can be added directly.
       builders.cluster.add(clusterKey, usage)
       builders.machines.add(key, usage)
     })

@@ -97,7 +97,7 @@ export function storeSamples({ member: { store }, gate }: MemberStore): Sample[]
   })
 }
 
-/** Only the leader has these, so that a sum over all nodes counts everything once. */
+/** Only the leader exports these samples, so that a sum over all nodes counts everything once. */
 export const leaderSamples = (
   machines: readonly MachineRecord[],
   unplacedUnitCount: number | undefined,

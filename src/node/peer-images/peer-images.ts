@@ -31,7 +31,10 @@ import type { PeerConnections } from '../wire/peer-connections.ts'
 
 /** The number of machines that are asked for an image in one round. */
 const sourcesMax = 3
-/** Kept low, because the engine writes each archive to its disk before it sends the first byte. */
+/**
+ * The maximum number of images that this machine sends at once. It is low, because the engine writes each archive to
+ * its disk before it sends the first byte.
+ */
 const transfersMax = 2
 /** A machine does not send an image if less than this share of its disk would stay free meanwhile. */
 const freeShareMin = 0.1
@@ -81,7 +84,7 @@ type CopyOptions = Parameters<CopyImage>[1]
 
 export class PeerImages {
   readonly #options: PeerImagesOptions
-  /** Each receiver gets one transfer at most, so that a stolen worker cannot occupy both. */
+  /** Each receiver gets one transfer at most, so that a stolen worker cannot occupy both slots. */
   readonly #transfers = new TransferLimit(transfersMax, 1)
   /** Many units on a machine may need the same missing image. Only the first unit copies it. */
   readonly #copies = new KeyedQueues()
@@ -207,8 +210,9 @@ export class PeerImages {
   }
 
   /**
-   * A restricted worker sends nothing: an attacker there could replace the image, and would get into the containers of
-   * other machines. A machine with restricted labels may have private images, which stay among machines with those labels.
+   * A restricted worker may not send images: an attacker there could replace an image, and so run code in the
+   * containers of other machines. A machine with restricted labels may have private images, which stay among machines
+   * with those labels.
    */
   #maySend(sourceId: string, receiverId: string): boolean {
     const [source, receiver] = [sourceId, receiverId].map((id) => this.#options.core().machine(id))
@@ -226,7 +230,7 @@ export class PeerImages {
     return this.#options.core().isRestrictedWorker({ machineId: id, keyHash, roleCeiling })
   }
 
-  /** Rejects with JGD_FORBIDDEN if the machine is a restricted worker, and none of its units names the image. */
+  /** Rejects with JGD_FORBIDDEN if the machine is a restricted worker, and none of its units uses the image. */
   async #requireMayRead(name: string, machineId: string): Promise<void> {
     const core = this.#options.core()
     const machine = core.machine(machineId)

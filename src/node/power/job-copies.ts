@@ -33,8 +33,8 @@ export async function findJobThatNeeds(
 }
 
 /**
- * Returns a running job and a machine to wake for it, preferably with a disk. Undefined while two machines are ready or
- * waking. `isWakeable` excludes machines that no packet can reach.
+ * Returns a running job and a machine to wake for it, preferably with a disk. Undefined while at least two machines are
+ * ready or waking. `isWakeable` excludes machines that no packet can reach.
  */
 export async function findMachineToWakeForJob(
   store: RecordReader,

@@ -6,8 +6,8 @@ import { readLocalRecord, type RecordReader } from '../cluster-state/record-acce
 import { isEligibleVoter } from '../leader/voters/voters.ts'
 
 /**
- * Returns machines that are off and may vote, as many as voters are missing. Standbys and waking machines count as voters,
- * so the list is empty until no standby is left. `isWakeable` excludes machines that no packet can reach.
+ * For each missing voter, returns one machine that is off and may vote. Standbys and waking machines count as voters,
+ * so nothing is woken while a standby can fill the gap. `isWakeable` excludes machines that no packet can reach.
  */
 export async function findVotersToWake(
   store: RecordReader,
@@ -23,7 +23,8 @@ export async function findVotersToWake(
     }
     return taken
   }
-  // This filter only saves reads: a machine writes its record itself, so `mayVote` asks the admission.
+  // This filter only saves reads. A machine writes its own record, so `mayVote` checks the admission record instead of
+  // trusting `roleCeiling`.
   const claimed = machines.filter(({ roleCeiling }) => roleCeiling === 'voter')
   const running = claimed.filter(({ status, power }) =>
     status === 'ready' ? power === undefined : status === 'lost' && power?.state === 'waking',

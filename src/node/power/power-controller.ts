@@ -1,7 +1,7 @@
 /**
  * The leader's power controller: wakes machines for waiting units, missing voters and the results of jobs, and switches
- * machines off. `core/power` and `core/placement/wake-plan.ts` decide. Everything that the next leader needs is
- * in the field `power` of the machines.
+ * machines off. The decisions are made in `core/power` and `core/placement/wake-plan.ts`. Everything that the next
+ * leader needs is in the field `power` of the machines.
  */
 import { sumOf } from '../../base/collections/sum.ts'
 import { describeError } from '../../base/errors.ts'
@@ -45,7 +45,7 @@ export class PowerController {
   readonly #shutdowns: Shutdowns
   readonly #wakes: Wakes
   #isRunning = false
-  /** The time since which units have been waiting without a break; undefined while none waits. */
+  /** The time since which units have been waiting continuously; undefined while no unit waits. */
   #waitingSinceMs: number | undefined
   #lastPlan = {
     endMs: -Infinity,

@@ -158,8 +158,8 @@ export class Shutdowns {
   }
 
   /**
-   * Takes the global units off a machine that is off, so that they do not count as lost. The scheduler places them again
-   * when the machine is back. Units that have ended stay, because they must not run again.
+   * Deletes the placements of global units on a machine that is off, so that they do not count as lost. The scheduler
+   * places them again when the machine is back. Units that have ended stay, because they must not run again.
    */
   async removeGlobalUnits(stored: StoredMachine): Promise<'done' | 'again'> {
     const { context, leaderTerm } = this.#options

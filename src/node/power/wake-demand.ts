@@ -1,4 +1,6 @@
-/** Tells cheaply whether a wake plan is worth making, because a plan reads and schedules the whole cluster. */
+/**
+ * A cheap check of whether a wake plan is worth making. A plan is expensive: it reads and schedules the whole cluster.
+ */
 import type { Plan } from '../../core/placement/decisions.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
@@ -6,8 +8,8 @@ import { unitFileOf } from '../cluster-state/unit-files.ts'
 
 /**
  * Returns a fingerprint of the waiting units and the machines' records. Undefined if waking a machine could help no
- * waiting unit. Global units do not count. Neither do units that wait for their old copy to stop, because the scheduler
- * has not tried to place them yet.
+ * waiting unit. Global units are ignored. Units that wait for their old copy to stop are also ignored, because the
+ * scheduler has not tried to place them yet.
  */
 export function wakeDemand(
   unplaced: Plan['unplaced'],

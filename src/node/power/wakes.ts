@@ -29,7 +29,9 @@ import { readWakeTarget, sendWake, type SendWakeOnLanFrom } from './send-wake.ts
 
 /** If no node is on a machine's link, the leader waits this long before it tries to wake the machine again. */
 const unreachableBackoffMs = 10 * 60_000
-/** Longer than a container engine takes to start after its node. */
+/**
+ * How long a woken machine is treated as starting. It is longer than a container engine takes to start after its node.
+ */
 const engineStartMs = 120_000
 
 export interface WakesOptions {

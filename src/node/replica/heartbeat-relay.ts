@@ -37,7 +37,7 @@ const relayIntervalMs = 50
  * How long a voter waits for the leader's verdicts. The agents send their next heartbeats long before that.
  */
 const relayTimeoutMs = 1000
-/** Older heartbeats do not show whether a machine is alive. */
+/** `ages` leaves out heartbeats older than this, because they do not show whether a machine is alive. */
 const tableWindowMs = 60_000
 /**
  * The planned silence that is assumed for an agent that ended without announcing its stop. It is longer than
@@ -90,7 +90,7 @@ export class HeartbeatRelay {
   #waiting: PendingHeartbeat[] = []
   /** The last heartbeat of each agent that has not announced its stop. */
   readonly #lastHeartbeats = new Map<MachineId, LastHeartbeat>()
-  /** Sends the next frame. Invariant: it is defined exactly while heartbeats wait. */
+  /** The timer for the next frame. Invariant: it is defined if and only if heartbeats are waiting. */
   #next: { readonly timer: Timer; readonly dueMs: number } | undefined
   /** When the last frame with unit states was sent. */
   #reportsRelayedMs = -Infinity
@@ -191,7 +191,7 @@ export class HeartbeatRelay {
     return { machines: machines.filter((_, at) => responses[at] === true) }
   }
 
-  /** Sends the next frame at `dueMs`, unless it is due earlier. */
+  /** Schedules the next frame for `dueMs`, unless it is already scheduled earlier. */
   #relayBy(dueMs: number): void {
     if (this.#next !== undefined && this.#next.dueMs <= dueMs) return
     const { clock } = this.#options

@@ -39,7 +39,7 @@ const heartbeatDelayMsMax = 100
 const lastHeartbeatSchema = Type.Object({
   bootId: Type.String({ maxLength: 128 }),
   ageMs: Type.Number({ minimum: 0 }),
-  /** The agent announced its stop. */
+  /** True if the agent announced its stop. */
   hasEnded: Type.Boolean(),
   address: Type.String({ maxLength: 64 }),
 })
@@ -61,7 +61,7 @@ export const checkIdentityRequest = checker(Type.Object({ isRefused: Type.Boolea
 export interface IdentityCheckOptions {
   /** The boot id of this machine's kernel. A heartbeat with this id came from this machine. */
   readonly bootId: string
-  /** An agent has already passed this check since the kernel started. */
+  /** True if an agent has already passed this check since the kernel started. */
   readonly isRestart: boolean
   /** Other machines with members. */
   readonly members: readonly string[]
@@ -118,7 +118,7 @@ function askAll({ bootId, isRestart, members, ask, clock }: IdentityCheckOptions
           const isOurs = last?.bootId === bootId && last.ageMs < ownHeartbeatAgeMsMax
           settle(isOurs || (isLeader && last !== undefined))
         },
-        // Members of older releases do not know this call.
+        // Members of older releases do not support this call.
         () => settle(false),
       )
     }

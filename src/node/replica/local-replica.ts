@@ -248,9 +248,9 @@ export class LocalReplica {
   }
 
   /**
-   * Returns true when the member here follows a live leader on a machine other than `caller`. Two old voters
-   * that return together after `jangada recover` may form a cluster of their own. The recovered cluster must
-   * not replace their members, because that would delete the writes that they acknowledged.
+   * Returns true when the member here follows a live leader on a machine other than `caller`. Two old voters that
+   * return together after `jangada recover` may form a cluster of their own. The recovered cluster must not replace
+   * these two members, because that would delete the writes that they acknowledged.
    */
   #followsOtherLeader(caller: string): boolean {
     const store = this.#current?.store

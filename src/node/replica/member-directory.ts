@@ -56,7 +56,10 @@ export class MemberDirectory {
   }
 }
 
-/** False if a member's record has changed after revision `since`, or if one read of the history cannot tell. */
+/**
+ * False if a member's record has changed after revision `since`, or if a single read of the history cannot rule that
+ * out.
+ */
 function areMembersUnchanged(store: Pick<Store, 'history' | 'revision'>, since: Revision): boolean {
   if (since >= store.revision) return since === store.revision
   const changes = store.history(revision(since + 1), members.range.key, members.range.rangeEnd)

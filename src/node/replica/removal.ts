@@ -1,6 +1,6 @@
 /**
  * Detects that this machine's member was removed. The leader stops sending to a member as soon as Raft's
- * configuration no longer names it. The member may therefore never learn of its removal, especially if it was
+ * configuration no longer includes it. The member may therefore never learn of its removal, especially if it was
  * offline when it was replaced. Its machine would read an old copy of the store for ever.
  *
  * A member that has lost contact with the leader therefore asks the other members. A member's record is written

@@ -66,7 +66,7 @@ export interface StoreAccess {
 
 export interface LeaseQuery {
   readonly id: LeaseId
-  /** Keeps the lease alive first. */
+  /** If true, the lease is renewed before it is read. */
   readonly renew: boolean
   readonly withKeys: boolean
 }
@@ -77,7 +77,7 @@ export interface LeaseTimeToLive {
   readonly leftMs: number
   /** Empty without `withKeys`. */
   readonly keys: readonly string[]
-  /** The lease has more keys than fit into one response. */
+  /** True if the lease has more keys than fit into one response. */
   readonly more: boolean
 }
 

@@ -36,7 +36,7 @@ export class ScheduleController {
   readonly #clocks: Pick<MemberClocks, 'wallMs'>
   readonly #schedules: RecordView<ScheduleRecord, [string]>
   readonly #task = new CoalescedTask(() => this.#run())
-  /** Keyed by key. */
+  /** Keyed by the schedule's key in the store. */
   #idle = new Map<string, Idle>()
   /** Runs only while at least one schedule is not paused. */
   #timer: Timer | undefined
@@ -147,7 +147,7 @@ export class ScheduleController {
     return true
   }
 
-  /** Leaves out the jobs that are removed, and jobs of the same name that a user has started since. */
+  /** Reads the schedule's jobs. Skips removed jobs, and jobs that a user has since started under one of these names. */
   async #readJobs(
     schedule: string,
     names: readonly string[] = [],

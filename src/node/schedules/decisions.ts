@@ -1,4 +1,4 @@
-/** Decides how the records of a schedule change when a user asks for it. The caller checks the sender's permissions. */
+/** Decides how the records of a schedule change for a user's request. The caller checks the sender's permissions. */
 import { JangadaError } from '../../base/errors.ts'
 import { scheduledJobName, scheduleLimits } from '../../base/units/schedules.ts'
 import { sumOf } from '../../base/collections/sum.ts'
@@ -34,13 +34,13 @@ export async function readSchedule(
   return schedule && { schedule, status: await readLocalRecord(store, scheduleStatuses, name) }
 }
 
-/** The conditions that neither record of the schedule was written since it was read. */
+/** Transaction guards: the schedule's record and its status must be unchanged since they were read. */
 export const guardsOf = (name: string, found: FoundSchedule | undefined): Compare[] => [
   unchanged(schedules.key(name), found?.schedule),
   unchanged(scheduleStatuses.key(name), found?.status),
 ]
 
-/** The event names one of the schedule's jobs, so that tokens that are limited to these jobs see it. */
+/** The event refers to one of the schedule's jobs, so that it is visible to tokens that are limited to these jobs. */
 export const putScheduleEvent = (
   writer: EventWriter,
   { name, atMs = writer.clock.wallMs() }: { readonly name: string; readonly atMs?: number },

@@ -67,7 +67,10 @@ export async function decideDue(
 
 const namesOf = (jobs: readonly EarlierJob[]): string[] => jobs.map(({ name }) => name)
 
-/** A run without a job stops none. It does remove old jobs, because that may make room for the next run. */
+/**
+ * A run that started no job does not stop earlier jobs. It still removes old jobs, because that may make room for the
+ * next run.
+ */
 function outdatedBy(
   { outcome }: ScheduledRun,
   settings: ScheduleRecord['settings'],

@@ -1,7 +1,7 @@
 /**
  * The machine's side of a system image upgrade: it stores the image in a boot slot, stops its
- * units, and reboots. Each request names the boot that it is for, so a late or repeated request cannot cause a second
- * reboot.
+ * units, and reboots. Each request carries the boot id that it applies to, so a late or repeated request cannot cause a
+ * second reboot.
  */
 import type { MachineReport } from '../../core/upgrade/image-turn.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'

@@ -83,7 +83,8 @@ export class MachineUpgrade {
     const isRunning = (await program.running()).sha256 === sha256
     const isSame = (other: { readonly sha256: string; readonly attempt: number }): boolean =>
       other.sha256 === sha256 && other.attempt === attempt
-    // A netbooted machine keeps this file on its disk, but loses even a working binary when it reboots.
+    // A netbooted machine keeps the trial file on its disk, but a reboot discards the new binary even if it was
+    // confirmed.
     const isLostByReboot = trial?.state === 'confirmed' && trial.bootId !== bootId
     const wasInstalled = trial !== undefined && isSame(trial) && !isLostByReboot
     // No matter why the new node exited, the same attempt must not install the binary a second time.

@@ -17,7 +17,7 @@ export const checkUpgradeRequest = checker(upgradeRequestSchema)
 
 const upgradeResponseSchema = Type.Object({
   state: Type.Union([
-    /** The machine copies or checks the binary, or its node is about to restart. */
+    /** The machine is copying or checking the binary, or its node is about to restart. */
     Type.Literal('working'),
     /** The machine runs the release. */
     Type.Literal('done'),
@@ -59,7 +59,7 @@ export const checkProgramRead = checker(Type.Object({ sha256: digest }))
 
 /** The leader repeats this call to the machine whose turn it is until the machine has the release. */
 export const upgradeMethod = 'upgrade.machine'
-/** The same for a system image. A machine that was admitted as a worker is not allowed to send it (`workerCalls`). */
+/** Like `upgradeMethod`, for a system image. A restricted worker may not send it (`workerCalls`). */
 export const imageUpgradeMethod = 'upgrade.image'
 /** Reads the new or the previous binary of the current upgrade. */
 export const readProgramMethod = 'upgrade.read'

@@ -6,7 +6,7 @@ import type { WalRecord } from './records.ts'
 export interface AppendRequest {
   readonly hardState?: HardState
   /**
-   * Entries at and after this index are void. `entries` begins with the entry that replaces the
+   * Entries at and after this index are discarded. `entries` begins with the entry that replaces the
    * first of them.
    */
   readonly truncateFrom?: Index
@@ -36,8 +36,8 @@ export function sizeOf({ entries }: AppendRequest): number {
 }
 
 /**
- * Returns the records of a request. The hard state is last, because its commit index may only name
- * entries that are in the log.
+ * Returns the records of a request. The hard state is last, because its commit index may only refer to entries that are
+ * in the log.
  */
 export function* recordsOf(request: AppendRequest): Generator<WalRecord> {
   const { snapshot, truncateFrom, entries, hardState } = request

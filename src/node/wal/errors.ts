@@ -42,7 +42,7 @@ export const makesLogUnusable = (error: unknown): boolean =>
   isJangadaError(error) && unusableLogCodes.has(error.code)
 
 /**
- * The error for a file that is closed already. It never comes from the disk, only from a bug in Jangada.
+ * The errno for a file that is already closed. It never comes from the disk, only from a bug in Jangada.
  */
 const closedFileReason = 'EBADF'
 

@@ -100,8 +100,8 @@ async function listSegments(
 }
 
 /**
- * Applies the records of a segment. Returns the highest index in it. Entries before a reset in the
- * same segment do not count.
+ * Applies the records of a segment. Returns the highest index in it. Entries before a reset in the same segment are
+ * ignored.
  */
 function replaySegment(
   replay: Replay,

@@ -236,7 +236,7 @@ export class LogWriter {
     } else if (record.kind === 'reset') {
       this.#encodedLast = record.last
       this.#currentMaxIndex = record.last.index
-      // The reset makes all earlier entries void, so the full segments may be released.
+      // The reset discards all earlier entries, so the full segments may be released.
       for (const segment of this.#fullSegments) segment.maxIndex = 0
     } else if (record.kind === 'hardState') this.#encodedHardState = record.hardState
   }

@@ -28,7 +28,7 @@ export type WalRecord =
    */
   | { readonly kind: 'start'; readonly last: LogEnd; readonly hardState: HardState }
   | { readonly kind: 'hardState'; readonly hardState: HardState }
-  /** Entries at and after `from` are void. */
+  /** Entries at and after `from` are discarded. */
   | { readonly kind: 'truncate'; readonly from: Index }
   | { readonly kind: 'entry'; readonly entry: Entry }
   /** A snapshot from another member replaced the whole log. */

@@ -80,7 +80,7 @@ export class SnapshotFiles {
 
   /**
    * Checks every snapshot completely, and removes files that a crash left incomplete. Returns the
-   * paths of damaged snapshots, which are not used. The log decides whether it can do without them.
+   * paths of damaged snapshots, which are not used. `Wal.open` decides whether the log is usable without them.
    * Throws JGD_WAL_FOREIGN or JGD_WAL_VERSION.
    */
   async load(): Promise<readonly string[]> {

@@ -1,5 +1,5 @@
 /**
- * Knows the peer addresses of each machine. The store has one address of each machine, in its record under
+ * Resolves a machine id to its peer addresses. The store has one address of each machine, in its record under
  * `/jangada/machines`. After an address change, the record is stale until the machine reaches a member that can
  * update it. So this class also remembers, in memory only, the address at which each machine was last
  * seen. A peer proves its identity with its key, whatever address it comes from.

@@ -18,7 +18,7 @@ export const maxInFlight = 4096
 export const streamingWindow = 64
 /** While more than this many bytes wait to be sent, no further items of streaming calls are sent. */
 const bufferedItemBytesMax = 1_048_576
-/** A peer with more unread bytes than this gets only short responses. */
+/** While more than this many bytes wait to be sent to a peer, responses above `shortResponseBytes` fail. */
 const unreadBytesMax = 67_108_864
 const shortResponseBytes = 65_536
 const pingEveryMs = 300
@@ -74,7 +74,7 @@ interface IncomingStreamingCall {
   wake: (() => void) | undefined
 }
 
-/** Users name some keys, such as those of labels, so an object may have a key `toJSON`. */
+/** `useToJSON` is off, because users choose some keys, such as label names, so an object may have a key `toJSON`. */
 const packr = new Packr({ useRecords: false, useToJSON: false })
 
 export class CallStream {
@@ -205,7 +205,7 @@ export class CallStream {
     this.#stream.close()
   }
 
-  /** Closes the stream as soon as a ping is due while no request of either side is in flight. */
+  /** Closes the stream at the first ping interval at which neither side has a request in flight. */
   closeWhenIdle(): void {
     this.#closesWhenIdle = true
   }

@@ -1,6 +1,6 @@
 /**
- * The first frame of every stream between two nodes, in both directions. It identifies the sender, says what the
- * stream is for, and which frames and features the sender knows.
+ * The first frame of every stream between two nodes, in both directions. It identifies the sender, the purpose of the
+ * stream, and the wire format and feature level that the sender supports.
  */
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'

@@ -1,8 +1,8 @@
 /**
  * Accepts and opens the peer connections of a machine. Every stream begins with a handshake, then becomes a
- * `CallStream` or a consensus stream. Callers name the machine that they want, and the address book knows its
- * addresses. If another machine answers at such an address, it is refused. The side that opens a call stream
- * keeps it, one for each machine, and sends its requests on it.
+ * `CallStream` or a consensus stream. Callers pass a machine id, which the address book resolves to addresses. If a
+ * different machine answers at one of them, the connection is refused. The side that opens a call stream caches it, one
+ * for each machine, and sends its requests on it.
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { MemberId } from '../../base/ids.ts'
@@ -208,8 +208,8 @@ export class PeerConnections {
   }
 
   /**
-   * Call this when the machine opens connections to this node but cannot be reached. From then on its silence
-   * proves nothing.
+   * Call this when the machine opens connections to this node but cannot be reached. From then on, an unanswered
+   * `probeKernel` does not show that the machine is down.
    */
   setUnreachable(machine: string): void {
     this.#options.addresses.clearReached(machine)

@@ -1,7 +1,7 @@
 /**
  * Carries consensus messages between members. Each peer has two streams, so that heartbeats and votes never
- * wait behind a long append. A message that cannot be sent now is dropped, and Raft is told. Raft then sends a fresh
- * message, whereas a queue would deliver stale messages.
+ * wait behind a long append. A message that cannot be sent now is dropped, and Raft is notified. Raft then sends a
+ * fresh message, whereas a queue would deliver stale messages.
  */
 import { describeError } from '../../base/errors.ts'
 import type { MemberId } from '../../base/ids.ts'

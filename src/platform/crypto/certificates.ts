@@ -67,7 +67,9 @@ export function issuerKeys(
   return keys
 }
 
-/** Undefined for an unknown algorithm. The handshake has used only the key of the peer's own certificate. */
+/**
+ * Undefined for an unknown algorithm. An issuer may have one, because the TLS handshake uses only the peer's own key.
+ */
 function readableKeyOf(certificate: X509Certificate): KeyObject | undefined {
   try {
     return certificate.publicKey
@@ -87,7 +89,7 @@ export function isIssuedUnder(
   return links.some((link) => isSignedBy(link, caKey))
 }
 
-/** The facts in the certificate of a machine, whoever has signed it. Undefined for other certificates. */
+/** Reads the fields of a machine's certificate, without checking its signature. Undefined for other certificates. */
 export function factsOf(certificate: X509Certificate): CertificateFacts | undefined {
   if (certificate.ca) return undefined
   const subject = readSubject(certificate.subject)

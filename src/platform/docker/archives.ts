@@ -57,9 +57,9 @@ const manifestBytesMax = 2 ** 20
 
 /**
  * The engine gives a loaded image the names that its archive lists, and removes these names from other images. Any
- * `deploy` token may upload a blob, and must not replace the image of a privileged unit. So the engine gets a new
- * archive, with only the layers, the configuration and a manifest without names. Throws JGD_IMAGE_PULL, and the errors
- * of `archive`.
+ * `deploy` token may upload a blob, and that must not let it replace the image of a privileged unit. So the engine gets
+ * a new archive, with only the layers, the configuration and a manifest without names. Throws JGD_IMAGE_PULL, and the
+ * errors of `archive`.
  */
 export async function* withoutImageNames(
   archive: AsyncIterable<Uint8Array>,

@@ -115,8 +115,8 @@ class DockerEngine implements Containers {
    */
   readonly #inspected = new Map<string, ContainerFacts>()
   /**
-   * Keyed by container: a token for the latest inspection in flight. An event that makes the inspection stale
-   * removes it.
+   * Keyed by container: a token for the latest inspection in flight. An event for the container removes the token,
+   * which marks the inspection as stale.
    */
   readonly #pendingInspections = new Map<string, symbol>()
   readonly #announcedExits = new AnnouncedExits()
@@ -286,7 +286,7 @@ class DockerEngine implements Containers {
         docker.getContainer(id).start({ abortSignal }),
       )
     } catch (error) {
-      // 304: the container runs already.
+      // 304: the container is already running.
       if (statusOf(error) !== 304) throw error
     }
   }
@@ -340,7 +340,7 @@ class DockerEngine implements Containers {
         docker.getContainer(id).remove({ v: true, abortSignal }),
       )
     } catch (error) {
-      // 409: the container runs, or another client is removing it at this moment.
+      // 409: the container is running, or another client is removing it at this moment.
       if (statusOf(error) === 409) return false
       if (!isAbsent(error)) throw error
     }
@@ -460,7 +460,7 @@ class DockerEngine implements Containers {
         docker.getContainer(id).kill({ signal, abortSignal }),
       )
     } catch (error) {
-      // 409: the container does not run.
+      // 409: the container is not running.
       if (statusOf(error) !== 409) throw error
     }
   }

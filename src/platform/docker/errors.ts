@@ -11,8 +11,8 @@ export function statusOf(error: unknown): number | undefined {
 export const isAbsent = (error: unknown): boolean => statusOf(error) === 404
 
 /**
- * An error without an HTTP status means that the engine does not answer: there is no socket, the connection
- * broke, or the time limit passed.
+ * Converts an error of dockerode to a `JangadaError`. An error without an HTTP status means that the engine does not
+ * answer: there is no socket, the connection broke, or the time limit passed.
  */
 export function engineError(error: unknown): JangadaError {
   if (error instanceof JangadaError) return error

@@ -11,7 +11,7 @@ import { splitOutput } from './streams.ts'
 /**
  * The engine searches the input for this key sequence, which disconnects the client. It holds back the first
  * key of the sequence until the next key arrives. The engine's default begins with Ctrl-P, which is also a
- * common key in shells. Users do not type this sequence.
+ * common key in shells. So Jangada sets a sequence that users do not type.
  */
 const detachKeys = 'ctrl-^,ctrl-^,ctrl-^,ctrl-^'
 

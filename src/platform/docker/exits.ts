@@ -22,7 +22,10 @@ export class AnnouncedExits {
    */
   readonly #needsInspection = new Set<string>()
 
-  /** `finishedAtMs` is the time of the event, which is slightly later than the time that an inspection shows. */
+  /**
+   * Returns the container's facts after its exit. `finishedAtMs` is the time of the `die` event, which is slightly
+   * later than the time that an inspection shows.
+   */
   get(id: string): ContainerFacts | undefined {
     return this.#exits.get(id)
   }

@@ -22,7 +22,7 @@ const noName = '<none>:<none>'
 
 export class DockerImages {
   readonly #connection: DockerConnection
-  /** The path at which this process sees the engine's root directory. */
+  /** The path at which this process sees the engine's `/` directory. */
   readonly #root: string
   readonly #credentials: RegistryCredentials
   /** The directories with the engine's data. Undefined until the engine has reported them. */
@@ -132,8 +132,8 @@ export class DockerImages {
   }
 
   /**
-   * Reads the data directories from the engine's `info`. The agent requests `info` at the first contact, and
-   * not for each check of the disk: the engine does not answer `info` while a DNS lookup for a registry hangs.
+   * Reads the data directories from the engine's `info`. The agent requests `info` when it first connects, not for each
+   * disk check, because the engine does not answer `info` while a DNS lookup for a registry hangs.
    */
   setDataDirectories(info: Readonly<Record<string, unknown>>): readonly string[] {
     const { DockerRootDir, DriverStatus } = info as unknown as EngineData

@@ -20,10 +20,10 @@ const newline = 10
 /** The engine divides a longer line into messages of this size, which all have the time of the first. */
 const messageBytesMax = 16_384
 
-/** The settings of a container that matter here. They never change once it has started. */
+/** The settings of a container that are needed to read its output. They never change once it has started. */
 interface LogSettings {
   readonly hasTerminal: boolean
-  /** Empty unless the driver is `json-file`. */
+  /** The path of the log file. Empty unless the logging driver is `json-file`. */
   readonly file: string
 }
 
@@ -54,7 +54,7 @@ export class DockerLogs {
         const lines = decoder.push(chunk)
         if (lines.length > 0) yield lines
       }
-      // In HTTP/1.0, the death of the engine looks like the end of the response.
+      // In HTTP/1.0, a crash of the engine looks like the normal end of the response. A ping tells the two apart.
       for await (const _ of readBody(this.#connection.socketPath, '/_ping', signal));
     } catch (error) {
       throw engineError(error)
@@ -65,8 +65,8 @@ export class DockerLogs {
 
   /**
    * See `Containers.watchLogs`. It watches the container's log file, and all such watches of this process share one
-   * inotify instance. Docker 20.10 takes an instance for each container that is followed, and Linux allows only 128
-   * by default.
+   * inotify instance. Following the logs through Docker 20.10 would take one instance per container, and Linux allows
+   * only 128 by default.
    */
   async watch(id: string, listener: () => void, signal: AbortSignal): Promise<void> {
     const { file } = await this.#settingsOf(id)
@@ -142,7 +142,7 @@ async function* exchange(
   signal: AbortSignal,
 ): AsyncGenerator<Buffer> {
   const buffer = (readBuffer ??= Buffer.allocUnsafe(readBytesMax))
-  /** The chunks that were read, and at last `null` or an error. */
+  /** The chunks that were read, followed by `null` for the end of the stream, or by an error. */
   const results: (Buffer | Error | null)[] = []
   let wake = (): void => undefined
   const add = (result: (typeof results)[number]): false => {
@@ -181,7 +181,7 @@ export class LogDecoder {
   #rest: Buffer = Buffer.alloc(0)
   /** For each stream, the messages of a line whose end has not arrived. */
   readonly #unfinished = new Map<OutputLine['stream'], UnfinishedLine>()
-  /** The last time that was parsed, without its fraction. Most lines have the same as the line before. */
+  /** The last time that was parsed, without its fraction. Most lines are from the same second as the line before. */
   #seconds = { text: '', us: 0 }
 
   constructor(hasTerminal: boolean) {
@@ -213,14 +213,15 @@ export class LogDecoder {
     return lines
   }
 
-  /** Greater than the length of `bytes` if the message is not complete. */
+  /** The offset at which the message ends. Greater than the length of `bytes` if the message is incomplete. */
   #endOfMessage(bytes: Buffer, start: number): number {
     if (start > bytes.length) return Infinity
     if (!this.#hasTerminal) return start + bytes.readUInt32BE(start - 4)
     const fullEnd = start + stampBytes + messageBytesMax
     const newlineAt = bytes.indexOf(newline, start)
     if (newlineAt >= 0 && newlineAt < fullEnd) return newlineAt + 1
-    // The engine replaces invalid UTF-8 with longer sequences, so the next time shows where a full message ends.
+    // The engine replaces invalid UTF-8 with longer sequences, so a full message may exceed `messageBytesMax`. It ends
+    // where the same timestamp appears again.
     const nextStamp = bytes.indexOf(bytes.subarray(start, start + stampBytes), fullEnd)
     if (nextStamp >= 0 && (newlineAt < 0 || nextStamp < newlineAt)) return nextStamp
     if (newlineAt >= 0) return newlineAt + 1
@@ -275,7 +276,10 @@ interface UnfinishedLine extends Pick<OutputLine, 'timeUs' | 'stream'> {
   bytes: number
 }
 
-/** Returns the text so far as a line. The rest of the text gets a serial number that no time can have. */
+/**
+ * Returns the text so far as a line. The rest of the text gets a serial number of at least 1000, which cannot collide
+ * with those taken from timestamps (0 to 999).
+ */
 function takeText(unfinished: UnfinishedLine): OutputLine {
   const { timeUs, serial, stream, parts } = unfinished
   Object.assign(unfinished, { serial: serial + 1000, parts: [], bytes: 0 })

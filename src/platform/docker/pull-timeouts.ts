@@ -64,7 +64,7 @@ export class PullTimeouts {
    * containerd's image store send such reports.
    */
   handleReport({ id, status = '', progressDetail }: PullReport): void {
-    // The first line names the tag in place of a layer.
+    // In the first report, `id` is the tag of the image, not a layer.
     const isOfLayer = id !== undefined && !status.startsWith('Pulling from')
     if (isOfLayer) {
       const bytes = progressDetail?.current ?? 0

@@ -9,7 +9,7 @@ export interface EtcdConnection {
   readonly client: EtcdClient
   /** Marks the connection as busy, until the returned function is called. */
   beginRequest(): () => void
-  /** Counts the memory of a request. `close` is called when the port holds too much. */
+  /** Starts to track the memory of a request. `close` is called if the requests on this port use too much memory. */
   openRequest(close: () => void): HeldRequest
 }
 

@@ -1,4 +1,4 @@
-/** Serves gRPC on etcd's ports, with `node:http2`. `base/protocols/grpc.ts` has the frames. */
+/** Serves gRPC on etcd's ports, with `node:http2`. `base/protocols/grpc.ts` encodes and decodes the frames. */
 import {
   constants,
   type IncomingHttpHeaders,
@@ -31,7 +31,10 @@ const responseHeaders = { ':status': 200, 'content-type': 'application/grpc' }
 const responseOptions = { waitForTrailers: true, sendDate: false }
 const okTrailers = { 'grpc-status': String(grpcCodes.ok) }
 
-/** The client may have reset a stream or closed the connection. `close` follows every error. */
+/**
+ * Errors occur when the client resets a stream or closes the connection. They need no handling, because a `close` event
+ * follows each one.
+ */
 const ignoreError = (): void => undefined
 
 export function acceptGrpc(api: EtcdApi, socket: Socket, connection: EtcdConnection): void {
@@ -41,7 +44,8 @@ export function acceptGrpc(api: EtcdApi, socket: Socket, connection: EtcdConnect
   session.on('error', ignoreError)
   session.on('stream', (stream, headers) => {
     stream.on('error', ignoreError)
-    // The connection limits count all calls as one request, because clients are meant to send many at a time.
+    // The connection limits count all open calls of a connection as one request, because gRPC clients normally send
+    // many at a time.
     openStreams += 1
     endRequest ??= connection.beginRequest()
     const held = connection.openRequest(() => stream.destroy(new Error('too much memory is held')))
@@ -77,7 +81,7 @@ function serve(
   else serveUnary(api, stream, call, held)
 }
 
-/** Uses events, not an iterator, because this is the path of every read and write. */
+/** Uses events, not an iterator, because this is the hot path of every read and write. */
 function serveUnary(
   api: EtcdApi,
   stream: ServerHttp2Stream,
@@ -125,7 +129,7 @@ async function serveStream(
     hold: (bytes) => held.hold(reader.bufferedBytes + (unreadBytes = bytes)),
   }
   async function* requests(): AsyncGenerator<Uint8Array> {
-    // A client may close its half and continue to read.
+    // A client may close its sending half of the stream and continue to read.
     for await (const chunk of stream.iterator({ destroyOnReturn: false })) {
       const messages = reader.read(chunk as Buffer)
       output.hold(unreadBytes)

@@ -77,7 +77,7 @@ export class EtcdHttpServer {
   }
 }
 
-/** Returns a signal that aborts when the response is over, and then calls `onClosed`. */
+/** When the response is over, calls the `onClosed` callbacks and aborts the returned signal. */
 function trackUntilClosed(
   { socket }: IncomingMessage,
   response: ServerResponse,
@@ -97,9 +97,10 @@ function trackUntilClosed(
 }
 
 /**
- * A web page can make a browser on this machine send requests to the loopback address. The browser then sends
- * `Origin`, or, after DNS rebinding, the page's own name as `Host`. The GET for an image or a script has only
- * `Sec-Fetch-Site`, which is `none` if the user has typed the address.
+ * Returns the reason for refusing a request that a web page may have sent. A web page can make a browser on this
+ * machine send requests to the loopback address. The browser then sends `Origin`, or, after DNS rebinding, the page's
+ * own name as `Host`. The GET for an image or a script has only `Sec-Fetch-Site`, which is `none` if the user has typed
+ * the address.
  */
 function refusalOf({ headers }: IncomingMessage, { mode }: EtcdClient): string | undefined {
   if (headers.origin !== undefined) return 'requests of web pages are refused; omit "Origin"'

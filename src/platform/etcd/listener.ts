@@ -1,6 +1,6 @@
 /**
  * Listens on one of etcd's client ports. As in etcd, HTTP/1.1 (`http.ts`) and gRPC (`grpc.ts`) share
- * the port: ALPN chooses between them with TLS, and the first bytes of the connection without.
+ * the port: with TLS, ALPN selects the protocol. Without TLS, the first bytes of the connection do.
  */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
@@ -53,7 +53,7 @@ const connectionLimits: Readonly<Record<EtcdMode, ConnectionLimits>> = {
 }
 /** See `HeldBytes`. This allows 16,384 open requests. */
 const heldBytesMax = 134_217_728
-/** TCP probes find a watcher whose machine has lost power. */
+/** TCP keepalive detects a watching client whose machine has lost power. */
 const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 }
 /** The start of HTTP/2's connection preface. No method of HTTP/1.1 starts with it. */
 const http2Start = 'PRI'
@@ -154,7 +154,8 @@ export class EtcdListener {
       beginRequest: this.#limitedServer.requestCounterOf(socket),
       openRequest: (close) => this.#heldBytes.open(client.address, close),
     }
-    // A local client needs no credentials, so a full port does not interrupt its requests either.
+    // A local client needs no credentials. Mark it as authenticated, so that its requests are not interrupted when the
+    // port reaches its connection limit.
     if (client.mode === 'local') client.markAuthenticated?.()
     if (isHttp2) acceptGrpc(this.#options.api, socket, connection)
     else this.#http.accept(socket, connection)

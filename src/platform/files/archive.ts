@@ -9,7 +9,9 @@ import { extract, pack } from 'tar-stream'
 import { JangadaError } from '../../base/errors.ts'
 import type { ArchiveEntry } from '../../ports/files/archive.ts'
 
-/** The output of zstd in bytes. Each chunk is a task for the thread pool, and the default is only 16 KiB. */
+/**
+ * The size of zstd's output chunks in bytes. Each chunk is a task for the thread pool, and the default is only 16 KiB.
+ */
 const chunkSize = 256 * 1024
 
 /**
@@ -118,7 +120,7 @@ async function packFiles(
   archive.finalize()
 }
 
-/** For the binary, the result is 4 % larger than at level 6, which needs almost twice as long. */
+/** At this level, the compressed `jangada` binary is 4 % larger than at level 6, which needs almost twice as long. */
 const fileCompression = {
   [constants.ZSTD_c_compressionLevel]: 4,
   [constants.ZSTD_c_enableLongDistanceMatching]: 1,
@@ -126,7 +128,10 @@ const fileCompression = {
 }
 /** After each chunk, compression pauses for this multiple of the time that the chunk took. */
 const pauseFactor = 4
-/** As in `node/assets`: a sync of the member's log must not have to wait for the whole file. */
+/**
+ * The file is synced in steps, as in `node/assets`, so that a sync of the Raft log never waits for the whole file to be
+ * flushed.
+ */
 const syncEveryBytes = 8 * 1024 * 1024
 
 /**

@@ -92,7 +92,10 @@ async function removeTemporaries(directory: string): Promise<void> {
   )
 }
 
-/** Directories do not count, because the engine creates them as mount points for nested mounts. */
+/**
+ * Whether a file at or below `file` has a ctime after `ms`. The times of directories are ignored, because the engine
+ * creates them as mount points for nested mounts.
+ */
 async function hasChangedAfter(file: string, ms: number): Promise<boolean> {
   const status = await lstat(file)
   if (!status.isDirectory()) return status.ctimeMs > ms

@@ -1,4 +1,4 @@
-/** Implements `ports/ConfigFiles` in the directory that the XDG Base Directory Specification names. */
+/** Implements `ports/ConfigFiles` in the directory that the XDG Base Directory Specification defines. */
 import { existsSync } from 'node:fs'
 import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -6,7 +6,7 @@ import { describeError, JangadaError } from '../../base/errors.ts'
 import type { ConfigFiles } from '../../ports/files/config-files.ts'
 import { makeDurablePath, syncDirectory } from './disk.ts'
 
-/** Uses `$XDG_CONFIG_HOME/jangada` or `$HOME/.config/jangada`. Without both variables, there are no files. */
+/** Uses `$XDG_CONFIG_HOME/jangada` or `$HOME/.config/jangada`. If neither variable is set, there are no files. */
 export function userConfigFiles(variables: NodeJS.ProcessEnv): ConfigFiles {
   const { XDG_CONFIG_HOME = '', HOME = '' } = variables
   // The specification says that a relative path is ignored.

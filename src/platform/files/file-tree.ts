@@ -170,7 +170,10 @@ export async function openFile(
   return { bytes: size, chunks: readChunks(file) }
 }
 
-/** Like `readTextIfExists`, for a file that the user has named. Rejects with JGD_USAGE, for example without the permission. */
+/**
+ * Like `readTextIfExists`, for a file that the user has named. Rejects with JGD_USAGE, for example if permission is
+ * denied.
+ */
 export const readUserFile = (file: string): Promise<string | undefined> =>
   readTextIfExists(file).catch((error: unknown) => {
     throw unreadableFileError(file, error)
@@ -205,12 +208,12 @@ function pathInside(root: string, relative: string): string {
   return path.join(root, relative)
 }
 
-/** A key with its certificates has less than 2 KiB. */
+/** The space to reserve for a private file. A key with its certificates takes less than 2 KiB. */
 const privateFileBytes = 8192
 
 /**
- * Creates a file that only its owner can read, and reserves space for it, so that a full disk shows before there is
- * anything to lose. Rejects with JGD_CONFLICT when the name is taken, and otherwise with JGD_USAGE.
+ * Creates a file that only its owner can read, and reserves space for it, so that a full disk is detected before the
+ * content has been generated. Rejects with JGD_CONFLICT when the name is taken, and otherwise with JGD_USAGE.
  */
 export async function createPrivateFile(name: string): Promise<{
   readonly write: (text: string) => Promise<void>

@@ -1,4 +1,4 @@
-/** Writes a file of a command under a temporary name, so that the final name never has incomplete content. */
+/** Writes the output file of a command under a temporary name, so that the final name never has incomplete content. */
 import { randomBytes } from 'node:crypto'
 import { rmSync } from 'node:fs'
 import { rename } from 'node:fs/promises'
@@ -17,7 +17,8 @@ export async function withPartialFile<T>(
     try {
       rmSync(partialFile)
     } catch {
-      // The file was renamed or never created. Another error must not hide that of `write`.
+      // The file was renamed or never created. Other errors are ignored too, so that they do not hide the error from
+      // `write`.
     }
   }
   process.once('exit', remove)

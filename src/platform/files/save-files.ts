@@ -15,7 +15,8 @@ const isPlainPath = (name: string): boolean =>
 
 /**
  * Creates `directory` with these files, and resolves with the names that it has left out. The directory must be new, so
- * that it has no link that leads out of it. Rejects with JGD_CONFLICT if it exists, and with JGD_USAGE.
+ * that it has no link that leads out of it. Rejects with JGD_CONFLICT if it exists, and with JGD_USAGE if writing
+ * fails.
  */
 export async function saveFiles(
   directory: string,
@@ -45,7 +46,7 @@ async function save(directory: string, { name, bytes }: ResultFile): Promise<boo
     return true
   } catch (error) {
     if (nameErrorCodes.has(codeOf(error))) return false
-    // A truncated file must not pass for the result.
+    // A truncated file must not be mistaken for the result.
     await rm(file, { force: true }).catch(() => undefined)
     throw writeError(file, error)
   }

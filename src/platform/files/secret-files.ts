@@ -32,7 +32,8 @@ export function directorySecretFiles(directory: string, root = '/'): SecretFiles
   const top = path.join(root, directory)
   const pathOf = (unit: string): string => path.join(top, directoryNameOf(unit))
   return {
-    // The agent removes what this lists. With `--socket /run/x.sock`, the directory is /run/secrets, which other programs use too.
+    // List only names that end in `.d`, because the agent may remove any listed entry. With `--socket /run/x.sock`, the
+    // directory is /run/secrets, which other programs use too.
     units: async () => (await namesIn(top)).filter((name) => name.endsWith('.d')).map(unitNameOf),
     read: async (unit) => {
       const names = await namesIn(pathOf(unit))

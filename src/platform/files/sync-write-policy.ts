@@ -3,7 +3,7 @@
  * passing the write to another thread. The write only copies into the kernel's cache, which takes
  * microseconds; passing it on takes ten times as long. But when the disk is busy, a write can block for as long as an
  * fdatasync, and a synchronous write would delay the heartbeats too. So writes are
- * synchronous only after a quick sync.
+ * synchronous only if the last fdatasync was quick.
  */
 
 /** Copying more bytes takes longer than passing the write to another thread. */

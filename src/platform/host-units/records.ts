@@ -55,7 +55,10 @@ export class HostUnitRecords {
     return path.join(this.runDirectory, `permit-${fenceId}`)
   }
 
-  /** Keeps systemd from starting the unit with this fence id. Does nothing for the id of a container. Never throws. */
+  /**
+   * Deletes the permit file, without which systemd does not start the unit with this fence id. Does nothing for the id
+   * of a container. Never throws.
+   */
   revokePermit(fenceId: string): void {
     try {
       rmSync(this.permitFileOf(fenceId), { force: true })

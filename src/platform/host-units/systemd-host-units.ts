@@ -19,7 +19,10 @@ import { SystemdManager } from './manager.ts'
 import type { HostUnitRecords } from './records.ts'
 
 const unitDirectory = '/run/systemd/system'
-/** systemd forgets how an inactive unit has ended, unless an active unit refers to it. This target does. */
+/**
+ * systemd forgets how an inactive unit has ended, unless an active unit refers to it. This target refers to all host
+ * units.
+ */
 const anchor = 'jangada-host-units.target'
 const proxySocket = 'jangada-docker-proxy.socket'
 const proxyService = 'jangada-docker-proxy.service'
@@ -33,7 +36,7 @@ const sigkill = 9
 export interface SystemdHostUnitsOptions {
   readonly records: HostUnitRecords
   readonly engineSocket: string
-  /** The words that run this program. */
+  /** The command line that runs this program. */
   readonly ownCommand: readonly string[]
   readonly signal: AbortSignal
 }
@@ -76,7 +79,8 @@ export class SystemdHostUnits implements HostUnits {
       const status = await this.#statuses
         .get(name, () => this.#manager.status(name))
         .catch(() => undefined)
-      // systemd can never start a unit whose permit file is gone. Without its hash, the unit is reinstalled.
+      // systemd can never start a unit whose permit file is gone. Report an empty hash, so that the agent reinstalls
+      // the unit.
       const isRevoked = owner.fence !== undefined && !existsSync(this.permitFileOf(owner.fence.id))
       return { name: name as UnitName, owner: isRevoked ? { ...owner, hash: '' } : owner, status }
     }
@@ -106,8 +110,8 @@ export class SystemdHostUnits implements HostUnits {
     const owners = await this.#readOwners()
     // A permit file is written once. The fencer may have deleted it since.
     const needsPermit = owner.fence !== undefined && !owners.has(name)
-    // The record comes first, or the file would count as a unit of the machine. It has no hash until systemd has read
-    // the file, so that an interrupted installation is removed.
+    // Write the record first: a unit file without a record is taken for one of the machine's own units. The record has
+    // no hash until systemd has read the file, so that an interrupted installation is removed.
     await this.#writeOwner(name, { ...owner, hash: '' })
     if (needsPermit) await writeFile(this.permitFileOf(owner.fence.id), '')
     await writeUnitFile(name, text)
@@ -134,7 +138,7 @@ export class SystemdHostUnits implements HostUnits {
 
   async stop(name: string, signal: AbortSignal): Promise<void> {
     let status = await this.#manager.status(name)
-    // A stop of a unit that is down would still stop the units that require it.
+    // Skip `StopUnit` for a unit that is already down, because it would still stop the units that require it.
     if (status.hasJob || (status.active !== 'inactive' && status.active !== 'failed')) {
       const { invocationId } = status
       const job = await this.#manager.call<string>('StopUnit', name, 'replace')
@@ -214,7 +218,7 @@ export class SystemdHostUnits implements HostUnits {
     this.#statuses.forget(undefined)
   }
 
-  /** Lets those users connect to the proxy who may connect to the engine, and no others. */
+  /** Gives the proxy's socket the group and mode of the engine's socket, so that the same users may connect to both. */
   async #shareProxy(): Promise<void> {
     try {
       const { gid, mode } = await stat(this.#options.engineSocket)
@@ -269,7 +273,9 @@ async function writeMachineVariablesFile(): Promise<void> {
   await rename(draft, machineVariablesFile)
 }
 
-/** Caches the responses to a query about units, so that a change of one unit does not cost calls for all. */
+/**
+ * Caches the responses to a query about units, so that a change of one unit does not cause D-Bus calls for all units.
+ */
 class RecentResponses<T> {
   readonly #responses = new Map<string, { readonly atMs: number; readonly response: Promise<T> }>()
 

@@ -51,7 +51,7 @@ const fallbackBootCode = Buffer.alloc(440)
 fallbackBootCode.write('cd18cd19ebfa', 'hex')
 
 export interface BlockDevicesOptions {
-  /** Only these devices, of any type. Tests use loop devices. */
+  /** If set, only these devices are listed, whatever their type. Tests use loop devices. */
   readonly names?: readonly string[]
 }
 
@@ -223,8 +223,8 @@ const isZero = async (disk: FileHandle, at: number, length: number): Promise<boo
   (await readBytes(disk, at, length)).equals(Buffer.alloc(length))
 
 /**
- * Undefined when the disk has the mark, but also something that did not come from its preparation. Somebody may
- * have installed another system since then: partitioning tools do not overwrite the mark.
+ * The label of a disk that has the mark. Undefined if the disk also has content that `prepare` did not write. Somebody
+ * may have installed another system since then: partitioning tools do not overwrite the mark.
  */
 async function readUnfinishedLabel(
   name: string,
@@ -368,8 +368,9 @@ const erasedRanges = (bytes: number): readonly (readonly [at: number, length: nu
 ]
 
 /**
- * Writes the mark, and then zeros over all old signatures. A disk that was used before first loses its GRUB: with the
- * mark, GRUB would count as somebody else's data, and the disk could be neither used nor erased after a power cut.
+ * Writes the mark, and then zeros over all old signatures. On a previously used disk, GRUB is erased before the mark is
+ * written. Otherwise GRUB would look like foreign data on a marked disk, and the disk could be neither used nor erased
+ * after a power cut.
  */
 async function eraseEnds(disk: FileHandle, bytes: number): Promise<void> {
   const write = async (at: number, content: Buffer): Promise<void> => {

@@ -160,8 +160,8 @@ interface Interface {
 }
 
 /**
- * The permanent addresses of network cards. A host in a network namespace has no card. In that case explicitly
- * assigned addresses are used: they are equally stable, whereas random addresses change at every start.
+ * The permanent addresses of network cards. A machine that is simulated with a network namespace has no card. In that
+ * case explicitly assigned addresses are used: they are equally stable, whereas random addresses change at every start.
  */
 async function readMacs(directory: string): Promise<string[]> {
   const names = await readdir(directory).catch(() => [])

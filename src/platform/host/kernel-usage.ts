@@ -48,7 +48,7 @@ export class ContainerUsageReader {
   readonly #root: string
   /** The containers of the last call, by id. */
   #known = new Map<string, KnownContainer>()
-  /** The containers that the last call did not find, and in how many calls in a row. */
+  /** For each container that the last call did not find, the number of consecutive calls that have missed it. */
   #misses = new Map<string, number>()
 
   /** `root` is `/`, or a directory with a `sys` and a `proc` in it. */
@@ -91,8 +91,9 @@ export class ContainerUsageReader {
   }
 
   /**
-   * Sums the I/O of the processes of a container whose cgroup does not count it. A process includes the children that it
-   * has reaped. The sum falls when any other process ends, such as a health check, so only its increases count.
+   * Sums the I/O of the processes of a container whose cgroup does not count it. The counters of a process include the
+   * children that it has reaped. The sum falls when any other process ends, such as a health check, so only its
+   * increases count.
    */
   async #readProcessIo(id: string, { directory }: Cgroup): Promise<KnownContainer['processIo']> {
     const pids = (await readText(`${directory}/cgroup.procs`)).match(/\d+/g) ?? []
@@ -114,7 +115,10 @@ export class ContainerUsageReader {
     }
   }
 
-  /** The files in `/proc/PID/net` have their own inodes in each network namespace. */
+  /**
+   * Identifies the network namespace of a process: the files in `/proc/PID/net` have different inodes in each
+   * namespace.
+   */
   #networkIdOf(pid: string): Promise<number | undefined> {
     return stat(path.join(this.#root, 'proc', pid, 'net/dev')).then(
       ({ ino }) => ino,
@@ -280,7 +284,8 @@ const pieceBytes = 4096
 
 /**
  * `readFile` would allocate 64 KiB for each of these small files, because they report no size, and would use the thread
- * pool five times. Only the read can be slow, because the kernel computes the text then.
+ * pool five times. Here only the read is asynchronous. It is the only slow step, because the kernel generates the text
+ * during the read.
  */
 async function readFileIfExists(file: string): Promise<string | undefined> {
   try {

@@ -1,6 +1,6 @@
 /**
- * Reads the resources, apart from memory, that a machine can lose or run out of: mounts, a writable disk and
- * kernel resources. Reserves the ports of units and of Jangada, so that no outgoing connection takes them.
+ * Checks a machine's mounts, disks and kernel resources (`memory.ts` checks its memory). Reserves the ports of units
+ * and of Jangada, so that no outgoing connection takes them.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { access, constants, mkdir, readdir, readFile, rmdir, stat, statfs } from 'node:fs/promises'
@@ -73,7 +73,8 @@ export async function detectFileSystemFailure(
 export async function readKernelResources(root: string): Promise<readonly KernelResource[]> {
   const read = (name: string): Promise<string> =>
     readFile(path.join(root, 'proc', name), 'utf8').catch((error: unknown) => {
-      // A process at its limit cannot read these values. Leaving them out would end the conditions when they matter most.
+      // A process at its limit cannot read these values. Leaving them out would clear the machine's conditions when
+      // they matter most.
       if (['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
       return ''
     })

@@ -1,7 +1,7 @@
 /** Reads the state of the machine from systemd, where systemd is process 1. */
 import net from 'node:net'
 
-/** The socket at which systemd itself answers root, without a bus daemon. `systemctl` uses it too. */
+/** The socket through which root talks to systemd directly, without a bus daemon. `systemctl` uses it too. */
 const managerSocket = '/run/systemd/private'
 /** Shorter than the time in which a stopping node must exit. */
 const responseTimeoutMs = 400

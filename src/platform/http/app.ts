@@ -53,7 +53,7 @@ const openBodyBytesMax = 65_536
 const parameterLengthMax = 4096
 /** An upload that sends fewer bytes than this in `bodyDeadlineMs` (normally 15 s) has stalled. */
 const progressBytes = 16_384
-/** The time in which a client must notice that its upload was refused. */
+/** After an upload is refused, the connection stays open this long, so that the client can read the response. */
 const lingerMs = 2000
 const methods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 
@@ -63,7 +63,7 @@ export async function createApp(
   server: FastifyHttpOptions<Server>,
 ): Promise<FastifyInstance> {
   const { fastify } = await import('fastify')
-  // Without these, fastify would load compilers that take several megabytes on every machine.
+  // Without these, fastify would load its own schema compilers, which take several megabytes on every machine.
   const compilers: object = {
     buildValidator: () => api.compileSchema,
     buildSerializer: () => () => JSON.stringify,

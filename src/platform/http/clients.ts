@@ -1,4 +1,4 @@
-/** The clients of one listener: who they are, and when they are gone. */
+/** Identifies the clients of one listener, and detects when they disconnect. */
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
@@ -18,7 +18,7 @@ const disconnectedError = new JangadaError('JGD_SHUTTING_DOWN', 'the connection 
 export class HttpClients {
   readonly #listener: ApiListener
   readonly #identity: () => TlsIdentity | undefined
-  /** For the requests whose handlers want to know when the client is gone. */
+  /** One controller for each open request whose handler has read `disconnectSignal`. */
   readonly #disconnectControllers = new Map<ServerResponse, AbortController>()
   readonly #markAuthenticated: (socket: Socket) => void
   #closing = false

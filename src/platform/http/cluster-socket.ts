@@ -58,7 +58,7 @@ export function socketServer(parent: string, connection: DockerConnection): Sock
 
 /** Answers one request at a time, with pauses, so that no container can block the node's event loop. */
 class RequestQueue {
-  /** Rejects only after a bug. */
+  /** The end of the queue. It rejects only if there is a bug. */
   #last: Promise<void> = Promise.resolve()
 
   add(response: ServerResponse, handleRequest: () => void): void {

@@ -1,5 +1,5 @@
 /**
- * Limits the responses of one listener that their clients have not read yet. Long responses are passed to the
+ * Limits the memory that unread responses take on one listener. Long responses are passed to the
  * socket in slices, as fast as the client reads them: this shows whether a client makes progress, and TLS
  * encrypts only what is about to be sent.
  */
@@ -29,8 +29,7 @@ export interface ResponseLimits {
   /** The interval at which the limits are checked while there are unread responses. */
   readonly checkEveryMs: number
   /**
-   * The limit for the long responses to all clients without authentication together. Files that machines boot
-   * are not limited.
+   * The limit for the long responses to all clients without authentication together. Boot files are exempt.
    */
   readonly anonymousBytesPerSecond: number
 }
@@ -195,8 +194,9 @@ const isFileRequest = ({ routeOptions }: FastifyRequest): boolean =>
   routeOptions.config.sendsFiles === true
 
 /**
- * A download counts as one small slice, because otherwise 64 booting machines would leave no room for other responses.
- * So downloads can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
+ * The unread bytes that count towards the limits. A file download counts as at most `sliceBytes`, although its slices
+ * are four times as large, because otherwise 64 booting machines would leave no room for other responses. So downloads
+ * can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
  */
 function unreadBytes({ raw, bufferedBytes, isFile }: PendingResponse): number {
   const queuedBytes = raw.socket?.writableLength ?? 0

@@ -59,7 +59,7 @@ export interface ListenerOptions {
   readonly limits?: Partial<HttpLimits>
   readonly metrics?: Metrics
   /**
-   * True when a machine of the cluster has this address. A part of the connections is reserved for these
+   * True when a machine of the cluster has this address. Some connections are reserved for these
    * machines.
    */
   readonly isMachineAddress?: (address: string) => boolean

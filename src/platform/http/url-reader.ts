@@ -22,7 +22,7 @@ export function networkUrlReader(timeoutMs = readTimeoutMs): UrlReader {
         return await get(new URL(url), { signal, lookup })
       } catch (error) {
         if (signal.aborted) return failed(`no response in ${timeoutMs / 1000} s`)
-        // The message of an error may quote the URL.
+        // Report only the error code, because the message may quote the URL.
         const { code } = (error ?? {}) as { readonly code?: unknown }
         return failed(typeof code === 'string' && /^\w{1,64}$/.test(code) ? code : 'unknown error')
       }
@@ -30,7 +30,7 @@ export function networkUrlReader(timeoutMs = readTimeoutMs): UrlReader {
   }
 }
 
-/** `fetch` would refuse a URL with a password, and would decompress a body of any size. */
+/** Does not use `fetch`, which would refuse a URL with a password, and would decompress a body of any size. */
 async function get(
   url: URL,
   options: { readonly signal: AbortSignal; readonly lookup: LookupFunction },
@@ -63,8 +63,8 @@ async function get(
 }
 
 /**
- * Runs at most one lookup for each name. A lookup cannot be cancelled, so with a silent name server, the lookups of
- * requests that have timed out would pile up in the thread pool.
+ * Runs at most one lookup for each name. A lookup cannot be cancelled, so if the name server does not respond, the
+ * lookups of requests that have timed out would pile up in the thread pool.
  */
 function sharedLookup(): LookupFunction {
   const running = new Map<string, Promise<LookupAddress[]>>()

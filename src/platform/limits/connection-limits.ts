@@ -135,7 +135,7 @@ export class LimitedConnections {
   }
 
   /**
-   * Returns a function that tells which connections count towards the first exceeded limit. Undefined when no
+   * Returns a predicate for the connections that count towards the first exceeded limit. Undefined when no
    * limit is exceeded.
    */
   #findExceeded(newAddress: string): IsCounted | undefined {

@@ -1,11 +1,11 @@
 /**
  * Limits the memory that the open requests of one port hold: bodies that have not arrived completely, and
  * responses that the client has not read. When the limit is exceeded, the address that holds the most loses its
- * largest request. So a client that floods the port cannot end requests from other addresses.
+ * largest request. So a client that floods the port cannot cause requests from other addresses to be closed.
  */
 import { InFlightMap } from '../../base/collections/in-flight-map.ts'
 
-/** The approximate memory of an open request without its data. It also limits the number of requests. */
+/** The approximate memory of an open request without its data. Counting it also limits the number of requests. */
 export const requestOverheadBytes = 8192
 
 export interface HeldRequest {
@@ -42,7 +42,7 @@ export class HeldBytes {
     this.#onClosed = onClosed
   }
 
-  /** Counts a new request. `close` must end it, and may be called before this returns. */
+  /** Starts to track a new request. `close` must end the request, and may be called before this returns. */
   open(address: string, close: () => void): HeldRequest {
     this.#lastId += 1
     const entry: Entry = { id: this.#lastId, close, bytes: 0 }

@@ -41,7 +41,7 @@ export class LimitedServer {
     })
   }
 
-  /** Returns the function that ends the request. */
+  /** Records that a request has begun on this socket. Returns the function to call when the request ends. */
   beginRequest(socket: ClientSocket): () => void {
     return this.requestCounterOf(socket)()
   }

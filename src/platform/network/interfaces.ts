@@ -1,7 +1,8 @@
 /**
  * Lists the network interfaces without blocking the event loop. `os.networkInterfaces` waits for a kernel lock (RTNL)
  * that every change of the network takes, in any namespace. While containers start and stop, a call can take tens of
- * milliseconds. So a node keeps the list, and reads it again only after the kernel has announced a change (rtnetlink(7)).
+ * milliseconds. So a node caches the list, and reads it again only after the kernel has announced a change
+ * (rtnetlink(7)).
  */
 import { closeSync } from 'node:fs'
 import os from 'node:os'
@@ -42,19 +43,25 @@ let cache: InterfaceCache | undefined
 export const networkInterfaces = (): Interfaces => cache?.read() ?? os.networkInterfaces()
 
 /**
- * Makes `networkInterfaces` keep its result. Writes a temporary file to `codeDirectory`. Throws if that directory
- * allows no programs, or if the kernel refuses the socket; `networkInterfaces` then works as before.
+ * Makes `networkInterfaces` cache its result. Writes a temporary file to `codeDirectory`. Throws if that directory is
+ * mounted noexec, or if the kernel refuses the socket; `networkInterfaces` then works as before.
  */
 export function cacheNetworkInterfaces(codeDirectory: string): void {
   cache ??= new InterfaceCache(loadSocketCalls(codeDirectory))
 }
 
-/** Invariant: the socket has a notification for every change that `#interfaces` lacks, or reports an overflow. */
+/**
+ * Invariant: for every change that `#interfaces` does not reflect yet, a notification is queued on the socket, or the
+ * socket reports an overflow.
+ */
 class InterfaceCache {
   readonly #calls: SocketCalls
   readonly #socket: number
   readonly #message = Buffer.alloc(messageBytesMax)
-  /** The last announced state of each existing link, by its index. A bridge announces itself again for each container. */
+  /**
+   * The last announced state of each existing link, by its index. It filters out repeats: the kernel announces a bridge
+   * again for each of its containers.
+   */
   readonly #links = new Map<number, string>()
   #interfaces: Interfaces | undefined
   #listedMs = 0

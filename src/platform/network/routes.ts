@@ -11,7 +11,7 @@ const gatewayFlag = 2
 
 /**
  * Parses the text of `/proc/net/route`. Its addresses are hexadecimal, in the byte order of x86. If an interface
- * has several default routes, the one with the lowest metric counts.
+ * has several default routes, the one with the lowest metric is used.
  */
 export function parseDefaultGateways(text: string): ReadonlyMap<string, string> {
   const found = new Map<string, { readonly address: string; readonly metric: number }>()

@@ -1,6 +1,6 @@
 /**
- * Implements `ports/OverlayDevice` with iproute2, nftables, `conntrack` and `wg`. The VXLAN device learns nothing by itself: each peer has
- * a route, a neighbour entry and a forwarding entry, as in flannel.
+ * Implements `ports/OverlayDevice` with iproute2, nftables, `conntrack` and `wg`. Address learning is off on the VXLAN
+ * device: each peer has a route, a neighbour entry and a forwarding entry, as in flannel.
  */
 import { readdir, writeFile } from 'node:fs/promises'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -182,7 +182,7 @@ async function loosenPathFilter(device: string): Promise<void> {
   await setInterfaceOption(device, 'rp_filter', isFiltered ? '2' : '0')
 }
 
-/** `sysctl --system` may set the filter of all devices at any time. */
+/** Needed because `sysctl --system` may reset `rp_filter` on all devices at any time. */
 async function hasStrictPathFilter(device: string): Promise<boolean> {
   const modes = await Promise.all(
     ['all', device].map((each) => readInterfaceOption(each, 'rp_filter')),

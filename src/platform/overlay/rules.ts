@@ -205,7 +205,7 @@ export function staleConnections(before: OverlayTables, after: OverlayTables): r
         )
       }),
     )
-  // A flow that began while its port had no backend is not translated.
+  // A UDP flow that began while its port had no backend would never be translated, so it is deleted too.
   const udpPortsOf = ({ ports, own }: OverlayTables): ReadonlySet<string> =>
     new Set(
       ports

@@ -57,14 +57,14 @@ export class DatagramDrain {
     return this.#calls.poll(this.#entries, this.#sockets.length, 0) > 0
   }
 
-  /** Reads one datagram of each, so that all peers get the same share. */
+  /** Reads one datagram from each ready socket, so that all peers get the same share. */
   #readReadySockets(): void {
     const sockets = this.#sockets
     for (const [index, { descriptor, onMessage }] of sockets.entries()) {
       if (this.#entries.readUInt16LE(index * pollEntry.bytes + pollEntry.resultAt) === 0) continue
       const length = this.#calls.recv(descriptor, received, received.length, 0)
       if (length !== -1) onMessage(received.slice(0, length))
-      // The receiver has opened or closed a socket, so the marks are gone.
+      // `onMessage` has opened or closed a socket, which has reset the results of the poll.
       if (this.#sockets !== sockets) return
     }
   }

@@ -31,7 +31,10 @@ export class DatagramSender {
     }
   }
 
-  /** Returns false if the kernel refuses, for example because the datagrams need fragments, or the network card is too simple. */
+  /**
+   * Returns false if the kernel refuses, for example because the datagrams would need fragmentation, or the network
+   * card lacks support.
+   */
   #sendTogether(batch: readonly Uint8Array[]): boolean {
     let length = 0
     for (const message of batch) {

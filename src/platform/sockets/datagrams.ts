@@ -62,8 +62,8 @@ function readInterfaceNumber(name: string, file: 'ifindex' | 'mtu'): number | un
 }
 
 /**
- * Every socket belongs to the device of its link. So a node can serve several links, and never takes a packet
- * of one link for a packet of another, or for one of its own containers.
+ * Every socket is bound to the device of its link. So a node can serve several links, and never mistakes a packet from
+ * another link, or from one of its own containers, for a packet of this link.
  *
  * A port that receives broadcasts uses two sockets, because the kernel delivers broadcasts only to a socket on
  * 0.0.0.0. The other socket has the address of the link, and sends the unicast datagrams. Datagrams for a host
@@ -71,7 +71,7 @@ function readInterfaceNumber(name: string, file: 'ifindex' | 'mtu'): number | un
  * shared socket, a few hundred responses to a machine that has disappeared would delay every broadcast behind
  * them.
  *
- * Opening the first socket writes a temporary file to `codeDirectory`. Its file system must allow programs.
+ * Opening the first socket writes a temporary file to `codeDirectory`. Its file system must not be mounted noexec.
  */
 export function udpDatagrams(codeDirectory: string): Datagrams {
   let drain: DatagramDrain | undefined
@@ -91,7 +91,8 @@ export function udpDatagrams(codeDirectory: string): Datagrams {
       const { link, port, broadcast, shared = false } = options
       try {
         if (shared) {
-          // With the address of the link, the socket could take unicast datagrams from the other programs.
+          // Bind only to 0.0.0.0. A socket with the link's address could intercept unicast datagrams that are meant for
+          // the other programs on this port.
           const { socket } = open('0.0.0.0', port, true)
           socket.setBroadcast(true)
           return toDatagramSocket({ unicast: socket, broadcast: socket })
@@ -211,7 +212,7 @@ function bind(codeDirectory: string, options: BindOptions): BoundSocket {
     closeSync(descriptor)
     throw error
   }
-  // Node.js has made the port shared.
+  // Node.js has set SO_REUSEADDR on the socket, so restore the requested value.
   setShared(codeDirectory, descriptor, shared)
   return { socket, descriptor }
 }

@@ -72,7 +72,7 @@ export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions
   }
 }
 
-/** Whether later sockets may bind to the port of this one. They must be shared too. */
+/** Sets SO_REUSEADDR: whether later sockets may bind to the same port. Those sockets must set it too. */
 export function setShared(codeDirectory: string, socket: number, shared: boolean): void {
   const library = loadSocketCalls(codeDirectory)
   const value = new Uint8Array([shared ? 1 : 0, 0, 0, 0])

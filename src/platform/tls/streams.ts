@@ -34,8 +34,8 @@ export interface TlsStreamsOptions {
   /** Called for each refused peer, so it must limit how much it logs. */
   readonly onRefused?: (refusal: StreamRefusal) => void
   /**
-   * True when a machine of the cluster has this address. A part of the handshakes is reserved for these
-   * machines.
+   * True when a machine of the cluster has this address. Part of the limit on concurrent handshakes is reserved for
+   * these machines.
    */
   readonly isMachineAddress?: (address: string) => boolean
   readonly onLimit?: OnLimit

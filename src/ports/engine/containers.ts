@@ -137,7 +137,7 @@ export interface ExecOutput {
   readonly bytes: Uint8Array
 }
 
-/** At most one of `tail` and `sinceUs` may be given. Without both, all lines are read. */
+/** At most one of `tail` and `sinceUs` may be given. With neither, all lines are read. */
 export interface LogOptions {
   /** The number of lines from the end. */
   readonly tail?: number
@@ -156,8 +156,8 @@ export interface EngineInfo {
   /** The directory in which the engine keeps images, containers and volumes. */
   readonly dataPath: string
   /**
-   * The engine is configured with name servers for all containers. Without them, containers use the
-   * machine's.
+   * True if the engine is configured with name servers for all containers. Otherwise containers use the machine's name
+   * servers.
    */
   readonly hasNameServers: boolean
 }
@@ -175,10 +175,10 @@ export interface ContainerFacts {
   readonly startedAtMs: number | undefined
   readonly finishedAtMs: number | undefined
   /**
-   * The run of the engine that reported the exit, with the same identifier as in `instance`. An engine reports no
+   * Identifies the run of the engine that reported the exit, like the result of `instance`. An engine reports no
    * exits while it is shutting down. So a shutdown of this run did not cause the exit, though the shutdown of an
-   * earlier run may have. Present once the container has exited, even with
-   * live-restore, which may have been off when the container was created.
+   * earlier run may have. Present once the container has exited. It is set even with live-restore, because live-restore
+   * may have been off when the container was created.
    */
   readonly reportedBy?: string
   /** Present when the container is running and has a health check. */

@@ -12,9 +12,9 @@ export interface Images {
   /** All images, except those that are only layers of other images. */
   images(): Promise<readonly ImageFacts[]>
   /**
-   * Removes the image with all its names. Does nothing when the image is absent. `names` are all names that
-   * the caller knows. Rejects with `JGD_CONFLICT` when the image has a name that is not in `names`, or while
-   * a container is using it, running or not.
+   * Removes the image with all its names. Does nothing when the image is absent. `names` are the names that the caller
+   * expects the image to have. Rejects with `JGD_CONFLICT` when the image has a name that is not in `names`, or while a
+   * container is using it, running or not.
    */
   removeImage(id: string, names: readonly string[]): Promise<void>
   /**

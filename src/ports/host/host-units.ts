@@ -23,7 +23,7 @@ export interface HostUnits {
   findMachineUnits(names: readonly string[]): Promise<ReadonlySet<string>>
   /** Writes or replaces the unit's file, and has systemd read it. */
   install(name: string, text: string, owner: HostUnitOwner): Promise<void>
-  /** Sets `start` in the owner of an installed unit. */
+  /** Sets `start` in the record (`HostUnitOwner`) of an installed unit. */
   recordStart(name: string, start: HostUnitStart | undefined): Promise<void>
   /** Clears a failure and the start limit, and queues a start. Does not wait for it. */
   start(name: string): Promise<void>
@@ -32,7 +32,10 @@ export interface HostUnits {
    * aborts; systemd then continues the stop.
    */
   stop(name: string, signal: AbortSignal): Promise<void>
-  /** Empties the owner's hash, so that any agent completes the removal, and deletes the unit's permit file. */
+  /**
+   * Clears the hash in the unit's record, so that a restarted agent also completes the removal. Deletes the unit's
+   * permit file.
+   */
   beginRemoval(name: string): Promise<void>
   /** Deletes the file and the record of a stopped unit. Kills what is left in the slice of a fenced unit. */
   remove(name: string): Promise<void>

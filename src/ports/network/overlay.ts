@@ -33,6 +33,6 @@ export interface OverlayDevice {
 
 /**
  * Returns the IPv4 addresses of `name` for the container at the address `from`, in the order of the response. Undefined
- * for a name that is not the cluster's: the engine then asks the machine's name servers.
+ * for a name outside the cluster: the engine then asks the machine's name servers.
  */
 export type ResolveName = (name: string, from: string) => readonly string[] | undefined

@@ -1,4 +1,4 @@
-/** Reads small documents from HTTP servers outside the cluster's own protocols. */
+/** Reads small documents from arbitrary HTTP servers, without the cluster's own protocols. */
 export interface UrlReader {
   /**
    * Sends a GET request to an http or https URL. A user and password in it are sent as basic authentication. Only the

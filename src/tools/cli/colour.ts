@@ -1,4 +1,7 @@
-/** Colour in the output of the commands. Only this file decides whether output has colour, and knows its codes. */
+/**
+ * Colour in the output of the commands. Only this file decides whether output has colour, and only it contains the
+ * escape codes.
+ */
 import type { CliEnvironment } from './environment.ts'
 
 /** SGR codes of ECMA-48. The terminal's theme chooses the shades, so they are legible on its background. */
@@ -9,7 +12,7 @@ export type Colour = keyof typeof codes
 /** A part of a line. `printLines` escapes its text, and then adds the colour. */
 export type Span = string | { readonly text: string; readonly colour: Colour | undefined }
 
-/** Returns the text in a colour. Returns it unchanged without a colour, or if the output has no colour. */
+/** Returns the text in a colour. Returns it unchanged if `colour` is undefined, or if colour is switched off. */
 export type Paint = (colour: Colour | undefined, text: string) => string
 
 /**
@@ -29,9 +32,12 @@ const colourSequence = new RegExp(String.raw`\u001b\[[0-9;:]{0,32}m`, 'g')
 /** Removes the colours that another program has written, such as those in the output of a unit. */
 export const withoutColours = (text: string): string => text.replace(colourSequence, '')
 
-/** Red is missing, because it means failure. */
+/** Red is left out, because it means failure. */
 const labelColours: readonly Colour[] = ['cyan', 'yellow', 'green', 'magenta', 'blue']
 
-/** The colour that tells the label number `index` (from 0) from its neighbours, such as a unit in merged logs. */
+/**
+ * The colour of the label at `index` (from 0), such as a unit's name in merged logs. Consecutive labels get different
+ * colours.
+ */
 export const labelColour = (index: number): Colour =>
   labelColours[index % labelColours.length] ?? 'cyan'

@@ -32,8 +32,8 @@ export interface CommandContext {
   /** Sets the exit code of the process. Without a call it is 0. */
   readonly setExitCode: (code: number) => void
   /**
-   * All requests of a command use the client that the first one has opened. So the command stays with its cluster
-   * when `jangada context use` runs in another terminal.
+   * All requests of a command share the client that its first request opened. So the command keeps talking to the same
+   * cluster, even if `jangada context use` runs in another terminal.
    */
   readonly shared: { client?: Promise<HttpClient> }
 }
@@ -43,7 +43,10 @@ export type GlobalArguments = CommandContext & InferredOptionTypes<typeof global
 interface CommandDefinition<T> extends Omit<CommandModule, 'builder' | 'handler'> {
   readonly builder: (yargs: Argv<GlobalArguments>) => Argv<T>
   readonly handler: (args: Arguments<T>) => Promise<void>
-  /** The handler reads `wordsAfterDashes`. Other commands refuse such words, which yargs would drop. */
+  /**
+   * Set this if the handler reads `wordsAfterDashes`. Other commands refuse arguments after `--`, which yargs would
+   * silently drop.
+   */
   readonly takesWordsAfterDashes?: true
 }
 

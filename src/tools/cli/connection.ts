@@ -37,15 +37,16 @@ export interface Connection {
 export async function chooseConnection(args: ConnectionArguments): Promise<Connection> {
   const chosen = await chooseNode(args)
   const hasOption = (args['token-file'] ?? args['cert-file']) !== undefined
-  // With `--context`, variables do not count. They may belong to another cluster, and a socket checks no pin.
+  // With `--context`, ignore credentials in environment variables. They may belong to another cluster, and a socket
+  // connection would not detect that, because it checks no CA pin.
   if (chosen.chosenBy === '--context' && !hasOption) return chosen
   const given = await readGivenCredentials(args, chosen.endpoint)
   return { ...chosen, credentials: given ?? chosen.credentials }
 }
 
 /**
- * The result has only the credentials of a context. They come together with its endpoint or not at all, so they
- * never reach another endpoint.
+ * Chooses the endpoint. The result has credentials only if a context was chosen, so the credentials of a context are
+ * never sent to another endpoint.
  */
 export async function chooseNode(args: ConnectionArguments): Promise<Connection> {
   const { defaults, configFiles } = args.environment
@@ -72,7 +73,10 @@ export async function chooseNode(args: ConnectionArguments): Promise<Connection>
   return byContext(current, current === localContext.name ? 'default' : 'jangada context use')
 }
 
-/** The credentials in options or variables. `$JANGADA_CERT_FILE` counts only without a token, and not for a socket. */
+/**
+ * Reads the credentials from options or environment variables. `$JANGADA_CERT_FILE` is ignored if a token is given, or
+ * if the endpoint is a socket.
+ */
 async function readGivenCredentials(
   args: ConnectionArguments,
   endpoint: string | undefined,
@@ -99,7 +103,7 @@ async function readGivenCredentials(
   return { kind: 'certificate', text }
 }
 
-/** Throws JGD_USAGE when the endpoint or the token is not valid. Connects only at a request. */
+/** Throws JGD_USAGE when the endpoint or the token is not valid. Does not connect until a request is sent. */
 export function openConnection(
   { defaults, openNode }: GlobalArguments['environment'],
   { endpoint, credentials }: Connection,
@@ -112,8 +116,8 @@ export function openConnection(
 }
 
 /**
- * Opens the connection of a command. Before the first request that may change something, the client names the
- * cluster on standard error, if the user works with contexts.
+ * Opens the connection of a command. Before the first request that may change something, the client prints the chosen
+ * context or endpoint on standard error, if the user works with contexts.
  */
 export async function connect(
   args: ConnectionArguments & Pick<GlobalArguments, 'json'>,
@@ -121,7 +125,7 @@ export async function connect(
   const { environment } = args
   const connection = await chooseConnection(args)
   const client = openConnection(environment, connection)
-  // With --json, a program reads standard error.
+  // Print no notice with --json, because a program parses standard error.
   let notice = args.json ? undefined : await noticeOf(args, connection)
   return {
     request: (request) => {

@@ -57,7 +57,7 @@ export interface CliEnvironment {
     /** From `JANGADA_CONTEXT`. */
     readonly context?: string | undefined
   }
-  /** An environment variable that the user names. */
+  /** Reads an environment variable whose name the user has given, as in `jangada run -e NAME`. */
   readonly readVariable: (name: string) => string | undefined
   /** Resolves a path against the working directory. */
   readonly absolutePath: (path: string) => string
@@ -97,8 +97,8 @@ export interface CliEnvironment {
   readonly signal: AbortSignal
   /**
    * By default, a command continues when its output cannot be written, so that it never stops halfway through a change. A
-   * command whose output may never end must call this. `interrupt` aborts `signal`, so that the command can clean up. It is
-   * not overridden by a later `exit`.
+   * command whose output may never end must call this. `exit` ends the process. `interrupt` aborts `signal`, so that
+   * the command can clean up. A later call with `exit` does not override `interrupt`.
    */
   whenOutputCloses(action: 'exit' | 'interrupt'): void
   /** Runs the node until the signal aborts. */

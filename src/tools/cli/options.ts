@@ -10,7 +10,7 @@ const unitsMs: Readonly<Record<string, number>> = {
 }
 
 /**
- * yargs collects repeated options in an array. The last value counts, so that an option overrides the same
+ * yargs collects repeated options in an array. The last value wins, so that an option overrides the same
  * option in a shell alias.
  */
 const lastOf = <T>(value: T | readonly T[]): T => (Array.isArray(value) ? value.at(-1) : value) as T

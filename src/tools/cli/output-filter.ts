@@ -21,12 +21,15 @@ export interface CommandOutput {
    */
   readonly printLines: (lines: string | readonly Line[]) => void
   readonly stderr: (lines: string | readonly Line[]) => void
-  /** Colours a text for `stdoutBytes` or `printText`. The other functions would escape the colour: they take spans. */
+  /**
+   * Colours a text for `stdoutBytes` or `printText`. `printLines` and `stderr` would escape the colour codes, so pass
+   * spans to them instead.
+   */
   readonly paint: Paint
   /**
    * Prints the output of units, files and values. They are printed byte for byte, except on a terminal: there
-   * only newlines, tabs and colours are kept, and other control characters are escaped. With `NO_COLOR`, the
-   * colours are removed there.
+   * only newlines, tabs and colours are kept, and other control characters are escaped. With `NO_COLOR`, the colours
+   * are removed too.
    */
   readonly stdoutBytes: (bytes: Uint8Array) => Promise<void>
   readonly stderrBytes: (bytes: Uint8Array) => Promise<void>

@@ -20,7 +20,7 @@ export interface Column<Row> {
   /** Shown only with `--full`, or if `--fields` names it. */
   readonly isExtra?: boolean
   readonly cell: (row: Row, full: boolean) => string
-  /** The colour of the cell on a terminal. It only stresses what the text says. */
+  /** The colour of the cell on a terminal. It only adds emphasis: the text must be complete without it. */
   readonly colour?: (row: Row) => Colour | undefined
 }
 

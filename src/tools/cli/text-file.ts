@@ -6,7 +6,7 @@ import type { CliEnvironment } from './environment.ts'
 
 type Files = Pick<CliEnvironment, 'readBytes'>
 
-/** systemd refuses a unit file that is not UTF-8, but it skips these lines before it checks. */
+/** Matches a comment line. systemd refuses a unit file that is not UTF-8, but it does not check comment lines. */
 export const unitComment = /^\s*[#;]/
 
 /** Undefined when there is no such file. Rejects with JGD_USAGE. */

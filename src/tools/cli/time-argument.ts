@@ -9,7 +9,7 @@ export function timeOf(
   nowMs: number,
 ): number | undefined {
   if (value === undefined) return undefined
-  // A date needs a year, and more than that: `Date.parse` would take the number 10 for October 2001.
+  // A date must contain a year, and must not be a plain number: `Date.parse` would read 10 as October 2001.
   const dateMs =
     /\b\d{4}\b/.test(value) && Number.isNaN(Number(value)) ? Date.parse(value) : Number.NaN
   const atMs = /^\d{1,6}(?:[smhd]|min)$/.test(value) ? nowMs - durationMs(value) : dateMs

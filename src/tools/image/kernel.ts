@@ -92,8 +92,8 @@ const listedModules = (text: string): readonly string[] =>
   [...text.matchAll(/^kernel\/([^:]+):/gm)].map(([, file = '']) => file)
 
 /**
- * Copies the module `name`, which needs no others, to `target`. The copy is not compressed, so that busybox can load
- * it.
+ * Copies the module `name`, which must have no dependencies, to `target`. The copy is not compressed, so that busybox
+ * can load it.
  */
 export async function copySingleModule(
   kernel: KernelModules,

@@ -62,7 +62,7 @@ async function buildBiosLoader(directory: string, grub: string, config: string):
     timeoutMs: toolMsMax,
   })
   const coreBytes = await readFile(core)
-  // The first sector of the core loads the others.
+  // The first sector of the core loads the remaining sectors. Patch in the position at which they begin on the disk.
   coreBytes.writeBigUInt64LE(BigInt(coreSector + 1), 500)
   await writeFile(core, coreBytes)
   const bootBytes = await readFile(path.join(grub, 'boot.img'))

@@ -57,7 +57,7 @@ export interface DebianPackage {
 const packageFormat = '${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}\\n'
 export const packagesFile = 'packages.txt'
 
-/** The packages that `installPackages` installed or unpacked in `directory`, by name. */
+/** The packages that `installPackages` installed or unpacked in `directory`, sorted by name. */
 export async function readPackages(directory: string): Promise<readonly DebianPackage[]> {
   const text = await readText(path.join(directory, packagesFile))
   return text

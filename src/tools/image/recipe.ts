@@ -1,7 +1,7 @@
 /** The contents of the system image, as data only. `build.ts` builds the image. */
 
 /**
- * Increase this when the build carries out the same recipe differently, so that cached results are not
+ * Increase this when a change in the build code alters the result of the same recipe, so that cached results are not
  * reused.
  */
 export const recipeVersion = 5
@@ -26,9 +26,9 @@ export const rootPackages = [
   'docker.io',
   // The `jangada` binary contains Node, which needs the C++ library.
   'libstdc++6',
-  // The initramfs unpacks the binary.
+  // The initramfs uses `zstd` to unpack the `jangada` binary.
   'zstd',
-  // A machine prepares its own disk.
+  // A machine uses these tools to partition and format its own disk.
   'gdisk',
   'e2fsprogs',
   // The remaining packages are for the cloud-configs of profiles.
@@ -86,7 +86,7 @@ export const removedFromRoot = [
   'usr/bin/perl',
   'usr/bin/perl5.36.0',
   'usr/lib/x86_64-linux-gnu/perl-base',
-  // Readable names of devices. Drivers are found without them.
+  // udev's hardware database, with human-readable device names. Drivers are found without it.
   'usr/lib/udev/hwdb.d',
   'usr/lib/udev/hwdb.bin',
   // Docker's test programs, and shims of container runtimes that it does not use.

@@ -83,7 +83,7 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
     { kind: 'file', path: 'etc/machine-id', content: '', mode: 0o444 },
     { kind: 'file', path: 'etc/fstab', content: '', mode: 0o644 },
     { kind: 'file', path: 'etc/hosts', content: hosts, mode: 0o644 },
-    // Without this file, systemd looks for a policy and prints a warning on the console.
+    // Without this file, systemd looks for an SELinux policy and prints a warning on the console.
     { kind: 'file', path: 'etc/selinux/config', content: 'SELINUX=disabled\n', mode: 0o644 },
     ...maskedUnits.map((unit) => link(`${units}/${unit}`, '/dev/null')),
     ...maskedGenerators.map((name) => link(`etc/systemd/system-generators/${name}`, '/dev/null')),

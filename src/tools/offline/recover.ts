@@ -38,8 +38,8 @@ const idsSkipped = 1_000_000
  */
 const revisionsSkipped = idsSkipped
 /**
- * The other voters may have held elections after the last entry of this log. They have certainly used fewer terms
- * than this.
+ * The other voters may have held elections after the last entry of this log. This is an upper bound on the number of
+ * Raft terms that they used.
  */
 const termsSkipped = 1000
 const processesDirectory = '/proc'
@@ -230,7 +230,7 @@ async function requireNotInUse(stateDirectory: string): Promise<void> {
 }
 
 /**
- * Refuses to recover from a set-aside log if the machine has a member, because the member's log is newer.
+ * Refuses to recover from a set-aside log if the machine also has a current log in `wal`, because that log is newer.
  */
 async function requireNoMember(disk: Disk): Promise<void> {
   if ((await readLogIdentity(disk, walDirectory)) === undefined) return

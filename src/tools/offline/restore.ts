@@ -20,7 +20,7 @@ import {
   type StateReport,
 } from './snapshot-file.ts'
 
-/** Records about the old cluster's machines, and about whom it trusted. */
+/** Records about the old cluster's machines, and its admissions and credentials. */
 const notRestoredPrefixes: Readonly<Record<string, string>> = {
   machines: keyspace.machines.prefix,
   placements: keyspace.placements.prefix,

@@ -36,16 +36,16 @@ export const emulationArguments = [
   'norandmaps',
   // The mitigations protect against flaws that an emulated processor does not have.
   'mitigations=off',
-  // The check fails when timer interrupts come late, as they do with a slow clock (`slow-clock.ts`).
+  // The kernel's timer check fails when timer interrupts come late, as they do with a slow clock (`slow-clock.ts`).
   'no_timer_check',
   // Docker's Go runtime sleeps for microseconds. Each wake-up is a task switch, which empties QEMU's address caches.
   'highres=off',
-  // The kernel neither clears each allocation nor tests its ciphers.
+  // Skip the zeroing of memory allocations, and the kernel's crypto self-tests.
   'init_on_alloc=0',
   'cryptomgr.notests',
 ] as const
 
-/** libfaketime leaves files in /dev/shm when its process is killed. */
+/** Gives a process a private /dev/shm, because libfaketime leaves files there when the process is killed. */
 const withOwnSharedMemory = [
   ...['unshare', '--mount', '--propagation', 'slave'],
   ...['sh', '-c', 'mount -t tmpfs tmpfs /dev/shm && exec "$@"', 'sh'],

@@ -224,7 +224,7 @@ export async function dashboard(
 ): Promise<number> {
   const rack = await openRack(context.deps, args)
   const servers = []
-  // The end of the process closes all connections.
+  // No cleanup is needed on Ctrl-C: the connections close when the process exits.
   const removeHandlers = onInterrupt(rack.clock, async () => undefined)
   try {
     for (const port of [7380, 7381]) servers.push(await forwardPort(rack, args.machine, port))

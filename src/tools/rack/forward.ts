@@ -6,7 +6,7 @@ import { describeError, JangadaError } from '../../base/errors.ts'
 import { inNetwork } from './network/network.ts'
 import type { Rack } from './rack.ts'
 
-/** Each connection is a process. */
+/** The limit is low because each connection starts a `nc` process. */
 const connectionsMax = 64
 
 /** Listens on `localPort` of the loopback address; 0 chooses a free port. Rejects with JGD_PORT_TAKEN. */

@@ -293,7 +293,7 @@ export class Rack {
     return systemd.readUnitLog(this.#directory(machine), service, lines)
   }
 
-  // Status
+  // Helpers
 
   #names(): string[] {
     return [...this.spec.hosts, ...this.spec.blanks].map(({ name }) => name)

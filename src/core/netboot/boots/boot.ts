@@ -200,7 +200,7 @@ function belongsToBoot(known: Boot | undefined, change: StageChange, atMs: numbe
     const script = known.stages.findLast(({ kind }) => kind === 'script')
     if (script?.state === 'failed') return false
   }
-  // Without a DISCOVER before it, this is a running system that renews its DHCP lease.
+  // If no DISCOVER came first, this step belongs to a running system that renews its DHCP lease.
   if (!startsAttempt) {
     const stage = known?.stages.findLast((each) => isSameStage(each, change))
     return stage !== undefined && stage.state !== 'done'
@@ -263,7 +263,7 @@ const sameTimeMs = 1000
 
 /**
  * Merges what several boot nodes know of one machine. Each of them receives every DISCOVER, but only one
- * serves a file. A node that was off knows only an older boot, or the end of this one.
+ * serves a file. A node that was off for a while may have seen only an older boot, or only the end of the current boot.
  */
 export function mergeBoots([first, ...others]: readonly [Boot, ...Boot[]]): Boot {
   if (others.length === 0) return first
@@ -339,7 +339,10 @@ export function withRecords(
   }
 }
 
-/** The boot of a machine that waits for an operator, when no boot node remembers it. */
+/**
+ * Builds a boot from the admission record alone, for a machine that waits for admission and that no boot node has a
+ * boot for.
+ */
 export const bootOfRecords = (admission: AdmissionRecord): Boot => ({
   mac: admission.macs[0] ?? '',
   stages: admissionStage(admission),

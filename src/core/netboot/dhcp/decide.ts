@@ -83,8 +83,9 @@ export function decide(packet: DhcpPacket, link: LinkContext, view: MachineDhcpS
 }
 
 /**
- * Only a client without an address chooses one. Its packet comes from 0.0.0.0 (`findClientSubnet`), so no
- * container can claim an address for another machine.
+ * The address that a REQUEST asks for, if the client has no address yet. That packet must come from 0.0.0.0
+ * (`findClientSubnet`), which a container cannot use as its source. So no container can claim an address for another
+ * machine.
  */
 function chosenAddress({ messageType, ciaddr, options }: DhcpPacket): Ipv4 | undefined {
   if (messageType !== 'request' || ciaddr !== unspecified) return undefined
@@ -119,7 +120,7 @@ function decideDiscover(packet: DhcpPacket, link: LinkContext, view: MachineDhcp
   if (response === 'no-loader') return noReply('no-loader')
   if (link.mode === 'proxy') {
     // An operating system needs no boot file. The initramfs sends this packet only to show that its machine is still
-    // booting. If it got a proxy offer, it would accept it, although the offer has no address.
+    // booting. The initramfs would accept a proxy offer, although the offer has no address.
     return response === 'no-boot' || observedClient(packet.options) === 'os'
       ? noReply('proxy-mode')
       : replyIfFits(proxyReply(packet, response, link))
@@ -139,7 +140,7 @@ const needsBinding = ({ mac }: DhcpPacket, address: Ipv4 | undefined): Decision 
 
 /**
  * Answers a REQUEST (RFC 2131, section 4.3.2). It is refused only when a committed binding contradicts it, or when the
- * address is not of this network. Servers that refused every unknown address have cut off whole sites after a
+ * address belongs to another network. Servers that refused every unknown address have cut off whole sites after a
  * failover.
  */
 function decideRequest(

@@ -37,7 +37,7 @@ export function encodeProbe(mac: Mac, xid: number): Uint8Array {
 
 /**
  * The server that offers an address in `response`. Undefined if `response` is anything other than an offer for this
- * probe. `from` is the sender, for servers that do not name themselves.
+ * probe. `from` is the sender, and is used if the offer has no server identifier (option 54).
  */
 export function findOfferingServer(
   response: Uint8Array,
@@ -73,8 +73,9 @@ export const initialOtherServer = (server: Ipv4 | undefined): OtherServer => ({
 })
 
 /**
- * A server that restarts still has its leases. If this node assigned addresses meanwhile, some would be used twice. So
- * it waits for several probes, which together take longer than a restart.
+ * The number of unanswered probes after which this node takes over from the other server. A restarting server keeps its
+ * leases, so if this node assigned addresses meanwhile, some would be used twice. These probes together take longer
+ * than a restart.
  */
 export const missedProbesMax = 5
 

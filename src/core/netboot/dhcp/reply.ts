@@ -81,9 +81,9 @@ export function bootResponse(
     case 'pxe': {
       const file = view.loaders[client.platform]
       if (file === undefined) return 'no-loader'
-      // Without option 43, the client asks port 4011 for its boot file. UEFI does so for each proxy in turn, so
-      // it boots even if one of them has stopped. In an offer with an address, OVMF needs the option: otherwise
-      // it ignores the address and fails with PXE-E16.
+      // Without option 43, the client requests its boot file from port 4011. UEFI tries each proxy in turn, so it boots
+      // even if one of them has stopped. In an offer with an address, OVMF needs the option: otherwise it ignores the
+      // address and fails with PXE-E16.
       const asksBootServer = link.mode === 'proxy' && client.platform !== 'bios'
       return {
         file,

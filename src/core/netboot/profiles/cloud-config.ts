@@ -1,6 +1,6 @@
 /**
- * The cloud-config of a profile: a subset of cloud-init's format. cloud-init applies it on the machine. Everything that
- * would have no effect there is refused, with the line and the reason.
+ * The cloud-config of a profile: a subset of cloud-init's format. cloud-init applies it on the machine. Keys that would
+ * have no effect on the machine are refused, with the line number and the reason.
  */
 import * as Type from 'typebox'
 import type { TSchema } from 'typebox'

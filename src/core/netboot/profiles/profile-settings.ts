@@ -213,7 +213,8 @@ export const profileSettings: readonly ProfileSetting[] = [
 ]
 
 /**
- * Why `default` cannot change from `before` to `after`: another profile needs a setting that it inherits.
+ * Why `default` cannot change from `before` to `after`: the change removes a setting that another profile inherits and
+ * needs.
  * `others` are the records of all other profiles.
  */
 export function findInheritanceFault(

@@ -17,7 +17,7 @@ export interface Profile {
   readonly kernelArguments: readonly string[]
   /** Values of the kernel's argument `console=`. Init writes to the last one. */
   readonly consoles: readonly string[]
-  /** Whether a machine starts from its own disk if that has Jangada's system. */
+  /** Whether a machine starts from its own disk when Jangada's system is installed on that disk. */
   readonly bootFrom: 'network' | 'disk'
   /** Whether the machine may use an empty disk. If undefined, the setting `netboot-disks` decides. */
   readonly disk: boolean | undefined
@@ -42,7 +42,7 @@ export const debianLoaders: Loaders = { bios: 'undionly.kpxe', 'uefi-x64': 'shim
 /** The profile for machines that no other profile matches. Its settings are also the defaults of all others. */
 export const defaultProfileName = 'default'
 
-/** The settings that no operator has set. */
+/** The built-in values of settings that no operator has set. */
 export const defaultProfile: Profile = {
   name: defaultProfileName,
   image: 'jangada',
@@ -63,7 +63,10 @@ export interface MachineToBoot {
   readonly uuid: Uuid | undefined
   /** Undefined when the machine has not reported it. */
   readonly serial: string | undefined
-  /** Labels that an operator has given to the machine. Its own labels do not count: a stolen machine could lie. */
+  /**
+   * Labels that an operator has given to the machine. Labels that the machine reports itself are ignored, because a
+   * stolen machine could lie.
+   */
   readonly labels: Readonly<Record<string, string>>
 }
 
@@ -102,7 +105,7 @@ export function chooseProfile(
   }
 }
 
-/** A setting that the profile lacks has the value of `default`. */
+/** A setting that the profile lacks is inherited from the profile `default`. */
 export function profileInForce({ name, record, defaults }: ProfileChoice): Profile {
   const settings = { ...defaults, ...record }
   const { image = defaultProfile.image } = settings

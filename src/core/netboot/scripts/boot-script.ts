@@ -109,7 +109,7 @@ const fileUrl = (boot: BootScript | OtherSystemScript, file: BootFile): string =
   `http://${boot.server}${pathOf(boot, file)}`
 
 /**
- * The kernel's command line. It names as many other servers as fit. The initramfs and the `jangada` binary
+ * The kernel's command line. It includes as many of `otherServers` as fit. The initramfs and the `jangada` binary
  * read the arguments that begin with `jangada.`. A new argument never changes the meaning of an old one.
  *
  * `initrd` is the argument with which the kernel finds its initramfs, if the loader needs one. The loader itself adds
@@ -178,7 +178,7 @@ function joinArguments(boot: BootScript): readonly string[] {
 
 /**
  * Fills in a template from `ipxe/` or `grub/`, which the binary contains as text. The templates and the values are
- * ours, so a name without a value is a bug of ours and not an error of the caller.
+ * ours, so a placeholder without a value is a bug in Jangada and fails an assertion.
  */
 export function fillInScript(template: string, values: Readonly<Record<string, string>>): string {
   for (const [name, value] of Object.entries(values)) {

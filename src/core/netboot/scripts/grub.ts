@@ -21,8 +21,9 @@ export interface GrubTemplates {
 }
 
 /**
- * What `grub/network.cfg` does next. GRUB makes no DHCP requests, so a new boot begins in the firmware. The machine
- * restarts only after several failures, because another node may just have bound its address.
+ * What `grub/network.cfg` does next. GRUB makes no DHCP requests, so `new-boot` requires a restart into the firmware.
+ * The script treats it as a failed attempt and restarts the machine only after several failures, because another node
+ * may have created the machine's binding only a moment ago.
  */
 const nextSteps: Readonly<Record<AfterWait, string>> = {
   retry: 'retry',

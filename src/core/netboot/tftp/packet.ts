@@ -28,7 +28,7 @@ export interface ReadRequest {
   readonly kind: 'read-request'
   readonly fileName: string
   readonly mode: string
-  /** Option names are in lower case. If a name is repeated, its first value counts. */
+  /** Option names are in lower case. If a name is repeated, its first value is used. */
   readonly options: ReadonlyMap<string, string>
 }
 

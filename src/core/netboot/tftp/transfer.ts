@@ -29,11 +29,14 @@ export type TransferOutcome =
  */
 export const retransmitAfterMs = [500, 1000, 2000, 6000, 6000, 6000] as const
 /**
- * Once the round-trip time is known, the first retransmission of a window comes after this many round trips. Most
- * clients would take seconds to ask again for a lost packet.
+ * Once the round-trip time is known, the first retransmission of a window comes after this many round trips. The server
+ * does not wait for the client, because most clients take seconds to request a lost packet again.
  */
 const quickWaitRoundTrips = 4
-/** A lower bound, because this process may itself be lagging, and a needless retransmission costs time too. */
+/**
+ * The shortest wait before that first retransmission. It is needed because this process may itself be lagging, and a
+ * needless retransmission costs time too.
+ */
 const quickWaitMsMin = 50
 
 export class Transfer {
@@ -56,7 +59,9 @@ export class Transfer {
    * and for each packet that follows a lost one. Answering all of them would duplicate every window from then on.
    */
   #ignoresRepeatedAcks = false
-  /** When the window was sent; undefined if it was sent again, because the ACK then belongs to an unknown copy. */
+  /**
+   * When the window was sent; undefined after a retransmission, because it is then unknown which copy an ACK answers.
+   */
   #sentAtMs: number | undefined
   /** A decaying maximum of the recent round-trip times. */
   #roundTripMs: number | undefined
@@ -113,7 +118,7 @@ export class Transfer {
     // The wait based on the round-trip time is an extra step before those in `retransmitAfterMs`.
     const waitMs = retransmitAfterMs[this.#timeouts - (this.#roundTripMs === undefined ? 0 : 1)]
     if (waitMs === undefined) {
-      // A client with the whole file does not repeat its last ACK when that is lost.
+      // A client that has the whole file does not repeat a lost final ACK, so assume that the transfer succeeded.
       const isLastAckMissing = this.hasProgress && this.#sent === this.#blocks
       return this.#finish(isLastAckMissing ? 'complete' : 'timed-out')
     }

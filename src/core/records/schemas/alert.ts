@@ -3,8 +3,8 @@ import * as Type from 'typebox'
 import { count, text, timeMs, version } from '../fields.ts'
 
 /**
- * The maximum number of firing alerts of one rule. One transaction must be able to fire or resolve all of them. The
- * last one stands for all problems that do not fit.
+ * The maximum number of firing alerts of one rule. One transaction must be able to fire or resolve all of them. If
+ * there are more problems, the last alert summarizes the rest.
  */
 export const alertsPerRuleMax = 256
 
@@ -16,14 +16,14 @@ export const alertSchema = Type.Object({
   /** Identifies the problem among those of its rule: the id of a machine, the name of a unit, or another text. */
   subject: text,
   severity: Type.Enum(['warning', 'critical']),
-  /** The problem in a few words. It is public: it names nothing but machines and units. */
+  /** The problem in a few words. It is public, so it contains no names other than those of machines and units. */
   summary: text,
   /** The cause and the next step. It never quotes a unit file or the output of a container. */
   description: text,
-  /** The id and the name of the machine; empty if the alert is about no single machine. */
+  /** The id and the name of the machine; empty if the alert is not about one specific machine. */
   machine: text,
   machineName: text,
-  /** Empty if the alert is about no single unit. */
+  /** Empty if the alert is not about one specific unit. */
   unit: text,
   /** When the leader first saw the problem. */
   sinceMs: timeMs,
@@ -68,8 +68,8 @@ export type NotificationRecord = Type.Static<typeof notificationSchema>
 export const receiverKinds = ['webhook', 'slack', 'email'] as const
 
 /**
- * `/jangada/trust/receivers/NAME`: a receiver of notifications. It gets the notifications that were created after
- * its key.
+ * `/jangada/trust/receivers/NAME`: a receiver of notifications. It gets only the notifications that were created after
+ * this record.
  */
 export const receiverSchema = Type.Object({
   v: version,
@@ -83,10 +83,16 @@ export const receiverSchema = Type.Object({
 })
 export type ReceiverRecord = Type.Static<typeof receiverSchema>
 
-/** `/jangada/deliveries/RECEIVER`: how far the leader has got with a receiver. Absent before the first attempt. */
+/**
+ * `/jangada/deliveries/RECEIVER`: the leader's progress in delivering notifications to a receiver. Absent before the
+ * first attempt.
+ */
 export const deliverySchema = Type.Object({
   v: version,
-  /** The create revision of the last notification that the receiver has accepted, or that was given up. */
+  /**
+   * The create revision of the last notification that the receiver has accepted, or that the leader has stopped
+   * retrying.
+   */
   doneRevision: count,
   /** The failed attempts to send the next notification. */
   attempts: count,

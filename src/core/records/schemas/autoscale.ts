@@ -3,9 +3,9 @@ import * as Type from 'typebox'
 import { text, timeMs, version } from '../fields.ts'
 import { jobPermissionsSchema } from './job.ts'
 
-/** Each autoscaler has a loop on the leader. */
+/** Limited because each autoscaler runs its own loop on the leader. */
 export const autoscalersMax = 256
-/** The leader reads the records of all instances in every round. */
+/** Limited because the leader reads the records of all instances in every round. */
 export const instancesMax = 1000
 /** As in Kubernetes. */
 export const downWindowMsMax = 3_600_000
@@ -18,13 +18,13 @@ export const callerPermissionsSchema = Type.Object({
 })
 export type CallerPermissions = Type.Static<typeof callerPermissionsSchema>
 
-/** The lower bound keeps the quotients of the formula finite. */
+/** The scaling formula divides by these values, so the lower bound keeps its result finite. */
 const positive = Type.Number({ minimum: 0.001, maximum: 2 ** 53 })
 
 /** The mean usage that each instance should have. */
 export const usageTargetSchema = Type.Object({
   value: positive,
-  /** `percent`: of what the unit file reserves. `absolute`: processors, or bytes. */
+  /** `percent`: a percentage of what the unit file reserves. `absolute`: a number of processors or bytes. */
   unit: Type.Enum(['percent', 'absolute']),
 })
 export type UsageTarget = Type.Static<typeof usageTargetSchema>

@@ -128,7 +128,7 @@ export const bootFilesSchema = Type.Object({
   machine: hexId,
   /** The digests of the files that are complete. */
   files: Type.Array(digest, { maxItems: bootFilesMax }),
-  /** The `jangada` binary that the node runs; absent while it boots no machines. */
+  /** The `jangada` binary that the node runs; absent while it does not serve network boot. */
   binary: Type.Optional(Type.Object({ sha256: digest, size: count })),
   /** The file that the node is currently copying. `bytes` is the amount copied so far. */
   copying: Type.Optional(Type.Object({ sha256: digest, bytes: count })),

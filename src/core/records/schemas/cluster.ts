@@ -73,7 +73,7 @@ export const clusterSettingsSchema = Type.Object({
   netbootDisks: Type.Optional(Type.Literal('all')),
   /** The addresses of the overlay, such as `10.192.0.0/10`. */
   overlayRange: Type.Optional(text),
-  /** The size of the results of all jobs, and that of their tables. */
+  /** The limits for the total size of all job results and of all job tables, in MiB. */
   resultsQuotaMib: Type.Optional(count),
   tablesQuotaMib: Type.Optional(count),
   /** The part of `/status` that is shown without a credential. */

@@ -43,7 +43,7 @@ export const jobSpecSchema = Type.Object({
   parallel: Type.Optional(between(1, jobLimits.parallel)),
   /** The maximum number of instances that start in a second. */
   ratePerSecond: Type.Optional(Type.Number({ minimum: 1 / 86_400, maximum: 100_000 })),
-  /** How many times a row is tried before it has failed. An interruption does not count. */
+  /** How many times a row is tried before it is marked as failed. An interruption does not use an attempt. */
   attempts: between(1, jobLimits.attempts),
   /**
    * The job succeeds with up to this many failed rows, and starts no more rows once there are more. If absent, all rows
@@ -68,7 +68,7 @@ const limitsSchema = Type.Object({
 export const jobPermissionsSchema = Type.Object({
   isPrivileged: Type.Boolean(),
   limits: Type.Optional(limitsSchema),
-  /** The limits of the user who submitted the job's file as a unit, if `limits` are those of another user. Both apply. */
+  /** Set if another user submitted the job's file as a unit: that user's limits. They apply in addition to `limits`. */
   submitterLimits: Type.Optional(limitsSchema),
   /** The secrets that the first row uses. The API has checked them. With `limits`, no row may use other secrets. */
   secrets: Type.Optional(Type.Array(text)),
@@ -84,7 +84,7 @@ export const jobSchema = Type.Object({
   createdMs: timeMs,
   /** After `removed`, the leader deletes all records of the job, and this one last. */
   desired: Type.Enum(['running', 'stopped', 'removed']),
-  /** From 1. A rerun begins a new round, which runs all rows that are not done. */
+  /** Starts at 1. A rerun begins a new round, which runs all rows that are not done. */
   round: count,
   /** The schedule that has created the job. */
   schedule: Type.Optional(text),
@@ -123,7 +123,7 @@ export const jobStatusSchema = Type.Object({
   /** This field and the next count instances, in all rounds. */
   retries: count,
   interruptions: count,
-  /** The size of all packs of the job. */
+  /** The total size of the job's result packs (`jobPackSchema`). */
   resultBytes: count,
 })
 export type JobStatusRecord = Type.Static<typeof jobStatusSchema>
@@ -155,7 +155,7 @@ export const jobPackSchema = Type.Object({
   digest,
   /** The blob is encrypted with this key, in AES-256-CTR. Present if the pack was offered to a worker. */
   key: Type.Optional(Type.String({ pattern: '^[0-9a-f]{64}$' })),
-  /** This machine has taken the second copy, because no second member was ready. */
+  /** The machine that stores the second copy, because no second member was ready. */
   holder: Type.Optional(hexId),
   bytes: count,
   round: count,

@@ -62,7 +62,7 @@ export const statusWhenHealthy = {
   ConntrackPressure: false,
   /** TCP sockets have nearly all the memory that the kernel allows them. */
   SocketPressure: false,
-  /** The process of Jangada has nearly as many files and sockets open as it may. */
+  /** The Jangada process has nearly reached its limit of open files and sockets. */
   FileDescriptorPressure: false,
   /** Another DHCP server answers on a subnet where this machine assigned the addresses. */
   ForeignDhcpServer: false,
@@ -158,7 +158,7 @@ export const machineSchema = Type.Object({
       deadlineMs: Type.Optional(timeMs),
       /** After this time, the instances of jobs move like other units. If absent, they stay until `deadlineMs`. */
       jobsDeadlineMs: Type.Optional(timeMs),
-      /** An upgrade has begun the drain, and will end it. An operator's drain replaces the field. */
+      /** An upgrade began the drain, and will end it. If an operator drains the machine, this flag is removed. */
       byUpgrade: Type.Optional(Type.Literal(true)),
     }),
   ),
@@ -183,7 +183,7 @@ export const machineSchema = Type.Object({
   /** The machine has stored a boot slot and GRUB on its disk. */
   hasBootSlot: Type.Optional(Type.Literal(true)),
   version: text,
-  /** The highest feature level that the machine's binary knows. Absent means the first level. */
+  /** The highest feature level that the machine's binary supports. Absent means the first level. */
   featureLevel: Type.Optional(count),
   liveRestore: Type.Boolean(),
   /** The agent can hand host units to the machine's systemd. */

@@ -50,8 +50,8 @@ export const projectRevisionSchema = Type.Object({
   number: count,
   services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
   /**
-   * The services whose autoscalers are paused until a deployment starts them. For a service with 0 units, nothing else
-   * records that it is stopped.
+   * The services whose autoscalers are paused until a deployment starts them. This list is needed because a service
+   * with 0 units has no unit record that could show that it is stopped.
    */
   paused: Type.Optional(Type.Array(text, { maxItems: projectUnitsMax })),
 })

@@ -26,7 +26,7 @@ export const scheduleSchema = Type.Object({
   v: version,
   name: Type.String({ pattern: scheduleNamePattern }),
   settings: scheduleSettingsSchema,
-  /** Each job gets a copy of this field and the next. */
+  /** Each job gets a copy of `spec` and `permissions`. */
   spec: jobSpecSchema,
   permissions: jobPermissionsSchema,
   isPaused: Type.Boolean(),

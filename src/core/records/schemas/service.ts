@@ -25,7 +25,9 @@ export const containerAddressesSchema = Type.Array(
 /** The public WireGuard key of a machine, or why it has none. The key becomes part of a command on other machines. */
 export const encryptionSchema = Type.Object({
   publicKey: Type.Optional(Type.String({ pattern: publicKeyPattern })),
-  /** A `PlainReason`, only without a key. A later release may add reasons. */
+  /**
+   * Why the machine has no key: a `PlainReason`. Set only if `publicKey` is absent. A later release may add reasons.
+   */
   reason: Type.Optional(Type.String({ pattern: '^[a-z-]{1,32}$' })),
 })
 export type EncryptionRecord = Type.Static<typeof encryptionSchema>
@@ -74,8 +76,8 @@ export type EndpointRecord = Type.Static<typeof endpointSchema>
 
 /**
  * `/jangada/descriptions/ADDRESS/UNIT`: what `ClusterSocket=` shows of the container with this endpoint. These records
- * exist only for containers that share a network with such a unit. They are stored separately from the endpoints,
- * because labels may contain password hashes.
+ * exist only for containers that share a network with a unit that has `ClusterSocket=`. They are stored separately from
+ * the endpoints, because labels may contain password hashes.
  */
 export const descriptionSchema = Type.Object({
   v: version,

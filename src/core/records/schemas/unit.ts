@@ -25,18 +25,18 @@ export const unitSchema = Type.Object({
   submittedMs: timeMs,
   /**
    * The feature level of the release that accepted the file; absent before level 5. The unit starts by the
-   * rules of that release, even if a later release would refuse the file. The field is written at every level
-   * of the cluster: earlier releases ignore it, and keep it when they change `desired`.
+   * rules of that release, even if a later release would refuse the file. The field is written whatever the cluster's
+   * feature level is: earlier releases ignore it, and keep it when they change `desired`.
    */
   acceptedLevel: Type.Optional(count),
   /**
-   * The caller of the file was allowed to submit host units. A container unit then runs as a host unit on a machine
-   * where a timer, path or socket activates it.
+   * The caller who submitted the file was allowed to submit host units. A container unit then runs as a host unit on a
+   * machine where a timer, path or socket activates it.
    */
   mayRunOnHost: Type.Optional(Type.Literal(true)),
   /**
-   * The permissions of the file's caller, unless the caller had all permissions. Instances and jobs that are made from the file
-   * stay within them. An instance does not have this field.
+   * The permissions of the caller who submitted the file; absent if that caller had all permissions. Instances and jobs
+   * that are made from the file are limited to these permissions. An instance does not have this field.
    */
   submitter: Type.Optional(callerPermissionsSchema),
   /**

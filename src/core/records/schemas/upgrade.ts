@@ -7,7 +7,7 @@ const releaseSchema = Type.Object({
   sha256: digest,
   size: count,
   version: text,
-  /** The highest feature level that the binary knows. 0 for a system image. */
+  /** The highest feature level that the binary supports. 0 for a system image. */
   featureLevel: count,
 })
 export type Release = Type.Static<typeof releaseSchema>
@@ -66,7 +66,7 @@ export const upgradeSchema = Type.Object({
   ]),
   /** Why the upgrade waits or has failed; empty while it makes progress. */
   reason: text,
-  /** The machine whose turn it is. */
+  /** The machine that is being upgraded now. */
   machine: Type.Optional(hexId),
   /** Set only for image upgrades, until `machine` works with the new image. */
   turn: Type.Optional(turnSchema),

@@ -1,7 +1,7 @@
 /**
  * Marks the positions of empty variables in a `docker run` line. With an empty variable, `-p ${IP}:80:80`
- * becomes `-p :80:80`, which publishes the port on all addresses. A flag must not allow more than its author
- * wrote.
+ * becomes `-p :80:80`, which publishes the port on all addresses. The marks let the parser refuse a flag that would
+ * give more access than its author intended.
  */
 import type { UnexpandedText } from '../types.ts'
 import { expandWords } from '../syntax/words.ts'

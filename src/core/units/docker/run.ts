@@ -33,14 +33,14 @@ export interface RunLine {
    */
   readonly errorsIfNew: readonly string[]
   /**
-   * Empty variables that make a flag allow more than its author wrote. The container must not start, unless
-   * an earlier release accepted its unit.
+   * Messages about empty variables that make a flag give more access than its author intended. The container must not
+   * start, unless an earlier release accepted its unit.
    */
   readonly unsafeEmptyVariables: readonly string[]
   readonly warnings: readonly string[]
   /** The `--name` values of other units' containers that this line links to, or shares volumes or a namespace with. */
   readonly links: readonly string[]
-  /** The known uses of secrets. */
+  /** The uses of secrets, except those whose name is not known yet (see `hasUnknownSecret`). */
   readonly secrets: readonly SecretUse[]
   readonly blobMounts: readonly BlobMount[]
   /** The name of a secret depends on the machine, or on the instance of a template. */
@@ -163,9 +163,9 @@ class FlagReader {
   }
 
   /**
-   * Whether `word` is a long flag after a single dash, which Docker accepted until 1.0. Today `-rm` is an
-   * error, so it can only mean `--rm`. But `-link db:db` is valid today: it is `-l ink`, a label, followed by
-   * the image `db:db`.
+   * Whether `word` is a long flag after a single dash, which Docker accepted until 1.0. Today `-rm` is an error, so it
+   * can only mean `--rm`, and the result is true. But `-link db:db` is valid today: it is `-l ink`, a label, followed
+   * by the image `db:db`. Such a word is added to `errorsIfNew`, and the result is false.
    */
   #isOldLong(word: string): boolean {
     const name = word.slice(1).replace(/=.*$/s, '')
@@ -248,8 +248,8 @@ class FlagReader {
     const isLater = value.includes(unknownValue)
     if (isLater) this.isIncomplete = true
     if (isLater && flag.name === 'secret') this.hasUnknownSecret = true
-    // The name is kept because other lines of the unit are compared with it. They contain the same
-    // placeholder.
+    // A name with a placeholder is still kept: the unit's kill, rm and stop lines are compared with it, and they
+    // contain the same placeholder.
     if (isLater && flag.name === 'name') this.draft.name = value
     if (isLater) return true
     const refusal = flag.handling.apply(this.draft, value, this.#context)

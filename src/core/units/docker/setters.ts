@@ -18,8 +18,9 @@ import { parseSecretUse } from '../secret-uses.ts'
 
 /**
  * The maximum number of ports that one container can publish and expose. Its machine reserves each of them. A single
- * transaction may contain two records that each list all of a unit's ports: its placement, and what it still holds on
- * its previous machine. With this limit, both records fit into the transaction, however long the addresses are.
+ * transaction may contain two records that each list all of a unit's ports: its placement, and the reservation that it
+ * still has on its previous machine. With this limit, both records fit into the transaction, however long the addresses
+ * are.
  */
 export const portsMax = 10_240
 

@@ -31,7 +31,7 @@ const numbers = listOf('\\d+')
 const date = `${numbers}(?:[-~]${numbers}){1,2}`
 const time = `(?<hours>${numbers}):(?<minutes>${numbers})(?::${listOf('\\d+(?:\\.\\d+)?')})?`
 const event = new RegExp(`^(?:${weekdays}(?: |$))?(?:@.+|(?:${date}(?: |$))?(?:${time})?)$`)
-/** Only the machine knows its time zones, so any last word of this form may be one. */
+/** The available time zones depend on the machine, so any last word of this form is treated as a possible time zone. */
 const timeZone = / [a-z+-][\w+/-]*$/
 
 /** Undefined if systemd may accept the value. */
@@ -55,6 +55,9 @@ function mayBeEvent(text: string): boolean {
   return match !== null && !startsAbove(hours, 23) && !startsAbove(minutes, 59)
 }
 
-/** The end of a range is not checked, because systemd first lowers it to the last repetition. */
+/**
+ * The end of a range is not checked, because systemd first rounds it down to the last value that the range's step
+ * reaches.
+ */
 const startsAbove = (list: string, max: number): boolean =>
   list.split(',').some((value) => Number.parseInt(value, 10) > max)

@@ -108,7 +108,7 @@ function checkKey(
     if (suggestion !== undefined) error(line, `${ignored}: did you mean [${suggestion}]?`)
     else if (!section.startsWith('X-')) warn(line, ignored)
   } else if (!isSystemdKey(section, name) && !name.startsWith('X-')) {
-    // A later systemd may know the key, so this is no error.
+    // A later version of systemd may support the key, so this is only a warning.
     const suggestion = nearestWord(name, systemdKeys[section] ?? [])
     const hint = suggestion === undefined ? '' : `: did you mean ${suggestion}=?`
     warn(line, `systemd 252 does not know ${name}= in [${section}], and ignores it${hint}`)
@@ -177,8 +177,8 @@ function checkCommand(
 }
 
 /**
- * The letters and digits that are no specifier in systemd.unit(5). The systemd of CoreOS passed them on, as in
- * `date +%F`, but today's systemd does not run such a command.
+ * Matches `%` with a letter or digit that is not a specifier in systemd.unit(5). The systemd of CoreOS passed these on
+ * unchanged, as in `date +%F`, but today's systemd does not run such a command.
  */
 const unknownSpecifier = /%[\dekxzFKOQXZ]/
 

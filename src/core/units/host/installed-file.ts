@@ -16,7 +16,10 @@ export interface InstallFacts {
   readonly dockerSocket: string
   /** The units of `requiredUnits` that systemd can load. */
   readonly knownToSystemd: ReadonlySet<string>
-  /** Only with `Fencing=stop`: the slice that the fencer kills, and the file that it deletes before. */
+  /**
+   * Only with `Fencing=stop`: the slice that the fencer kills, and the file that the fencer deletes first, so that
+   * systemd cannot start the unit again.
+   */
   readonly fence?: { readonly slice: string; readonly permitFile: string }
 }
 
@@ -61,8 +64,9 @@ const dockerCommandOrFlag =
   /\bdocker(?:-compose|\s+(?:compose|container|create|exec|run))\s|(?<=\s)--env-file(?:=|\s+)["']?\/etc\/environment(?![^\s"'])/g
 
 /**
- * Gives the machine's addresses to a container that expects them in `/etc/environment`. That file stays last, so its own
- * values win. Compose is left alone: it takes the addresses from its environment.
+ * Gives the machine's addresses to a container that expects them in `/etc/environment`. The flag for `/etc/environment`
+ * comes after the added `--env-file`, so the values in `/etc/environment` take precedence. Compose is left alone: it
+ * takes the addresses from its environment.
  */
 function withAddressesFile(command: string): string {
   let isForContainer = false

@@ -1,4 +1,4 @@
-/** The keys of `[X-Fleet]` that state what happens to a unit when its machine is cut off. */
+/** The keys of `[X-Fleet]` that state what happens to a unit when its machine is partitioned from the cluster. */
 import type { Report } from '../syntax/diagnostics.ts'
 import { valuesOfKey } from './service.ts'
 import { parseTimeSpan } from '../syntax/time-span.ts'

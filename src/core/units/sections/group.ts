@@ -48,7 +48,9 @@ export function readGroup(
   return { group }
 }
 
-/** Reads `DependsOn=UNIT[:started|healthy|completed]`. A template stands for its instances. */
+/**
+ * Reads `DependsOn=UNIT[:started|healthy|completed]`. If `UNIT` is a template, the condition applies to its instances.
+ */
 export function readStartConditions(
   options: readonly LocatedOption[],
   name: ParsedUnitName,

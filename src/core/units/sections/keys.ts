@@ -58,7 +58,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
   'X-Compose': ['Project', 'Service', 'RecreatedInRevision'],
 }
 
-/** Keys for failures and for machines that are cut off. */
+/** Keys that control what happens when a unit fails repeatedly, or when its machine is partitioned. */
 const failureKeys: ReadonlySet<string> = new Set([
   'Unit.StartLimitBurst',
   'Unit.StartLimitIntervalSec',

@@ -22,7 +22,7 @@ export const extensionKeys: Readonly<Record<string, Feature>> = {
   Memory: 'jangadaUnitKeys',
   Cpus: 'jangadaUnitKeys',
   MinAvailable: 'failureKeys',
-  // Not a key of fleet: it only needs the same feature level.
+  // fleet does not have this key. It uses `fleetUnits` only because it needs the same feature level.
   MaxPerMachine: 'fleetUnits',
 }
 

@@ -22,7 +22,7 @@ import { formatUnexpanded, splitWords, parseUnexpanded } from '../syntax/words.t
 type Rule =
   /** `--flag=VALUE` for each value. */
   | { readonly kind: 'values'; readonly flag: string; readonly prefix?: string }
-  /** As `values`, but only the last value counts. */
+  /** Like `values`, but only the last value is used. */
   | { readonly kind: 'last'; readonly flag: string; readonly prefix?: string }
   /** `--flag=WORD` for each word of each value. */
   | { readonly kind: 'words'; readonly flag: string }

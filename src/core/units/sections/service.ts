@@ -254,7 +254,7 @@ export const servicesOnEveryMachine: ReadonlySet<string> = new Set([
 ])
 
 /**
- * Other services that CoreOS ran on every host. A dependency on one of them counts only if the cluster has a unit
+ * Other services that CoreOS ran on every host. A dependency on one of them is ignored unless the cluster has a unit
  * with that name.
  */
 export const coreosServices: ReadonlySet<string> = new Set([

@@ -46,7 +46,7 @@ export class Diagnostics {
   }
 
   /**
-   * Earlier releases refuse this unit, so every member must know `feature` before the unit can be submitted.
+   * Earlier releases refuse this unit, so every member must support `feature` before the unit can be submitted.
    */
   readonly requireFeature = (feature: Feature): void => {
     this.#features.add(feature)

@@ -190,8 +190,8 @@ export function parseUnexpanded(
   name: ParsedUnitName,
   options: { readonly variables: boolean },
 ): UnexpandedResult {
-  // Without an instance, `%i` is empty. It is removed first, so that the text after it counts as the start of the
-  // word, like the variable in `%i$A`.
+  // Without an instance, `%i` is empty. It is removed first, so that the text after it becomes the start of the word.
+  // For example, `%i$A` is parsed as `$A`.
   const hasNoInstance = name.kind === 'plain'
   const word = hasNoInstance
     ? written.replace(/%[%i]/g, (match) => (match === '%i' ? '' : match))
@@ -294,7 +294,9 @@ function variable(word: string, at: number, hasBlank: boolean): Variable {
   return { length: 1, errorOnSubmit: `${word}: ${advice}` }
 }
 
-/** Longer names are not accepted. This limits the search, because a line may contain thousands of dollars. */
+/**
+ * Longer variable names are not recognized. This limits the search, because a line may contain thousands of dollars.
+ */
 const variableCharactersMax = 1024
 
 /**

@@ -9,7 +9,7 @@ import type { Log } from '../../../ports/log.ts'
 export interface ExitsWhileEngineDownOptions {
   readonly host: Pick<Host, 'containersWithProcesses'>
   readonly log: Log
-  /** `exited` has changed. */
+  /** Called when the set of exited containers (`exited`) has changed. */
   readonly onChange: () => void
 }
 

@@ -19,10 +19,10 @@ export interface StuckContainersOptions {
   readonly containers: Pick<Containers, 'removeStopped'>
   readonly clock: Clock
   readonly log: Log
-  /** Ends all attempts. */
+  /** Cancels all further removal attempts. */
   readonly signal: AbortSignal
   readonly onEvent: (event: Pick<EventRecord, 'kind' | 'severity' | 'message' | 'unit'>) => void
-  /** A container is no longer stuck. */
+  /** Called when a container is no longer stuck. */
   readonly onChange: () => void
 }
 
@@ -34,7 +34,7 @@ export class StuckContainers {
     this.#options = options
   }
 
-  /** The engine refused to remove the stopped container `id`. */
+  /** Marks the stopped container `id` as stuck. Call this when the engine has refused to remove it. */
   add(unit: UnitName, id: string, error: unknown): void {
     if (this.#ids.has(id) || this.#ids.size >= stuckMax) return
     this.#ids.add(id)

@@ -152,7 +152,7 @@ export class EngineWatch {
   }
 }
 
-/** The event for an engine without live-restore, whose restart ends all containers. */
+/** The warning event for an engine without live-restore. Restarting such an engine stops all containers. */
 export const noLiveRestoreEvent = (machine: MachineId, name: string) =>
   ({
     kind: 'engine.no-live-restore',

@@ -1,8 +1,8 @@
 /**
  * Runs commands in the containers of this machine's units, for the API of any machine. The output of a
- * command arrives through a streaming call. Its input arrives in calls that name the session. Both directions
- * are bounded: the output by the call's window, the input by `execInputWindow`. The streaming call reports
- * how much input the command has read.
+ * command arrives through a streaming call. Its input arrives in separate calls that carry the session id. Both
+ * directions are bounded: the output by the call's flow-control window, the input by `execInputWindow`. The streaming
+ * call reports how much input the command has read.
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
@@ -13,13 +13,13 @@ import { checker } from '../../replica/wire-schemas.ts'
 import type { Attachments } from './attachments.ts'
 import { engineDownError, type EngineContext, newestContainer } from '../engine/find-container.ts'
 
-/** At most this many input bytes are sent before the command has read them. */
+/** The maximum number of input bytes that have been sent but not yet read by the command. */
 export const execInputWindow = 262_144
-/** Commands that may run at the same time on one machine. */
+/** The maximum number of commands that run at the same time on one machine. */
 const sessionsMax = 64
 /**
- * Output bytes in one item of the streaming call. Together with the call's window, this bounds the memory
- * that a slow reader costs.
+ * The maximum number of output bytes in one item of the streaming call. Together with the call's window, this bounds
+ * the memory used for a slow reader.
  */
 const outputBytesMax = 16_384
 
@@ -56,7 +56,7 @@ const checkStart = checker(
     unit: Type.String({ maxLength: 256 }),
     /** The hash of the unit file that the sender's permissions were checked against. */
     hash: Type.Optional(Type.String({ maxLength: 256 })),
-    /** A secret that only the caller knows. */
+    /** The session id: a secret that only the caller knows. */
     session: Type.String({ minLength: 32, maxLength: 32 }),
     ...execCommandSchema.properties,
   }),

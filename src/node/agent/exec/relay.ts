@@ -30,7 +30,7 @@ export interface ExecRequest extends ExecCommand {
 type Output = Exclude<ExecItem, { readonly kind: 'input-read' }>
 
 /**
- * Runs a command and yields its output. The first item comes as soon as the command runs, and is empty.
+ * Runs a command and yields its output. The first item is empty, and signals that the command has started.
  * Rejects with the error of the machine that runs the command.
  */
 export async function* relayExec(

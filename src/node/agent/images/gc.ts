@@ -1,7 +1,7 @@
 /**
  * Image garbage collection: when the engine's disk is fuller than the ceiling in the cluster's settings,
- * removes images that the agent pulled for units and that no unit needs any more, until the disk is at the
- * floor. `core/image-gc` chooses the images, the longest unused first.
+ * removes images that the agent pulled for units and that no unit needs any more, until disk usage has dropped to the
+ * floor. `core/image-gc` chooses the images, least recently used first.
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
@@ -35,8 +35,8 @@ import type { ContainerContext } from '../unit-container.ts'
  */
 const checkEveryMs = 60_000
 /**
- * An agent that has just started has more urgent work. But it must report a full disk again within a minute, or the
- * alert about the disk is resolved.
+ * The first check is delayed, because an agent that has just started has more urgent work. But it must report a full
+ * disk again within a minute, or the alert about the disk is resolved.
  */
 const firstCheckAfterMs = 30_000
 /** Time until the engine is asked again to remove an image that it refused to remove. */
@@ -211,8 +211,9 @@ export class ImageGc {
   }
 
   /**
-   * Whether the units that were placed here since `key` was taken may need an image that is not in `references`. A
-   * change of placements alone must not stop a cleanup, because a job changes them all the time.
+   * `key` is an earlier `placementsKey`. Returns true if the units that were placed here since then may need an image
+   * that is not in `references`. A change of placements alone must not stop a cleanup, because a job changes them all
+   * the time.
    */
   async #mayNeedOtherImages(key: string, references: ReadonlySet<string>): Promise<boolean> {
     const { placedUnits } = this.#options

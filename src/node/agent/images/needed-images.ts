@@ -6,8 +6,8 @@ import { type ContainerContext, resolveContainer } from '../unit-container.ts'
 export type PlacedUnitsView = Pick<PlacedUnits, 'desired' | 'specOf'>
 
 /**
- * Image references as the units write them. Undefined while they are not known: the placements have not been
- * listed, or the file of a unit is still being read.
+ * Returns the image references as written in the unit files. Undefined while they are not known: the placements have
+ * not been listed, or the file of a unit is still being read.
  */
 export async function neededImages(
   context: Pick<ContainerContext, 'host' | 'machineId' | 'address'>,
@@ -32,6 +32,6 @@ export async function neededImages(
   return references
 }
 
-/** Two equal keys mean that no unit was added, removed or changed in between. */
+/** A fingerprint of the placed units. It changes when a unit is added, removed or changed. */
 export const placementsKey = ({ desired }: PlacedUnitsView): string =>
   (desired ?? []).map(({ name, hash, fileState }) => `${name} ${hash} ${fileState.kind}`).join('\n')

@@ -132,7 +132,7 @@ export class PullQueue {
       this.#stalled.delete(registry)
       return
     }
-    // Pulls that ran at the same time have stalled together, and count once.
+    // Concurrent pulls stall together. Count them as one stall.
     if (previousStall?.isTesting === false) return
     const stallCount = (previousStall?.stallCount ?? 0) + 1
     const pauseMs = Math.min(pauseMsMax, firstPauseMs * 2 ** (stallCount - 1))

@@ -19,7 +19,7 @@ import type { ImageFacts } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
 import { readPulledImages, writePulledImages } from './pulled-images-file.ts'
 
-/** How often the times of last use are written to disk. An agent that is killed loses no more than this. */
+/** How often the times of last use are written to disk. A killed agent loses at most one interval of updates. */
 const lastUsedSaveIntervalMs = 600_000
 
 export interface PulledImageTrackerOptions {

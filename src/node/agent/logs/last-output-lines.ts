@@ -14,7 +14,7 @@ import type { Log } from '../../../ports/log.ts'
 /** Several lines are read, because the last lines may be blank. */
 const linesToRead = 5
 const charactersMax = 200
-/** How long to wait for the engine to send the lines. They are not requested again, and nothing waits for them. */
+/** How long to wait for the engine to send the lines. The request runs in the background, and is not retried. */
 const logsTimeoutMs = 10_000
 
 export interface LastOutputLinesOptions {

@@ -18,8 +18,8 @@ import { linesSchema } from '../../logs/messages.ts'
 import { checker } from '../../replica/wire-schemas.ts'
 
 /**
- * The size of a run's lines, as `sizeOfLines` counts it. All runs together take about 16 MiB, because a machine without
- * a disk has its state directory in memory.
+ * The maximum size of a run's lines in bytes, as estimated by `sizeOfLines`. This limits all runs together to about 16
+ * MiB, which matters because a machine without a disk has its state directory in memory.
  */
 const sizeMax = 131_072
 /** A longer line is truncated, so that it does not displace all other lines. */
@@ -34,7 +34,7 @@ const savedRunSchema = Type.Object({
   v: Type.Literal(1),
   containerId: Type.String(),
   generation: Type.Integer(),
-  /** The container has printed more lines before these. */
+  /** True if earlier lines of the output were dropped. */
   isTruncated: Type.Boolean(),
   lines: linesSchema,
 })
@@ -52,7 +52,7 @@ export class PreviousRuns {
   readonly #options: PreviousRunsOptions
   /** File names, the oldest first; undefined until the directory has been read. */
   #files: Set<string> | undefined
-  /** The ids of the last containers that were not saved, because they had printed nothing. */
+  /** The ids of recently removed containers that had printed nothing, so no file was saved for them. */
   readonly #silent = new Map<string, true>()
 
   constructor(options: PreviousRunsOptions) {
@@ -79,7 +79,7 @@ export class PreviousRuns {
         await disk.remove(`${directory}/${oldest}`)
       }
       const run: SavedRun = { v: 1, containerId, generation, isTruncated, lines }
-      // A reader must never find a part of the file. A sync would delay the unit's next start.
+      // Write and rename, so that no reader sees a partial file. Skip fsync: it would delay the unit's next start.
       const draft = `${directory}/${name}.new`
       await disk.remove(draft)
       const file = await disk.open(draft, { create: true })
@@ -101,7 +101,7 @@ export class PreviousRuns {
     }
   }
 
-  /** Whether this container was removed lately, and had printed nothing. */
+  /** Whether this container was removed recently, and had printed nothing. */
   hadNoOutput(containerId: string): boolean {
     return this.#silent.has(containerId)
   }

@@ -1,4 +1,6 @@
-/** `ClusterSocket=`: serves a `docker.sock` for each such unit on this machine, and mounts it in the unit's containers. */
+/**
+ * Serves a `docker.sock` for each unit with `ClusterSocket=` on this machine, and mounts it in the unit's containers.
+ */
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import type { DesiredUnit } from '../../../core/reconcile/types.ts'
@@ -91,7 +93,10 @@ export class ClusterSocket {
   }
 }
 
-/** The engine cannot write the link into a read-only root, and a mount above the link would hide it. */
+/**
+ * Whether the container can get a symlink at `path`. The engine cannot write to a read-only root file system, and a
+ * mount on a parent directory would hide the symlink.
+ */
 function canLink({ HostConfig = {} }: ContainerSpec, path: string): boolean {
   // `/var/run` is usually a link to `/run`.
   const paths = [path, path.replace(/^\/var\/run\//, '/run/')]

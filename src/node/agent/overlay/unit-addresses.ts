@@ -47,10 +47,13 @@ export class UnitAddresses {
   readonly #reserved = new Map<UnitName, Attachment>()
   /** The containers that the engine last listed, by address. The map is kept while the engine does not answer. */
   #listed: ReadonlyMap<string, Attachment> = new Map()
-  /** Networks are created one after the other. Never rejects. */
+  /** The latest network creation. Each creation waits for the previous one. Never rejects. */
   #lastChange: Promise<unknown> = Promise.resolve()
   readonly #prepareTask = new CoalescedTask(() => this.#prepareBridges())
-  /** The ids of the running containers at the last `update`. A new container has a new port on its bridge. */
+  /**
+   * The ids of the running containers at the last `update`. A new container adds a bridge port, which must be
+   * configured.
+   */
   #prepared: ReadonlySet<string> = new Set()
   #sequence: number | undefined
 

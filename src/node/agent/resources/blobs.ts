@@ -86,7 +86,7 @@ export class UnitBlobs {
     }
   }
 
-  /** Resolves with the reason when one of the blobs cannot be unpacked now. */
+  /** Unpacks the blobs. Resolves with undefined on success, or with the reason why one cannot be unpacked now. */
   async unpack({ spec, blobMounts }: UnitMounts): Promise<string | undefined> {
     if (blobMounts.length === 0) return undefined
     const { blobs, signal } = this.#options

@@ -1,7 +1,7 @@
 /**
- * Creates the networks of `ExecStartPre=docker network create`, and removes them when no unit on this machine names
- * them. An engine has addresses for only about thirty networks. Networks that the agent has not created are used as they
- * are, and never removed.
+ * Creates the networks of `ExecStartPre=docker network create`, and removes them when no unit on this machine refers to
+ * them. An engine has addresses for only about thirty networks. Networks that the agent has not created are used as
+ * they are, and never removed.
  */
 import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-spec.ts'
 import { describeError } from '../../../base/errors.ts'

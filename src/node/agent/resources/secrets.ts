@@ -19,7 +19,9 @@ import type { SecretRequest } from '../../secrets/secrets.ts'
 /** After this time without a response, a start uses the values of the last start. */
 const responseTimeoutMs = 3000
 const firstRetryMs = 1000
-/** Kept this long because, if a global unit's secret does not exist, every machine keeps asking for it. */
+/**
+ * The longest pause between retries. It is long, because every machine retries if a global unit's secret is missing.
+ */
 const retryMsMax = 15_000
 
 /** The values of secrets, by the name of the secret. */
@@ -66,8 +68,8 @@ export class UnitSecrets {
   }
 
   /**
-   * Adds the secrets to the container of a start. Waits while one of them cannot be read, and reports why.
-   * Rejects when `signal` aborts.
+   * Adds the secrets to the spec of a container that is about to start. Waits while one of them cannot be read, and
+   * reports why. Rejects when `signal` aborts.
    */
   async addToContainer(
     container: ContainerSpec,
@@ -227,7 +229,7 @@ function withSecrets(
     }
   }
   const { HostConfig, Env = [] } = container
-  // If a name occurs twice, a shell and a C library read different values.
+  // Drop duplicates: if a variable is defined twice, a shell and a C library read different values.
   const otherVariables = Env.filter((line) => !variables.has(line.split('=', 1)[0] ?? ''))
   const secretVariables = [...variables].map(([name, value]) => `${name}=${value}`)
   return {

@@ -28,8 +28,8 @@ export class UnusedResources {
   }
 
   /**
-   * Call this when the placed units change. `specs` holds the parsed files of the containers among `units`, or is undefined until all are
-   * known.
+   * Call this when the placed units change. `specs` contains the parsed files of the container units in `units`. It is
+   * undefined until all files have been read.
    */
   update(
     specs: readonly ContainerUnitSpec[] | undefined,

@@ -293,7 +293,7 @@ export class Starts {
     throw missingAfterPullError(container.Image)
   }
 
-  /** A unit may sleep to let another write its environment file, so this comes before the files are read. */
+  /** Called before the environment files are read, because a unit may sleep until another unit has written them. */
   async #sleep(ms: number, { timeout, signal, report }: Attempt): Promise<void> {
     timeout.pause()
     report('preparing', `sleeps for ${ms / 1000} s`)
@@ -370,8 +370,8 @@ export class Starts {
   }
 
   /**
-   * Adds a label with the engine's instance. If a restart of the engine ends its containers, the label shows
-   * that a container was created before the restart.
+   * Adds a label that identifies the current run of the engine. If a restart of the engine ends its containers, the
+   * label shows that a container was created before the restart.
    */
   async #withEngineLabel(spec: ContainerSpec): Promise<ContainerSpec> {
     const instance = await this.#options.containers.instance()
@@ -423,7 +423,7 @@ export class Starts {
     const { signal, timeout, report } = attempt
     const onProgress = (text: string): void => report('pulling', `${image}: ${text}`)
     report('pulling', image)
-    // A copy that is slower than the registry must not use up the unit's time. It has limits of its own.
+    // The copy may be slower than a pull, and must not use up the unit's start timeout. It has its own timeouts.
     timeout.pause()
     const isCopied = await rejectOnAbort(
       this.#options.copyImage(image, { signal, onProgress }),
@@ -487,7 +487,7 @@ export class Starts {
     return this.#options.fence.guard(permit, { id, unit: action.unit, graceMs })
   }
 
-  /** Resolves with false when the image is missing and may be pulled. */
+  /** Resolves with true once the container has started, and with false if the image is missing and may be pulled. */
   #createAndStart(ready: ReadyContainer, attempt: Attempt, client?: Attachment): Promise<boolean> {
     const { containers, fence, refresh } = this.#options
     const { action, signal } = attempt

@@ -34,7 +34,7 @@ export class StartTimeout {
     return Math.max(0, this.#remainingMs - (this.#clock.monotonicMs() - this.#runningSinceMs))
   }
 
-  /** Gives the whole limit to the next command of the start. */
+  /** Resets the timer, so that the next command of the start gets the full time limit. */
   restart(): void {
     this.pause()
     this.#remainingMs = this.#limitMs
@@ -55,7 +55,7 @@ export class StartTimeout {
     this.#timer = undefined
   }
 
-  /** The start has ended, successfully or not. */
+  /** Stops the timer. Call this when the start has ended, successfully or not. */
   end(): void {
     this.pause()
   }

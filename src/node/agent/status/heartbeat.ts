@@ -43,7 +43,7 @@ export interface HeartbeatLoopOptions {
   readonly memberId: () => number
   /** The number of machines that send heartbeats. The time between two heartbeats grows with it. */
   readonly machineCount: () => number
-  /** The leader does not know this machine as ready, so the agent must register it. */
+  /** Called when the leader does not consider this machine ready, so the agent must register it. */
   readonly onRegister: () => void
   /** Another machine with the same identity was already running. */
   readonly onDuplicateIdentity: () => void
@@ -138,9 +138,9 @@ export class HeartbeatLoop {
   }
 
   /**
-   * Tells the voters on all other machines that this agent is stopping, and how long it will be silent. 0 means that
-   * the machine is shutting down, so the voters do not wait for it. Any of these voters may become the leader before
-   * the agent is back. Resolves once all have acknowledged the message, or after `timeoutMs`.
+   * Tells the voters on all other machines that this agent is stopping, and how long it will be silent. A `silentForMs`
+   * of 0 means that the machine is shutting down, so the voters do not wait for it. Any of these voters may become the
+   * leader before the agent is back. Resolves once all have acknowledged the message, or after `timeoutMs`.
    */
   async announceStop(silentForMs: number, timeoutMs: number): Promise<void> {
     const { transport, machineId, clock } = this.#options

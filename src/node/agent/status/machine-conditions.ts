@@ -290,7 +290,7 @@ export class MachineConditions {
       this.#engine.condition,
       this.#readOnlyFilesystemCondition,
       this.#mountsCondition,
-      // The early warning adds nothing once the disk is under pressure.
+      // The early warning `DiskFillingUp` is redundant once the disk is under pressure.
       ...(this.#engineDiskPressure.conditions.length > 0
         ? this.#engineDiskPressure.conditions
         : [filling]),

@@ -116,8 +116,8 @@ function preservedFields(
 }
 
 /**
- * A restricted worker uses the name of its admission, because an event may have a new name as its author only after the
- * registration is committed (`core/records/worker-access.ts`).
+ * A restricted worker uses the name in its admission record as the event's author. The store would accept a new name as
+ * the author only after this registration is committed (`core/records/worker-access.ts`).
  */
 const authorOf = (facts: MachineFacts, admission: AdmissionRecord | undefined): Author => ({
   kind: 'node',

@@ -37,7 +37,7 @@ export class Reports {
 
   /**
    * Returns true when there is a new state to send. No state of a unit is sent until `holdMs` after its first state was
-   * set. Until then, a later state can extend that time.
+   * set. During that hold, a later call with a larger `holdMs` extends it.
    */
   set(state: UnitStateRecord, nowMs: number, holdMs = 0): boolean {
     const previous = this.#entries.get(state.unit)

@@ -157,8 +157,8 @@ export class UnitEvents {
   }
 
   /**
-   * The event for a unit that failed and is not started again. It omits the unit's output, because more users
-   * may read events than the unit's status, which quotes the output.
+   * The event for a unit that failed and is not started again. It omits the unit's output, because events are visible
+   * to more users than the unit's status, which does quote the output.
    */
   #failed(
     before: UnitStateRecord | undefined,

@@ -68,7 +68,7 @@ export class Usage {
     return units
   }
 
-  /** The running containers of this cluster's units, also of host units. None while the engine does not answer. */
+  /** The running containers of this cluster's units, including host units. Empty while the engine does not answer. */
   async containers(): Promise<readonly MeasuredContainer[]> {
     const { containers, clusterId, lastContainerList } = this.#context
     const running = (lastContainerList() ?? [])

@@ -28,7 +28,7 @@ import { checker } from '../../replica/wire-schemas.ts'
 const file = 'data-mounts.json'
 /** Exceeds the number of units on any machine. Beyond this number, the units that started longest ago are forgotten. */
 const unitsMax = 1024
-/** Jobs are counted separately, because each scheduled run has a new name and would push out a unit that is stopped. */
+/** Jobs have their own limit, because each scheduled run has a new name and would evict the entry of a stopped unit. */
 const jobsMax = 256
 /** Exceeds the number of file systems that any unit uses. */
 const mountPointsMax = 64
@@ -53,7 +53,10 @@ export interface LocalUnit {
   readonly job: string | undefined
 }
 
-/** The instances of a job share one entry of the file. Otherwise its rows would push out the entries of all other units. */
+/**
+ * The instances of a job share one entry of the file. Otherwise a job with many rows would evict the entries of all
+ * other units.
+ */
 const entryOf = ({ unit, job }: LocalUnit): string =>
   job === undefined ? unit : templateOfJob(job)
 const isShared = (entry: string): boolean => entry.endsWith(templateOfJob(''))
@@ -132,9 +135,9 @@ export class DataMounts {
   }
 
   /**
-   * Waits until all file systems with data of the unit's container are mounted, then remembers them. A mount
-   * point at one of this unit's paths counts even if it was recorded for another unit, because this unit may
-   * have had another name before. Rejects when `signal` aborts.
+   * Waits until all file systems with data of the unit's container are mounted, then remembers them. The unit also
+   * waits for a mount point at one of its paths that was recorded for another unit, because this unit may have had
+   * another name before. Rejects when `signal` aborts.
    */
   async waitUntilMounted(
     unit: UnitName,

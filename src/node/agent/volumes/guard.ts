@@ -1,8 +1,7 @@
 /**
  * Keeps a unit from starting with an empty volume in place of its own. An engine that starts before its disk
- * is mounted, or on a new disk, has no volumes, and creates an empty volume for the first container that names it.
- * Therefore the record of a volume names its disk, and a unit waits while the engine uses another
- * disk.
+ * is mounted, or on a new disk, has no volumes, and creates an empty volume for the first container that mounts it.
+ * Therefore the record of a volume identifies its disk, and a unit waits while the engine uses another disk.
  */
 import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import { describeError } from '../../../base/errors.ts'

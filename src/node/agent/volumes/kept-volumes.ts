@@ -1,7 +1,7 @@
 /**
  * `KeepAnonymousVolumes=true`: the anonymous volumes of a unit outlast its containers. Each start of a unit creates a new
  * container, and the engine removes an anonymous volume with its container. So the agent names these volumes after the
- * unit, and removes them itself. The scheduler does not know them, so they do not keep the unit on this machine.
+ * unit, and removes them itself. The scheduler ignores these volumes, so they do not pin the unit to this machine.
  */
 import { toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import {

@@ -1,4 +1,4 @@
-/** The rows of alerts. Only the fields that `publicAlertRow` names are shown without a credential. */
+/** Converts alerts to API rows. A client without a credential sees only the fields that `publicAlertRow` copies. */
 import type { AlertRecord } from '../../../core/records/schemas/alert.ts'
 import type { AlertRow } from './response-schemas.ts'
 

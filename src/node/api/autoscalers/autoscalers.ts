@@ -143,7 +143,8 @@ function requireValid(
     throw badRequest('CPU and memory cannot be measured without instances', 'use --min 1')
   }
   if (url === undefined) return
-  // A privileged unit may use the network of the leader's machine, so its caller can reach the same servers anyway.
+  // The leader requests the URL from its own network. A privileged caller without limits gains nothing from that: it
+  // could run a unit on the network of the leader's machine anyway.
   if (!permissions.isPrivileged || permissions.limits !== undefined) {
     const message =
       "you may not use a URL, because the leader requests it from its own machine's network"
@@ -166,7 +167,7 @@ async function check(
 ) {
   requireTemplate(permissions, name)
   requireValid(permissions, settings)
-  // This read is linearizable, so the target may have been submitted through another node a moment ago.
+  // This linearizable read brings the local copy up to date, so a target just submitted via another node is found.
   const all = await listRecords(context.store, autoscalers, 'linearizable')
   const target = await readScaleTarget(context, name)
   await target.requireMayScale(permissions)

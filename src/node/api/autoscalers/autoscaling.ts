@@ -1,4 +1,4 @@
-/** Runs a loop for each autoscaler while this node leads, and passes the API's questions to the leader. */
+/** Runs a loop for each autoscaler while this node is the leader, and forwards the API's queries to the leader. */
 import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { parseUrlMetric, type UrlMetric } from '../../../core/autoscale/url-metric.ts'
@@ -24,7 +24,10 @@ import { openUrl } from './sealed-url.ts'
 const roundsMethod = 'autoscalers.rounds'
 const urlMethod = 'autoscalers.read-url'
 const callTimeoutMs = 2000
-/** All loops of a new leader start at once, and their TLS handshakes must not delay its heartbeats. */
+/**
+ * Limits concurrent URL requests. All loops of a new leader start at once, and their TLS handshakes must not delay its
+ * heartbeats.
+ */
 const concurrentReadsMax = 16
 
 export interface AutoscalingOptions {

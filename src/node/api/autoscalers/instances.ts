@@ -19,7 +19,7 @@ const warmUpMs = 3 * finestStepMs
 /** All autoscalers share one list of the placements for this long. */
 const placementsFreshMs = 5000
 
-/** Reads the states of units by their names. The store has them by machine. */
+/** Looks up unit states by unit name. The store keys them by machine, so the placements serve as an index. */
 export class RunningStates {
   readonly #context: StoreContext
   #placed: { readonly atMs: number; readonly machines: Promise<Map<string, string[]>> } | undefined
@@ -63,8 +63,8 @@ export class RunningStates {
 }
 
 /**
- * An unhealthy container counts, because overload may be the cause. An old container that waits for its update counts
- * too.
+ * An unhealthy container counts as running, because overload may be the cause. So does an old container that waits for
+ * its update.
  */
 const isRunning = ({ active, sub, health, containerId }: UnitStateRecord): boolean =>
   health !== 'starting' &&

@@ -1,4 +1,4 @@
-/** The questions that the API asks the leader's autoscalers. */
+/** The calls that the API makes to the autoscalers on the leader. */
 import * as Type from 'typebox'
 import type { UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import { autoscalersMax } from '../../../core/records/schemas/autoscale.ts'
@@ -8,7 +8,7 @@ import { type AutoscalerRound, roundSchema } from './response-schemas.ts'
 /** Both methods reject with JGD_NO_QUORUM, or when the leader does not answer. Neither checks permissions. */
 export interface LeaderAutoscalers {
   lastRounds(): Promise<readonly NamedRound[]>
-  /** Lets the leader read a URL once. */
+  /** Asks the leader to read a URL once. */
   readUrl(request: UrlRequest): Promise<UrlMetric>
 }
 

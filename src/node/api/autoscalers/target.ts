@@ -1,4 +1,6 @@
-/** The target of an autoscaler: a project's service or a template. If both have the name, the service is used. */
+/**
+ * The target of an autoscaler: a project's service or a template. If both exist with that name, the service is used.
+ */
 import { JangadaError } from '../../../base/errors.ts'
 import { projectUnitsMax, templateOfService, unitsOfService } from '../../../base/units/projects.ts'
 import type { Needs } from '../../../base/units/resources.ts'
@@ -22,7 +24,10 @@ import { decideReplicas } from '../projects/deployment.ts'
 import type { Permissions } from '../permissions.ts'
 import { decideDestroy, decideNew, requireName, sourceOfTemplate } from '../units/decisions.ts'
 
-/** A round is one transaction, with two operations for each instance and the file of each new one. */
+/**
+ * These limits keep a round within one transaction, which contains two operations for each changed instance, and the
+ * unit file of each new instance.
+ */
 const changesMax = 200
 const newFilesCharactersMax = 500_000
 
@@ -31,7 +36,10 @@ export interface ScaleTarget {
   readonly file: string
   /** The resources that an instance with this file reserves. */
   readonly needs: Needs
-  /** The unit names, in the order of their numbers. For a service, they follow from its replica count, so they include destroyed units. */
+  /**
+   * The unit names, in the order of their numbers. For a service, they are derived from its replica count, so they
+   * include destroyed units.
+   */
   readonly instances: readonly string[]
   readonly bounds: readonly Bound[]
   /**
@@ -116,7 +124,8 @@ function templateTarget(
 ): ScaleTarget {
   const { name, file } = template.value
   // While a loaded instance exists, unloaded ones are ignored, except that their numbers stay taken. If only unloaded
-  // ones remain, the autoscaler pauses. It must not pause itself, so it keeps one loaded instance beside them.
+  // ones remain, the autoscaler pauses. So while unloaded ones exist, it keeps at least one loaded instance, to avoid
+  // pausing itself.
   const loaded = existing.filter(({ desired }) => desired !== 'inactive')
   const counted = loaded.length > 0 ? loaded : existing
   const { needs, stepBound } = needsAndStepBound(name, file, counted.length)

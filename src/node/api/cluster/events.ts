@@ -136,7 +136,7 @@ export async function listEvents(
   const stale = stalenessOf(await readMemberView(context))
   const matches = await matcherOf(context, permissions, query)
   const { limit = query.since === undefined ? eventsDefault : eventsMax } = query
-  // A limit to some machines hides further events, and only the units' records can tell which.
+  // For a token limited to some machines, read the maximum: `rowsOf` drops more events, based on the units' records.
   const count = permissions.limits?.machines === undefined ? limit : eventsMax
   const found = await readEvents(timeSlicedReader(context), count, { ...(matches && { matches }) })
   const events = await rowsOf(context, permissions, found.events)
@@ -157,7 +157,7 @@ async function matcherOf(
   return (event) => event.unit !== '' && allowsUnit(limits, event.unit) && matches(event)
 }
 
-/** Also finds machines that wait for admission, and machines that have left if no other machine has their name. */
+/** Also finds machines that wait for admission or have left. If a current machine has the same name, it wins. */
 async function findMachineId(
   context: ApiContext,
   { limits }: Permissions,
@@ -222,7 +222,7 @@ async function* streamEvents(
       if (result?.done === true) return
       if (result !== undefined) [next, position] = [undefined, result.value.revision]
       const events = await rowsOf(context, permissions, result?.value.events.filter(matches) ?? [])
-      // The timer of the keep-alive starts again after every batch, so a batch without matches must send something.
+      // Send the batch even if no event matches, because every batch resets the keep-alive timer.
       yield batchText({ revision: position, events })
     }
   } finally {

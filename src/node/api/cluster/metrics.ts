@@ -158,7 +158,7 @@ async function findVisibleMachine(
   const permissions = permissionsOf(caller)
   const isId = /^[0-9a-f]{32}$/.test(idOrName)
   const record = isId ? await readLocalRecord(context.store, machines, idOrName) : undefined
-  // A full id spares reading the records of all machines.
+  // With a full id, there is no need to read the records of all machines.
   const visible =
     record !== undefined && coversMachine(permissions.limits ?? {}, record.value.metadata)
       ? new Map([[idOrName, record.value]])
@@ -197,7 +197,7 @@ export async function requireMayReadHistory(
     throw forbiddenError(limits, `all instances of ${scope.name}`)
   }
   const unit = await readLocalRecord(store, units, scope.name)
-  // Only its record tells on which machines a unit may have run.
+  // Without the unit's record, there is no way to check on which machines it may have run.
   if (unit === undefined && limits.machines !== undefined) throw forbiddenError(limits, scope.name)
   requireAccess(permissions, scope.name, unit?.value)
 }

@@ -228,7 +228,10 @@ function requireUpload(
   return chunks
 }
 
-/** The image that the machines boot now. Rejects when the cluster cannot begin an upgrade of this image. */
+/**
+ * Resolves with the manifest of the image that the machines boot now. Rejects when the cluster cannot begin an upgrade
+ * of this image.
+ */
 async function requireUpgradableImage(
   { store }: ApiContext,
   image: string,
@@ -262,8 +265,8 @@ async function importAndStart(
     throw new JangadaError('JGD_NOT_FOUND', 'this node stores no images')
   const booted = await requireUpgradableImage(context, image)
   let running = toRelease(booted)
-  // Another upgrade may begin during the upload. An error of the stream ends the import before it replaces the image
-  // of that upgrade.
+  // Another upgrade may begin during the upload, so check again at the end of the stream. Throwing there aborts the
+  // import before it replaces the image of that upgrade.
   async function* checked(): AsyncGenerator<Uint8Array> {
     yield* archive
     running = toRelease(await requireUpgradableImage(context, image))
@@ -320,7 +323,7 @@ async function uploadAndStart(
     const nowMs = clock.wallMs()
     return startUpgrade(current, { to, running, source, intervalMs, nowMs }, conditions)
   }
-  // Refuse the request before the binary is sent.
+  // Dry run: `decide` throws if the upgrade cannot start, so the request is refused before the binary is uploaded.
   const current = await readRecord(context.store, upgrades, 'current')
   decide(current?.value, await readConditions(context), running)
   const info = await program.stage(chunks, file)
@@ -339,7 +342,7 @@ async function changeUpgrade(
     const message = `upgrade to ${describeTarget(value)}: ${value.state}`
     const isNew = value.startedMs !== stored?.value.startedMs
     const hasNewTarget = value.to.sha256 !== stored?.value.to.sha256
-    // A new image is imported under the right name, so only `back` renames images.
+    // A new image is imported under the right name, so only a rollback (`back`) renames images.
     const versions =
       hasNewTarget && value.image !== undefined
         ? await readImageVersions(store, value.image)
@@ -411,7 +414,7 @@ async function readRows(
     upgraded: (await listRecords(store, upgradedMachines, 'local')).map(({ value }) => value),
   }
   const { leader, voters } = await readMemberView(context)
-  // Only the leader knows whether the members answer. The order does not depend on it.
+  // Only the leader knows which members are reachable. Placeholders are enough, as the order does not depend on that.
   const quorum: QuorumReport = {
     leader: leader ?? 0,
     term: 0,

@@ -1,6 +1,6 @@
 /**
- * Responses of the node's own API for the pages that need more than records: graphs, boots, the reasons of a
- * placement. A page gets the last response at once, and a new one is fetched in the background. So a slow machine
+ * Caches responses of the node's own API for the pages that need more than records: graphs, boots, and the reasons for
+ * a placement. A page gets the last response at once, and a new one is fetched in the background. So a slow machine
  * never delays a page. The routes check the viewer's permissions, as they do for any other client.
  */
 import { fromUtf8 } from '../../../base/encoding/bytes.ts'
@@ -32,7 +32,7 @@ export interface CachedRequest {
   readonly url: string
   readonly params?: Readonly<Record<string, string>>
   readonly query?: Readonly<Record<string, string>>
-  /** The route answers with JSON lines, which become a list. */
+  /** Set if the route responds with JSON Lines. They are parsed into an array. */
   readonly hasLines?: true
   readonly maxAgeMs: number
   /** A change of this value makes the response stale before `maxAgeMs` have passed. */
@@ -73,7 +73,10 @@ export class ApiCache {
     this.#starts = new TokenBucket(requestsPerSecond, requestsBurst, context.clock.monotonicMs())
   }
 
-  /** `isRefreshing`: a newer response is on its way, and `onResponse` will be called. */
+  /**
+   * Returns the cached response. `isRefreshing` is true if a newer one is being fetched, and `onResponse` will be
+   * called.
+   */
   get<T>(
     permissions: ClientPermissions,
     request: CachedRequest,

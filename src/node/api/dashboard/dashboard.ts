@@ -1,6 +1,6 @@
 /**
- * Builds the views of the dashboard for all browsers of this node. It follows the cluster only while browsers ask for
- * pages, and for a while after that. A node that nobody looks at spends nothing on it.
+ * Builds the views of the dashboard for all browsers of this node. It watches the cluster's records only while browsers
+ * request pages, and for a while after that. An unused dashboard costs nothing.
  */
 import { JangadaError } from '../../../base/errors.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'
@@ -26,14 +26,19 @@ import { WorkQueue } from './work-queue.ts'
  */
 const tickMs = 1000
 const keepFollowingMs = 600_000
-/** A first response waits this long for the records that its page needs. After that it says that they are loading. */
+/**
+ * A first response waits this long for the records that its page needs. After that, the page shows a loading notice.
+ */
 const recordsWaitMs = 3000
 /**
  * How long a first response waits for other data, such as responses from other machines. Counted from the request.
  * Data that arrives later reaches the browser as a live update.
  */
 const responsesWaitMs = 250
-/** With more machines, counting the units takes longer than `responsesWaitMs`, so a first response does not wait for it. */
+/**
+ * In a larger cluster, counting the units takes longer than `responsesWaitMs`, so the first response does not wait for
+ * the counts.
+ */
 const smallClusterMachinesMax = 200
 
 /** Public pages read the API with these permissions, and show only some of the fields. */
@@ -60,7 +65,7 @@ interface Following {
   member: MemberView | undefined
 }
 
-/** The public and the people who have signed in each have their own limits, so that neither can delay the other. */
+/** Anonymous and signed-in viewers have separate lanes, each with its own limits, so that neither delays the other. */
 interface Lane {
   readonly queue: WorkQueue
   readonly feeds: Feeds
@@ -111,7 +116,10 @@ export class Dashboard {
     return queue.run(() => render(view as View))
   }
 
-  /** The events of `feeds.ts`, until `signal` aborts. Rejects with JGD_FORBIDDEN or JGD_OVERLOADED. */
+  /**
+   * Yields the page's server-sent events (see `feeds.ts`) until `signal` aborts. Rejects with JGD_FORBIDDEN or
+   * JGD_OVERLOADED.
+   */
   async *stream(request: PageRequest, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     if (await this.#isHidden(request)) throw notPublicError('off')
     const { caller, name, query, address } = request

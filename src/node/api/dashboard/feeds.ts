@@ -23,7 +23,7 @@ const feedsPerClientMax = 32
  * of a failure.
  */
 const pauseMs = { sent: 100, quiet: 20 }
-/** A browser that gets no event for much longer than this knows that its connection is dead. */
+/** An idle feed sends a ping at this interval, so that the browser can detect a dead connection. */
 const pingEveryMs = 10_000
 
 const eventOf = (name: string, data: unknown): Uint8Array =>
@@ -45,7 +45,7 @@ class Feed {
   readonly streams = new Set<{ wake?: () => void }>()
   /** The number of events so far. */
   count = 0
-  /** The event that leads from `count - 1` to `count`. */
+  /** The latest event. It updates a browser that has received the first `count - 1` events. */
   lastEvent = pingEvent
   #view: View
   #viewEvent: Uint8Array | undefined

@@ -1,4 +1,4 @@
-/** Reduces the states of units and machines to the four that the dashboard draws. */
+/** Reduces the states of units and machines to the four `Health` values that the dashboard shows. */
 import { subStateText } from '../../../base/units/sub-state.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UnitRow } from '../response-schemas.ts'

@@ -12,9 +12,9 @@ const byAge = (a: ListedUnit, b: ListedUnit): number =>
   (a.record?.submittedMs ?? 0) - (b.record?.submittedMs ?? 0) || byName(a, b)
 
 export class JobInstances {
-  /** Invariant: has no empty set. */
+  /** The instances of each job. Invariant: no set is empty. */
   readonly #byJob = new Map<string, Set<ListedUnit>>()
-  /** Keyed by machine, then by job. Invariant: has no 0. */
+  /** The number of instances, by machine and then by job. Invariant: no count is 0. */
   readonly #byMachine = new Map<string, Map<string, number>>()
 
   of(job: string): ReadonlySet<ListedUnit> {
@@ -32,7 +32,7 @@ export class JobInstances {
     return oldest
   }
 
-  /** The number of instances of each job. */
+  /** The number of instances of each job on the machine. */
   onMachine(id: string): ReadonlyMap<string, number> {
     return this.#byMachine.get(id) ?? noJobs
   }

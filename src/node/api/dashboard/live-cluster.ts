@@ -34,9 +34,9 @@ export class LiveCluster {
   readonly jobStatuses = this.#add(new RecordView(keyspace.jobStatuses, () => undefined))
   readonly jobHistories = this.#add(new RecordView(keyspace.jobHistories, () => undefined))
   readonly units = new LiveUnits()
-  /** The kinds of which `units` has all records. */
+  /** The record kinds that have been loaded completely into `units`. */
   readonly #listedKinds = new Set<UnitKind>()
-  /** A record that belongs to no unit has changed since the last call of `onChange`. */
+  /** True if a record that belongs to no unit has changed since the last call of `onChange`. */
   #hasSharedChanged = true
 
   readonly #slices: TimeSlices
@@ -46,8 +46,8 @@ export class LiveCluster {
   #progress: LiveCluster['progress'] = 'nothing'
 
   /**
-   * Follows the records until `signal` aborts. `onChange` is called when the rows match the records again, unless only
-   * the progress or the instances of jobs have changed.
+   * Follows the records until `signal` aborts. `onChange` is called after the rows have been updated for a change. It
+   * is not called for changes that affect only the progress of jobs or their instances.
    */
   constructor(
     { store, clock, log }: Pick<ApiContext, 'store' | 'clock' | 'log'>,
@@ -69,7 +69,7 @@ export class LiveCluster {
     })
   }
 
-  /** `machines`: all records except those of `units` have been read. */
+  /** How much has been loaded. `machines` means all records except those of `units`. */
   get progress(): 'nothing' | 'machines' | 'all' {
     return this.#progress
   }
@@ -146,7 +146,7 @@ export class LiveCluster {
   }
 
   async #applyChanges(): Promise<void> {
-    // The records of one transaction arrive in the same turn, and should appear together.
+    // The records of one transaction arrive in the same event-loop turn. Wait for all, so they appear together.
     await this.#slices.yieldToEventLoop()
     if (this.#listedKinds.size < Object.keys(unitKinds).length) return
     const [hasSharedChanged, { version }] = [this.#hasSharedChanged, this.units]

@@ -1,4 +1,4 @@
-/** The records of each unit, and the rows that they give. A change builds only the rows of the units that it concerns. */
+/** The records of each unit, and the rows derived from them. A change rebuilds only the rows of the affected units. */
 import { jobNameOf } from '../../../base/units/jobs.ts'
 import {
   filterYielding,
@@ -24,7 +24,7 @@ import { byName, compareNames, serviceOf } from './names.ts'
 import { type ListedUnit, UnitGroups } from './unit-groups.ts'
 import type { Health } from './views.ts'
 
-/** The number of units whose rows are built in one part of a time slice. */
+/** The number of units whose rows are built between two yields. */
 const unitsPerPart = 128
 
 /** The records whose keys end with the name of a unit. */
@@ -82,7 +82,7 @@ export class LiveUnits {
   readonly jobInstances = new JobInstances()
   /** Increases when a unit changes, unless it is a job instance. */
   version = 0
-  /** Has each unit with any record. */
+  /** Every unit that has at least one record. */
   readonly #byName = new Map<string, LiveUnit>()
   /** Invariant: after `update`, these are the units with `isListed`. */
   #sorted: readonly LiveUnit[] = []
@@ -98,7 +98,7 @@ export class LiveUnits {
     return unit?.isListed === true || unit?.job !== undefined ? unit : undefined
   }
 
-  /** Notes a new or changed record, or with `undefined` a deleted one. */
+  /** Stores a new or changed record. If `stored` is undefined, removes the record. */
   set<Kind extends UnitKind>(
     kind: Kind,
     key: string,
@@ -120,7 +120,10 @@ export class LiveUnits {
     })
   }
 
-  /** The rows of a unit also depend on its machines. Those of a unit with a volume depend on any machine or volume. */
+  /**
+   * Marks the units on these machines as changed, because their rows depend on the machines. Also marks all units with
+   * a volume, because their rows may depend on any machine or volume.
+   */
   *noteChanged(machines: ReadonlySet<string>): Generator<undefined> {
     const isConcerned = ({ value }: Stored<{ machine: string }>): boolean =>
       machines.has(value.machine)
@@ -174,7 +177,7 @@ export class LiveUnits {
     this.jobInstances.update(before, unit)
     if (before.record !== undefined && unit.record === undefined) forgetUnitFile(unit.name)
     const hasRecords = unit.isListed || Object.values(unit.own).some(({ length }) => length > 0)
-    // A unit that has changed again is needed for the next update, which removes it.
+    // If the unit has changed again meanwhile, keep it: the next update needs it, and removes it then.
     if (!hasRecords && !this.#changed.has(unit)) this.#byName.delete(unit.name)
   }
 }

@@ -1,4 +1,4 @@
-/** The cluster as one audience may see it. */
+/** The part of the cluster that viewers with the same permissions may see. */
 import { runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import type { JobRecord } from '../../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -9,12 +9,12 @@ import type { LiveCluster } from './live-cluster.ts'
 import { type ListedUnit, UnitGroups } from './unit-groups.ts'
 
 export interface Overview {
-  /** Use only the records that belong to no unit. */
+  /** Use only the records that belong to no unit, such as machines. The records of units are incomplete here. */
   readonly records: ClusterRecords
   /** Sorted by name, without the machines that have left. */
   readonly machines: readonly MachineRecord[]
   readonly groups: UnitGroups
-  /** The audience sees only some units or machines. */
+  /** True if the viewers may see only some units or machines. */
   readonly isLimited: boolean
   unit(name: string): ListedUnit | undefined
   mayKnowJob(job: JobRecord): boolean
@@ -22,10 +22,10 @@ export interface Overview {
   events(): readonly PublicEvent[]
 }
 
-/** `permissions` matter only if they have limits. Then this looks at each unit. */
+/** `permissions` matter only if they have limits. In that case, access to every unit is checked, which costs more. */
 export function overviewOf(live: LiveCluster, permissions: Permissions): Overview {
   const isLimited = permissions.limits !== undefined
-  // Only the record of a unit tells on which machines it may run.
+  // Without a unit's record, there is no way to check on which machines it may run.
   const mayKnow = ({ name, record }: ListedUnit): boolean =>
     hasAccess(permissions, name, record) &&
     (record !== undefined || permissions.limits?.machines === undefined)

@@ -2,8 +2,8 @@
  * The routes of the dashboard. Port 7380 serves the pages to anyone, and port 7381 to people with a token or a
  * certificate. The routes only read: for an action, the browser calls the API.
  *
- * All pages are directly below `/`. A browser repeats a password only for the directory that has asked for it, and
- * this way that directory includes the API.
+ * All pages are directly below `/`. A browser resends Basic credentials only to paths below the directory of the page
+ * that asked for them. With `/`, that includes the API.
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
@@ -92,7 +92,7 @@ export function dashboardRoutes(context: ApiContext, apiRoutes: readonly Route[]
   ]
 }
 
-/** In a fixed order and without empty fields, so that equal pages have equal queries. */
+/** Returns the known fields in a fixed order and without empty ones, so that equal pages have equal queries. */
 const knownFields = (query: Readonly<Record<string, unknown>>): PageQuery =>
   Object.fromEntries(
     Object.keys(queryFields).flatMap((name) =>

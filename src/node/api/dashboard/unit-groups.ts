@@ -50,7 +50,7 @@ export class UnitGroups {
     return [...(this.#rowsByMachine.get(id) ?? [])].toSorted(byName)
   }
 
-  /** Adds the rows of a unit to the counts, or takes them away. */
+  /** Adds the rows of a unit to the counts (`by` is 1), or subtracts them (`by` is -1). */
   count({ service, rows }: ListedUnit, by: 1 | -1): void {
     for (const row of rows) {
       const health = healthOf(row)

@@ -42,7 +42,10 @@ export interface PageQuery {
 export const graphRangeSeconds = { '15m': 900, '3h': 10_800, '24h': 86_400 } as const
 export type GraphRange = keyof typeof graphRangeSeconds
 
-/** A first response: the view, and the facts that differ between the browsers that share this view. */
+/**
+ * The data for the initial HTML of a page: the view, and the values that differ between the browsers that share this
+ * view.
+ */
 export interface Screen {
   readonly name: PageName
   readonly query: PageQuery
@@ -67,11 +70,11 @@ export interface Frame {
   readonly scope: 'public' | 'monitor' | 'read' | 'deploy' | 'admin'
   /** The viewer's permissions are limited to some units or machines. */
   readonly isLimited: boolean
-  /** Null while this node has a quorum. */
+  /** For how many seconds this node's data has been stale. Null while this node has a quorum. */
   readonly staleForS: number | null
-  /** The node has not read all units yet, so their numbers are too low. */
+  /** True while the node has not read all units yet, so the unit counts are too low. */
   readonly isCounting: boolean
-  /** The number of items on a page that need attention. */
+  /** For each page, the number of its items that need attention. */
   readonly problems: Readonly<Partial<Record<PageName, number>>>
 }
 
@@ -108,7 +111,7 @@ export type HealthCounts = Readonly<Record<Health, number>>
 export interface Paged<Item> {
   readonly items: readonly Item[]
   readonly total: number
-  /** From 1. */
+  /** The page number, starting at 1. */
   readonly page: number
   readonly pages: number
 }
@@ -133,7 +136,7 @@ export interface MachineSlot extends MachineLink {
   /** `ready`, `lost`, `draining`, `switching off`, `off`, `waking`, or the conditions. */
   readonly state: string
   readonly role: 'leader' | 'voter' | 'standby' | 'worker'
-  /** In percent of the machine; null without a recent sample. */
+  /** Usage in percent of the machine's total; null without a recent sample. */
   readonly cpu: number | null
   readonly memory: number | null
   readonly units: HealthCounts
@@ -155,7 +158,7 @@ export interface Instance {
   readonly desired: 'inactive' | 'loaded' | 'launched'
   readonly image: string
   readonly restarts: number
-  /** Below the scope `read`, this is null and `message` is empty. */
+  /** For a viewer without the scope `read`, this is null and `message` is empty. */
   readonly sinceMs: number | null
   readonly message: string
 }
@@ -243,10 +246,10 @@ export interface UnitsPage {
   readonly services: Paged<ServiceItem>
 }
 
-/** The machines that give the same answer to the question whether a unit may run there. */
+/** A group of machines with the same verdict on whether a unit may run there. */
 export interface PlacementReason {
   readonly verdict: 'placed' | 'possible' | 'refused'
-  /** The first machines. */
+  /** The first few machines of the group. `count` is the total. */
   readonly machines: readonly MachineLink[]
   readonly count: number
   readonly reason: string
@@ -461,7 +464,7 @@ export interface KeysPage {
   readonly kind: 'keys'
   readonly keys: readonly KeyItem[]
   readonly hasMore: boolean
-  /** The key that the query names. A long value is cut. */
+  /** The key selected by the query's `name`. A long value is truncated. */
   readonly selected:
     | (KeyItem & {
         readonly value: string

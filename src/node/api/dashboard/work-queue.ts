@@ -14,7 +14,9 @@ export class WorkQueue {
   readonly #slices: TimeSlices
   #last: Promise<unknown> = Promise.resolve()
   #waiting = 0
-  /** The time on the monotonic clock at which the work so far will be within `share`. */
+  /**
+   * The monotonic time at which the queue's average use of the thread is back down to `share`, if no more work runs.
+   */
   #paidAtMs = -Infinity
 
   constructor(clock: Clock) {

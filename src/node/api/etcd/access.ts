@@ -10,7 +10,7 @@ import { isRefusal } from '../errors.ts'
 import type { ApiClient, Caller } from '../route.ts'
 import type { EtcdClient } from './exchange.ts'
 
-/** A request as the audit log names it. The URL must not contain a value. */
+/** A request as the audit log records it. The URL must not contain the value of a key. */
 export interface Action {
   readonly client: EtcdClient
   readonly method: string
@@ -45,8 +45,8 @@ export class EtcdAccess {
   }
 
   /**
-   * Returns a signal that aborts with `signal`, and within a second after the caller has lost its permissions. In that
-   * case its reason is a `JangadaError`. The checks continue until `signal` aborts.
+   * Returns a signal that aborts when `signal` does, or within a second after the caller has lost its permissions. In
+   * the second case, the abort reason is a `JangadaError`. The checks continue until `signal` aborts.
    */
   untilRevoked(
     client: EtcdClient,

@@ -1,5 +1,5 @@
 /**
- * etcd's APIs as a translation to the store: v3 over gRPC and over its JSON gateway (`v3/`), and the v2 keys API
+ * Implements etcd's APIs on top of the store: v3 over gRPC and over its JSON gateway (`v3/`), and the v2 keys API
  * (`v2/`). docs/etcd.md describes them.
  */
 import { isJangadaError } from '../../../base/errors.ts'
@@ -51,7 +51,7 @@ function guardedV2(context: ApiContext, access: EtcdAccess): EtcdApi['http'] {
   const respond = async (request: HttpRequest): Promise<HttpResponse> => {
     const { client, method, path } = request
     const scope = method === 'GET' || method === 'HEAD' ? 'read' : 'deploy'
-    // The query may contain a value.
+    // Leave the query out of the audit log, because it may contain the value of a key.
     const action = { client, method, url: path }
     const caller = await access.authorize(action, scope)
     const signal = access.untilRevoked(client, caller, scope, request.signal)

@@ -6,7 +6,7 @@ import type { MachineId } from '../../../base/ids.ts'
 import type { ApiContext } from '../context.ts'
 import type { ApiClient, Caller } from '../route.ts'
 
-/** The values of the setting `etcd` with which a node listens. */
+/** The values of the setting `etcd` that enable the listener. */
 export type EtcdMode = 'local' | 'tls'
 
 export type EtcdContext = Pick<
@@ -52,8 +52,8 @@ export interface HttpResponse {
   readonly status: number
   readonly headers: Readonly<Record<string, string>>
   /**
-   * With chunks, the status and the headers are sent at once. The chunks are read no faster than the client
-   * reads them, and must end when the request's `signal` aborts. An error cuts the connection.
+   * If the body is a stream of chunks, the status and the headers are sent at once. The chunks are read no faster than
+   * the client reads them, and must end when the request's `signal` aborts. An error cuts the connection.
    */
   readonly body: string | AsyncIterable<string>
 }

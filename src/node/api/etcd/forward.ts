@@ -1,7 +1,7 @@
 /**
- * Serves etcd's APIs on a restricted worker, whose own key is not allowed to read or write the keys of users. The
+ * Serves etcd's APIs on a restricted worker, whose own identity may not read or write the user keys in the store. The
  * worker sends each request to a member. The member applies its own copy of the setting `etcd`, and checks the token.
- * So a stolen worker gets no more than any process on any machine gets.
+ * So a stolen worker gets no more access than any other process on a machine of the cluster.
  */
 import * as Type from 'typebox'
 import { toHex } from '../../../base/encoding/bytes.ts'
@@ -31,9 +31,12 @@ import {
 
 /** Responses travel in pieces of this size, so that heartbeats on the same connection do not wait. */
 const pieceBytes = 65_536
-/** For each worker. Its own calls need the rest of `maxInFlight` (`wire/calls.ts`). */
+/**
+ * The limit on open forwarded requests per worker. The worker's own calls need the rest of `maxInFlight`
+ * (`wire/calls.ts`).
+ */
 const requestsMax = 1024
-/** A worker with this many bytes in requests and unread responses gets no further responses. */
+/** The bytes of requests and unread responses that a member buffers per worker. Beyond this, large ones are refused. */
 const heldBytesMax = 2 * responseBytesMax
 /** Leaves room for the worker's own address in an entry of the audit log. */
 const addressLengthMax = 32
@@ -97,7 +100,7 @@ interface Answering {
   readonly callsToPeer: CallContext['callsToPeer']
   /** Throws JGD_UNREACHABLE if the worker has accepted the client under another setting. */
   clientOf(sent: Type.Static<typeof clientSchema>): EtcdClient
-  /** Sets the number of bytes that the request holds. Throws JGD_OVERLOADED. */
+  /** Sets the number of bytes that are currently buffered for the request. Throws JGD_OVERLOADED. */
   hold(bytes: number): void
 }
 
@@ -233,7 +236,7 @@ export class EtcdForwarder {
       if (bytes > pieceBytes && usage.bytes > heldBytesMax) throw overloadedError()
     }
     const clientOf: Answering['clientOf'] = ({ mode, address, url, bearer }) => {
-      // While the setting changes, a stranger on the worker's TLS port must not count as a local process.
+      // While the setting changes, a remote client on the worker's TLS port must not be treated as a local process.
       if (mode !== served.mode) throw settingChangedError()
       return {
         mode: served.mode,

@@ -1,4 +1,4 @@
-/** `/fleet/v1/state`: the state of each unit on its machine, in systemd's words. */
+/** `/fleet/v1/state`: the state of each unit on its machine, in systemd's terms. */
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'

@@ -39,8 +39,8 @@ export function requireMayRerun(
 }
 
 /**
- * The leader's check of each instance. Throws JGD_FORBIDDEN if the values of its row make it a unit that the job's owner
- * or the submitter of its file may not submit.
+ * The leader runs this check for each instance, with the values of its row filled in. Throws JGD_FORBIDDEN if the job's
+ * owner, or the submitter of the job's file, may not submit the resulting unit.
  */
 export function requireInstanceAllowed(owner: JobPermissions, parsed: ParsedFile): void {
   const { isPrivileged, limits, submitterLimits, secrets } = owner

@@ -35,7 +35,7 @@ import { type JobSettings, jobSettingsSchema, type NewJob } from './response-sch
 const defaults = { attempts: 1, retentionMs: 7 * 86_400_000 }
 
 export interface CheckedJob {
-  /** This field and the next are those of the job's record. */
+  /** `spec` and `permissions` go into the job's record. */
   readonly spec: JobSpec
   readonly permissions: JobPermissions
   readonly warnings: readonly UnitWarning[]
@@ -106,7 +106,10 @@ const tableOf = (table: Table): Table =>
         blocks: table.blocks.map(({ digest, rows }) => ({ digest, rows })),
       }
 
-/** The submitter of the unit from which the client has copied the file. Rejects with JGD_CONFLICT if it has changed. */
+/**
+ * Returns the submitter of the unit from which the client has copied the file. Rejects with JGD_CONFLICT if the unit's
+ * file has changed since.
+ */
 async function readSubmitter(
   context: ApiContext,
   callerPermissions: Permissions,

@@ -34,7 +34,10 @@ export function jobSummary(
   }
 }
 
-/** The details of a blocked job follow a colon. They may name a blob, so they need the scope `read`. */
+/**
+ * In the message of a blocked job, the details follow a colon. They may contain the digest of a blob, so a caller needs
+ * the scope `read` to see them.
+ */
 export const messageWithoutDetails = ({ isBlocked, message }: JobStatusRecord): string =>
   isBlocked ? message.replace(/:.*/s, '') : message
 
@@ -79,7 +82,7 @@ export async function listJobs(
   return { ...listing, jobs: summaries.toSorted((a, b) => b.createdMs - a.createdMs) }
 }
 
-/** Rejects like `findAccessibleJob`, but needs no quorum for a job that this node knows. */
+/** Rejects like `findAccessibleJob`, but needs no quorum for a job that is in this node's copy of the store. */
 export async function readJob(
   context: ApiContext,
   permissions: Permissions,

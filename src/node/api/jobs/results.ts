@@ -86,10 +86,10 @@ async function readInterruptions(context: ApiContext, job: string) {
   return all.map(({ value: { v: _version, ...interruption } }) => interruption)
 }
 
-/** The results that all readers of a node may hold in memory. One token or user gets half of it. */
+/** The memory that all readers of results on a node may use together. One token or user may use half of it. */
 const readersBytesMax = 256 * 2 ** 20
 
-/** Bounds the memory of the responses in progress. A client that does not read holds its share. */
+/** Bounds the memory of the responses in progress. A client that stops reading keeps its share reserved. */
 class ReadersMemory {
   readonly #shares = new Set<{ readonly callerId: string; readonly bytes: number }>()
 
@@ -175,10 +175,10 @@ function toResponse(result: RowResult, interruptions: number, query: ResultsQuer
   }
 }
 
-/** It keeps a byte order mark, so that the text gives the same bytes again. */
+/** This decoder keeps a byte order mark, so that encoding the text gives the same bytes again. */
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-/** A text is UTF-8 without control characters other than tabs and line breaks. */
+/** Returns text for UTF-8 whose only control characters are tabs and line breaks, and base64 for anything else. */
 function contentOf(bytes: Uint8Array): JobResult['files'][string] {
   try {
     const text = strictDecoder.decode(bytes)

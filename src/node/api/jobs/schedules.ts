@@ -36,7 +36,7 @@ import {
   storedScheduleSchema,
 } from './schedule-response-schemas.ts'
 
-/** A token needs access to all jobs that the schedule can have. */
+/** The name pattern of all jobs that the schedule can start. A token needs access to all of them. */
 const allJobsOf = (schedule: string): string => `${schedule}-*`
 
 export const scheduleRoutes = (context: ApiContext): Route[] => [

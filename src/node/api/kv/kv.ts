@@ -221,7 +221,7 @@ async function read(
   const { encoding, consistency, keysOnly } = query
   if (isInSystemRange(selection)) await authorize(context, client, { access: 'admin' })
   const range = rangeFrom(selection, query)
-  // Read the staleness first: the items may then be newer than it says, but never older.
+  // Read the staleness first: the items may then be newer than `staleForMs` indicates, but never older.
   const staleForMs = consistency === 'local' ? (await context.store.view()).staleForMs : 0
   const result = await rangeForUsers(context, range, consistency)
   const common: KvRead = {
@@ -285,7 +285,7 @@ function pageStart({ key, rangeEnd }: Selection, after: string): string {
 
 /**
  * Leaves out the system's keys if the range also contains other keys, so that every user can list the other
- * keys. Rejects as `StoreAccess.range`.
+ * keys. Rejects like `StoreAccess.range`.
  */
 async function rangeForUsers(
   { store }: ApiContext,
@@ -295,7 +295,7 @@ async function rangeForUsers(
   const { key, rangeEnd, limit = keysPerPageMax } = request
   if (rangeEnd === undefined || isInSystemRange(request)) return store.range(request, consistency)
   const [first, second] = excludeSystemKeys({ key, rangeEnd })
-  // No other keys remain. Reading an empty range still gives the revision.
+  // The range contains no user keys. Reading an empty range still gives the revision.
   if (first === undefined) return store.range({ ...request, rangeEnd: key }, consistency)
   const firstResult = await store.range({ ...request, ...first }, consistency)
   if (second === undefined || firstResult.more) return firstResult
@@ -381,7 +381,7 @@ function conditionOf(
   return { target: 'value', key, is: '=', to: valueOf(expected, expectedEncoding) }
 }
 
-/** Checks all operations before anything is proposed. Rejects as `StoreAccess.transact`. */
+/** Checks all operations before anything is proposed. Rejects like `StoreAccess.transact`. */
 export function commit(context: ApiContext, transaction: Transaction): Promise<TransactionResult> {
   for (const operation of [...transaction.then, ...transaction.otherwise]) {
     if (operation.kind !== 'range') rejectSystemKeys(operation)

@@ -1,4 +1,4 @@
-/** Keys, ranges and values as `/v1/kv` writes them, and which keys belong to the system. */
+/** Keys, ranges and values in the format of `/v1/kv`, and which keys belong to the system. */
 import { fromBase64, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { systemPrefix } from '../../../core/records/keyspace.ts'
@@ -27,7 +27,7 @@ export interface RequestedSelection {
 }
 
 const smallestKey = '\0'
-/** Longer than a key may be, so it sorts after every key with this prefix. */
+/** A range end for the prefix. It is longer than any valid key, so it sorts after every key with this prefix. */
 export const endAfterPrefix = (prefix: string): string =>
   prefix + '\uffff'.repeat(Math.max(1, maxKeyLength + 1 - prefix.length))
 const systemEnd = prefixEnd(systemPrefix)

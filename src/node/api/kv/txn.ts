@@ -137,7 +137,7 @@ function operationOf(requested: RequestedOperation): Operation {
         kind: 'range',
         range: {
           ...selection,
-          // A leader of an earlier version reads the whole range unless the request has a limit.
+          // A leader that runs an earlier release reads the whole range unless the request has a limit.
           ...(selection.rangeEnd === undefined ? {} : { limit }),
           ...(at === undefined ? {} : { revision: revision(at) }),
           ...(keysOnly === undefined ? {} : { keysOnly }),

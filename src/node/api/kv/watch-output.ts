@@ -34,7 +34,7 @@ export class WatchOutput {
     this.#clock = clock
   }
 
-  /** The server-sent event for a watcher, with these changes of one revision. */
+  /** Encodes the changes of one revision as a server-sent event. */
   encode(
     revision: Revision,
     events: readonly StoreEvent[],

@@ -110,7 +110,8 @@ function startFrom({ headers, query }: WatchRequest): Revision | undefined {
 /**
  * Refuses a revision that the history no longer holds or that the store has not reached. The HTTP status of
  * the refusal stops a browser from reconnecting by itself. Rejects with JGD_COMPACTED, JGD_FUTURE_REVISION,
- * or JGD_NO_QUORUM when only a quorum knows whether the store has reached the revision.
+ * or JGD_NO_QUORUM when this node has not reached the revision, and there is no quorum to check whether the cluster
+ * has.
  */
 async function checkStart(
   { store }: ApiContext,

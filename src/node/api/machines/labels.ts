@@ -136,7 +136,7 @@ async function decideLabelsOfUnknownMachine(
 
 /**
  * A removed label is stored as null, so that it stays removed even if the machine reports it. When there are too
- * many labels, the oldest removed ones are forgotten first.
+ * many labels, the oldest of these null entries are dropped first.
  */
 function dropOldestRemovals(overrides: LabelChanges): LabelChanges {
   const all = Object.entries(overrides)

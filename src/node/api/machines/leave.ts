@@ -2,7 +2,7 @@
  * Removes a machine from the cluster. When other members have all of its blobs, its status becomes `left`. Then its
  * remaining units move to other machines, and another machine replaces it as voter. When it has neither units
  * nor a Raft member any more, its key is revoked. The client repeats the request until the response has
- * `isDone: true`. If it stops earlier, the leader revokes the key (`leader/housekeeping.ts`).
+ * `isDone: true`. If the client stops earlier, the leader revokes the key (`leader/housekeeping.ts`).
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
@@ -208,10 +208,10 @@ const mayStillRunError = (name: string): JangadaError =>
   })
 
 /**
- * Writes nothing until the machine's containers and its member are gone. If the machine is lost, it cannot
- * report its containers, and an operator must confirm with `force` that they are gone: throws JGD_CONFLICT
- * until then. `force` does not wait for a report that cannot come, because the machine is silent or has no key. Its
- * units with `Fencing=stop` then keep their placements until a request has `isOff`.
+ * Revokes the key of a machine with the status `left`, once its containers and its member are gone. A lost machine
+ * cannot report its containers, so this throws JGD_CONFLICT until an operator confirms with `force` that they are gone.
+ * With `force`, this does not wait for reports from a machine that is silent or has no key. That machine's units with
+ * `Fencing=stop` then keep their placements until a request has `isOff`.
  */
 async function finish(
   context: ApiContext,
@@ -225,7 +225,8 @@ async function finish(
   if (silent === true && !force && units.size > 0) throw mayStillRunError(name)
   const value = responseOf(machine, units, rows)
   const admission = await readRecord(context.store, admissions, id)
-  // A machine that still sends heartbeats is not off, whatever the request says, and needs its key to report the stops.
+  // A machine that still sends heartbeats is not off, whatever the request says, and needs its key to report that its
+  // units have stopped.
   const canReport = silent !== true && admission !== undefined
   const unreported = force && !canReport ? countAwaitingReport(records, id) : 0
   if (value.isMember || units.size > unreported) return { value, compare: [], then: [] }

@@ -25,8 +25,8 @@ import {
 } from '../operation-response-schemas.ts'
 
 /**
- * Only characters that a placement rule can contain: no spaces, no equals sign, nothing that a unit file
- * would split.
+ * A label name has only characters that a placement rule can contain: no spaces, no equals sign, nothing that a unit
+ * file would split.
  */
 const labelNamePattern = '^[A-Za-z0-9][A-Za-z0-9_./-]*$'
 

@@ -1,4 +1,4 @@
-/** Boot profiles: `core/netboot/profiles`. */
+/** The routes of boot profiles. See `core/netboot/profiles`. */
 import * as Type from 'typebox'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { isImageName } from '../../../base/machines/image-manifest.ts'

@@ -190,7 +190,10 @@ async function decideReservation(
   return toDecision(context, text, [write], `${text} is reserved for ${mac}`)
 }
 
-/** Rejects if another card has a lease for the address, or if a ready machine without the card `mac` uses it. */
+/**
+ * Rejects if another card has a lease for the address, or if a ready machine uses the address and the card `mac` does
+ * not belong to that machine.
+ */
 async function requireNoOtherUser(
   { store }: ApiContext,
   mac: string,

@@ -1,4 +1,4 @@
-/** The DHCP settings of subnets: `core/netboot/subnet-settings.ts`. */
+/** The routes for the DHCP settings of subnets. See `core/netboot/subnet-settings.ts`. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'

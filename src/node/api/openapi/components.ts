@@ -61,7 +61,7 @@ export class Components {
   }
 }
 
-/** Each returns the form of a schema that people and the generators of clients understand best. */
+/** Each function rewrites a schema into an equivalent form that people and client generators understand better. */
 const simplifications: readonly ((schema: JsonSchema) => JsonSchema)[] = [
   function literalsAsEnum(schema) {
     const { anyOf, ...rest } = schema

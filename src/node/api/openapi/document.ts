@@ -19,7 +19,7 @@ export interface Operation {
   readonly summary: string
   readonly description: string
   readonly tags: readonly string[]
-  /** The alternatives. Each maps the name of a security scheme to the scope that is needed. */
+  /** The alternative ways to authenticate. Each maps the name of a security scheme to the scope that is needed. */
   readonly security: readonly Readonly<Record<string, readonly string[]>>[]
   readonly parameters: readonly Parameter[]
   readonly requestBody?: { readonly required: boolean; readonly content: MediaTypes }
@@ -63,7 +63,7 @@ const securitySchemes = {
   },
 } as const
 
-/** The meaning of a parameter in a path, by the segment before it. */
+/** The descriptions of path parameters, keyed by the path segment before the parameter. */
 const pathParameters: Readonly<Record<string, string>> = {
   units: 'The full name of the unit, such as `web@1.service`.',
   state: 'The full name of the unit, such as `web@1.service`.',
@@ -88,7 +88,7 @@ type DocumentedRoute = Route & { readonly schema: RouteSchema }
 
 const isDocumented = (route: Route): route is DocumentedRoute => !('hide' in route.schema)
 
-/** Yields after each operation, because the whole takes longer than the interval of heartbeats. */
+/** Yields after each operation, because generating the whole document takes longer than the heartbeat interval. */
 export function* documentYielding(
   groups: readonly RouteGroup[],
   version: string,
@@ -151,7 +151,7 @@ function tagOf(url: string): string {
   return first === 'v1' ? second : first
 }
 
-/** OpenAPI 3.1 allows the names of roles for every type of scheme (4.8.30). */
+/** OpenAPI 3.1 allows role names for every type of security scheme (4.8.30), so the scope is given as a role. */
 function securityOf({ access }: Route): Operation['security'] {
   if (access === 'open') return []
   if (access === 'machine') return [{ machineCertificate: [] }]

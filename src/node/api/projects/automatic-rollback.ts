@@ -102,7 +102,7 @@ async function readUnits(
 ): Promise<readonly UpdatedUnit[]> {
   const alive: UnitStateRecord[] = []
   for (const state of allStates) {
-    // Any machine can report a state for any unit, so only the machines that run the unit count.
+    // Any machine can report a state for any unit, so use only the reports of machines on which the unit is placed.
     const isPlaced =
       (await readLocalRecord(store, placements, state.machine, state.unit)) !== undefined
     const machine = isPlaced ? await readLocalRecord(store, machines, state.machine) : undefined

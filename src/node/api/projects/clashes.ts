@@ -12,7 +12,7 @@ import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { StoreContext } from '../context.ts'
 
 interface Claims {
-  /** The service ports, as `portKey` writes them. */
+  /** The service ports, in the format of `portKey`. */
   readonly ports: readonly string[]
   /** The ports that the engine publishes on all addresses of a machine. They would hide a service port there. */
   readonly machinePorts: readonly string[]

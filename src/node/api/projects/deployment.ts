@@ -137,7 +137,10 @@ function parseService(project: string, { name, replicas, file }: ServiceRecord):
   throw badRequest(`a project has only containers, but ${describeHostUnit(spec, unit)}`)
 }
 
-/** Identifies a file of a service. Comments do not count, but the service's name does, because `%p` stands for it. */
+/**
+ * Identifies a file of a service. The id ignores comments. It includes the service's name, because `%p` expands to that
+ * name.
+ */
 const versionIdOf = ({ name, file }: ServiceRecord): string =>
   `${name}/${unitHash(parseOptions(file).options)}`
 
@@ -150,7 +153,10 @@ function newVersions(
   return services.flatMap(versionsOf).filter((each) => !old.has(versionIdOf(each)))
 }
 
-/** Checks the new files that no unit uses yet, so that their caller gets the error, not the user who scales them up. */
+/**
+ * Checks the new files that no unit uses yet, so that their submitter gets the error, not the user who later scales the
+ * service up.
+ */
 function requireMaySubmitUnusedFiles(
   permissions: Permissions,
   { project, services }: Deployment,
@@ -166,7 +172,8 @@ function requireMaySubmitUnusedFiles(
 
 /**
  * The ids of those files of `services` that an unprivileged caller has submitted, now or in a kept revision. Clients
- * send stored files back when they scale or roll back, so the permissions of the current caller say nothing about these.
+ * send stored files back when they scale or roll back, so the current caller may not be the original submitter of a
+ * file.
  */
 function findUnprivilegedFiles(
   { isPrivileged }: Permissions,
@@ -183,8 +190,8 @@ function findUnprivilegedFiles(
 }
 
 /**
- * Marks the builds that an unprivileged caller adds or changes, so that `up` gives their images to no privileged
- * service. The mark stays when a client sends the stored services back.
+ * Marks the builds that an unprivileged caller adds or changes, so that `compose up` never uses their images for a
+ * privileged service. The mark stays when a client sends the stored services back.
  */
 const markUnprivilegedBuilds = (
   { isPrivileged }: Permissions,
@@ -198,7 +205,9 @@ const markUnprivilegedBuilds = (
     return isStored ? service : { ...service, build: { ...build, isUnprivileged: true } }
   })
 
-/** The project's record, the services of its current revision, and the conditions that neither has changed. */
+/**
+ * The project's record, the services of its current revision, and compares (`guards`) that fail if either has changed.
+ */
 async function readProject({ store }: StoreContext, name: string) {
   const stored = await readRecord(store, projects, name)
   const number = stored?.value.revisions.at(-1)?.number ?? 0
@@ -226,7 +235,7 @@ export async function findAutoscaled(
 
 /**
  * A service with an autoscaler keeps its number of replicas. Rejects with JGD_CONFLICT when the project has changed
- * since `basedOn`, and like `decideNew`.
+ * since `basedOn`, and with the errors of `decideNew`.
  */
 export async function decideDeployment(
   context: Context,
@@ -394,7 +403,9 @@ export async function decideRemoval(
   })
 }
 
-/** Deletes as many secrets of a removed project as one transaction can. The value says whether some are left. */
+/**
+ * Deletes as many secrets of a removed project as one transaction can. The decision's value is true if secrets remain.
+ */
 export async function decideSecretRemoval(
   context: StoreContext,
   project: string,
@@ -475,7 +486,7 @@ async function decideUnit(
   const unit = { name, service: service.name }
   if (found === undefined || !hasContent(found.value, hashOf(name, source))) {
     const submitter = unprivilegedFiles.includes(versionIdOf(service)) ? unprivileged : undefined
-    // A project has only containers, whatever `%i` makes of a file.
+    // A project has only containers, even if the expansion of `%i` would turn a file into a host unit.
     const permissions = { ...context.permissions, mayUseHostUnits: false }
     const stored = { ...source, record: { submitter } }
     const decision = await decideNew(context, permissions, parsedName, found, stored, desired)
@@ -533,7 +544,10 @@ function withDeletions<T>(
 
 const deleteKey = (key: string): Operation => ({ kind: 'delete', key })
 
-/** The number of the latest revision that has the services of the deployment, which is then a rollback to it. */
+/**
+ * The number of the latest revision with the same services as the deployment. If one exists, the deployment is a
+ * rollback to it.
+ */
 async function findRevision(
   { store }: StoreContext,
   { project, services }: Deployment,

@@ -4,14 +4,14 @@ import type { ApiReply, ApiRequest } from '../route.ts'
 
 /**
  * Returns the body for the route's handler: compressed if the client accepts gzip, and none (304) if the client has this
- * version. Browsers ask each time, because an upgrade changes the files under their URLs.
+ * version. Browsers must revalidate each time, because an upgrade changes the files but not their URLs.
  */
 export async function answerFile(
   file: StaticFile,
   { headers }: Pick<ApiRequest, 'headers'>,
   reply: ApiReply,
 ): Promise<Uint8Array | undefined> {
-  // The tag is weak, because it stands for both encodings (RFC 9110, section 8.8.1).
+  // The ETag is weak, because the plain and the gzip encoding share it (RFC 9110, section 8.8.1).
   const tag = `"${file.digest}"`
   reply.headers({
     etag: `W/${tag}`,

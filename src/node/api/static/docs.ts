@@ -13,7 +13,7 @@ const securityHeaders = {
     "base-uri 'none'",
     "frame-ancestors 'none'",
   ].join('; '),
-  // A link to another site must not tell it the address of the node.
+  // Following a link must not reveal the address of the node to another site.
   'referrer-policy': 'no-referrer',
 }
 

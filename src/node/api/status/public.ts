@@ -145,7 +145,7 @@ function renderStatusFor(
   return text.filteredJson(filtered, audience)
 }
 
-/** Browsers ask for HTML by name; curl and other programs accept anything. */
+/** Browsers list `text/html` in the Accept header; curl and other programs accept anything. */
 const wantsHtml = ({ headers }: ApiRequest): boolean =>
   String(headers['accept'] ?? '')
     .split(',')

@@ -1,5 +1,5 @@
 /**
- * The records that `/status` shows. They are cached by revision, so a page that asks every second
+ * The records that `/status` shows. They are cached by revision, so a page that polls every second
  * costs nothing while nothing changes. When no member answers, the cached records are returned with
  * their age.
  */
@@ -96,7 +96,7 @@ const unreachableView: MemberView = {
   leaderMachine: undefined,
 }
 
-/** As `StoreAccess.view`, but returns `unreachableView` when no member answers. */
+/** Like `StoreAccess.view`, but returns `unreachableView` when no member answers. */
 export async function readMemberView(context: ApiContext): Promise<MemberView> {
   try {
     return await context.store.view()

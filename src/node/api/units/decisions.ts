@@ -121,7 +121,10 @@ export interface UnitFileSource {
   readonly text: string
   /** The name of the file in reported problems. */
   readonly fileName: string
-  /** Set if the text comes from a record. `submitter` is undefined if the record's caller had all permissions. */
+  /**
+   * Set if the text comes from a record. `submitter` is undefined if the caller that submitted the record had all
+   * permissions.
+   */
   readonly record?: { readonly submitter: CallerPermissions | undefined }
 }
 
@@ -131,7 +134,10 @@ export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFil
   record: { submitter },
 })
 
-/** The submitter of `template`, if an instance with this hash has its file. fleetctl copies the file in the client. */
+/**
+ * Returns the submitter of `template` if `hash` matches the template's file. fleetctl creates an instance by submitting
+ * a copy of that file.
+ */
 export const submitterOfCopy = (
   template: UnitRecord | undefined,
   hash: string,
@@ -157,7 +163,7 @@ export function parseNewFile(
 
 /**
  * Whether the unit's content has this hash. An older binary may have computed the record's hash differently. The
- * record keeps that hash, so that the difference causes no container to be replaced.
+ * record keeps that hash, so that the difference does not cause containers to be replaced.
  */
 export function hasContent({ hash, file }: UnitRecord, otherHash: string): boolean {
   if (hash === otherHash) return true
@@ -257,7 +263,7 @@ const stateAfterSubmit = { inactive: '', loaded: ' and loaded', launched: ' and 
 const areHostUnitsOn = async ({ store }: StoreContext): Promise<boolean> =>
   (await readLocalRecord(store, clusterSettings, 'cluster'))?.value.hostUnits === true
 
-/** Throws JGD_FORBIDDEN for a host unit. Call it while the setting `host-units` is off. */
+/** Throws JGD_FORBIDDEN for a host unit. Call it only if the setting `host-units` is off. */
 export function refuseHostUnit(spec: UnitSpec, fileName: string): void {
   if (spec.runsAs === 'container') return
   throw new JangadaError(

@@ -47,9 +47,9 @@ export function execRoutes(context: ApiContext): Route[] {
     route({
       method: 'POST',
       url: execUrl,
-      // Exec needs the same permissions as submitting the unit, because such a client could run the command in a unit of
-      // its own. `requireMayExec` checks that the client may submit the unit. This also covers a command
-      // that runs as root, because `--user`, `--env` and `--workdir` are not privileged settings.
+      // Exec needs the same permissions as submitting the unit, because a client with these permissions could run the
+      // command in a unit of its own anyway. `requireMayExec` checks that the client may submit the unit. This also
+      // covers a command that runs as root, because `--user`, `--env` and `--workdir` are not privileged settings.
       access: 'deploy',
       limitedTokens: 'filtered',
       bodyFormat: 'bytes',

@@ -32,7 +32,9 @@ import { type Route, route } from '../route.ts'
 export type { LogLine, LogRecord, SentLogRecord } from '../../logs/log-records.ts'
 
 const tailDefault = 10
-/** The requests that a node answers at the same time. Each may hold `backlogSizeMax` for a client that does not read. */
+/**
+ * Maximum number of concurrent requests on a node. Each may buffer `backlogSizeMax` for a client that does not read.
+ */
 const requestsMax = 64
 const requestsPerClientMax = 32
 
@@ -149,7 +151,7 @@ export function logRoutes(context: ApiContext): Route[] {
   ]
 }
 
-/** Throws JGD_FORBIDDEN, JGD_BAD_REQUEST, or like `findMachine`. */
+/** Throws JGD_FORBIDDEN, JGD_BAD_REQUEST, or the errors of `findMachine`. */
 export async function toLogQuery(
   { store }: ApiContext,
   permissions: Permissions,

@@ -57,7 +57,8 @@ import { type Caller, type Route, route } from '../route.ts'
 
 const unitsMax = 1000
 /**
- * Maximum total characters in the files that one request makes the node read. Each instance counts its template's file.
+ * Maximum total characters in the files that one request makes the node read. A template's file is counted again for
+ * each instance.
  */
 const textCharactersMax = 8 * 1024 * 1024
 /**
@@ -67,13 +68,13 @@ const textCharactersMax = 8 * 1024 * 1024
  */
 const patternsMax = 4096
 /**
- * Maximum total number of ports in the units of one request. Each port is a record in memory, and ten characters can
- * name thousands of ports.
+ * Maximum total number of ports in the units of one request. Each port is a record in memory, and a port range of ten
+ * characters can cover thousands of ports.
  */
 const portsMax = 100_000
 /**
  * Only this many waiting units get detailed reasons, because each of them needs a check of all machines. The
- * other units get counts.
+ * other units get only the number of machines for each obstacle.
  */
 const reasonsMax = 10
 
@@ -184,7 +185,8 @@ async function withReasons(
     explainer ??= await slices.runToEnd(Explainer.fromSnapshotYielding(after))
     const reasons = explainer.why(unit, nameOf)
     if (slices.isSliceOver) await slices.yieldToEventLoop()
-    // A machine may run the unit, so something else holds the unit back. The plan's own reason names it.
+    // At least one machine may run the unit, so the unit waits for another cause. Keep the plan's reason, which states
+    // that cause.
     if (reasons.some(({ verdict }) => verdict !== 'refused')) continue
     const byMachine = reasons.map(({ machine, text }) => ({ name: nameOf(machine), reason: text }))
     result[result.length - 1] = { ...each, reason: reasonsByMachine(byMachine) }

@@ -178,8 +178,8 @@ export class LivenessController {
   /**
    * How long until the fencer of a machine has certainly stopped a unit, if the machine's heartbeats are no
    * longer acknowledged. An earlier leader can have acknowledged heartbeats only before this leader was
-   * elected. The deadline grows with the number of machines. This function counts every machine on record.
-   * The agent counts at most as many, so its fencer is never later.
+   * elected. The deadline grows with the number of machines. This function counts every machine that has a record. The
+   * agent never counts more machines, so its fencing deadline is never later than the one computed here.
    */
   msUntilFenced(machine: MachineId, graceMs: number): number {
     const { context, leaderTerm } = this.#options
@@ -209,8 +209,9 @@ export class LivenessController {
   }
 
   /**
-   * Whether a heartbeat is worth a round of Raft messages of its own. An agent repeats its reports until they are
-   * acknowledged, and waits for the response before it stops. After a gap in the acknowledgements, the deadline of its fencer may be near.
+   * Whether the leader confirms its quorum for this heartbeat immediately, instead of at the next Raft tick. True if
+   * the heartbeat has reports (the agent repeats them until they are acknowledged), if the agent is stopping (it waits
+   * for the response), or after a gap in the acknowledgements (its fencing deadline may be near).
    */
   #isUrgent({ machine, heartbeat }: RelayedHeartbeat, nowMs: number): boolean {
     if (heartbeat.reports.length > 0 || heartbeat.agentStops || !isMachineId(machine)) return true
@@ -370,7 +371,8 @@ export class LivenessController {
     this.#declaringLost.add(id)
     try {
       const { power, ...machine } = stored.value
-      // Missing heartbeats are expected only after the shutdown was recorded. Before that, the machine is lost.
+      // The machine is off only if its shutdown was already recorded. If it goes silent earlier in a power-off, it is
+      // lost.
       const isOff = power?.state === 'off'
       const record = {
         ...(isOff ? stored.value : machine),

@@ -125,7 +125,7 @@ export class MachineConditions {
     }
   }
 
-  /** A stolen worker must not fill the store with new conditions. */
+  /** Rate-limits the writes, so that a stolen worker cannot fill the store by reporting new conditions. */
   #mayWrite(id: MachineId): boolean {
     const nowMs = this.#context.clock.monotonicMs()
     let budget = this.#writeBudgets.get(id)

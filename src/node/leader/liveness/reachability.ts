@@ -1,7 +1,7 @@
 /**
  * The leader checks once whether it can reach each machine at the address that the machine announces. Much
  * works even if it cannot, because a machine is also contacted at the address that its heartbeats come from.
- * The remaining failures are hard to see, so an event names the machine, the address and the next step.
+ * What does fail is hard to diagnose, so an event reports the machine, the address and the fix.
  */
 import { describeError } from '../../../base/errors.ts'
 import { machines } from '../../../core/records/keyspace.ts'
@@ -36,7 +36,7 @@ export class Reachability {
   readonly #options: ReachabilityOptions
   readonly #machines: RecordView<MachineRecord, [string]>
   readonly #checks = new Map<string, AddressCheck>()
-  /** No machine is due before this time, unless a record changes. */
+  /** No machine needs a check before this time, unless a record changes. */
   #idleUntilMs = -Infinity
 
   constructor(options: ReachabilityOptions) {

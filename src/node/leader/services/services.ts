@@ -148,7 +148,7 @@ export class OverlayAndPermitController {
     const permits = await slices.runToEnd(this.#decidePermits(views, byUnit))
     const computedMs = clock.monotonicMs() - startMs
     await this.#subnets.write(this.#subnetRecords(views, subnets, readers))
-    // Agents read the description of a container when they see its endpoint.
+    // Write the descriptions first, because agents read the description of a container when they see its endpoint.
     await this.#descriptions.write(descriptions)
     await this.#endpoints.write(endpoints)
     await this.#permits.write(permits)

@@ -25,7 +25,7 @@ import type { OtherPlacements } from '../placement/crash-loops.ts'
 import { isPlacementServing } from '../placement/read-unit-states.ts'
 import { UnitStateQueue } from './state-queue.ts'
 
-/** A unit has two placements while it moves. */
+/** Callbacks for units that are moving, and so have two placements. */
 export interface MovingUnits {
   readonly otherPlacements: OtherPlacements
   /** Takes the unit off the machine of `state`, and lets it try again after a pause. */

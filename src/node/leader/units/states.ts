@@ -94,8 +94,8 @@ export class UnitStates {
 
   /**
    * Whether the report differs from the store. Batches are written one at a time, so no earlier report is
-   * still on its way. The first state of a unit on a machine is written only if the store knows the unit, or has
-   * placed it there: no machine can fill the store with invented names.
+   * still on its way. The first state of a unit on a machine is written only if the unit exists, is placed there, or is
+   * leaving that machine. So no machine can fill the store with invented names.
    */
   async #differsFromStore({ key, value }: Report): Promise<boolean> {
     const { store } = this.#context

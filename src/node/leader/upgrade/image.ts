@@ -119,7 +119,7 @@ export class ImageSteps {
     return this.#carryOut(step, current, stored)
   }
 
-  /** Ends the drain of this machine, unless an operator has drained it. */
+  /** Ends the drain of this machine, but only if the upgrade began it. */
   undrain(stored: Stored<MachineRecord>): Writes {
     const { drain, ...machine } = stored.value
     if (drain?.byUpgrade !== true) return { operations: [] }

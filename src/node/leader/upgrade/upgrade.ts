@@ -67,7 +67,7 @@ export interface UpgradeControllerOptions extends ImageStepsOptions {
 export class UpgradeController {
   readonly #options: UpgradeControllerOptions
   readonly #imageSteps: ImageSteps
-  /** The machine whose turn it is, and when it last answered this leader. */
+  /** The machine that is being upgraded, and when it last answered this leader. */
   #lastResponse: { readonly machine: string; readonly attempt: number; atMs: number } | undefined
   /** When the last machine was upgraded in this term, or the beginning of the term. */
   #upgradedMs: number
@@ -124,7 +124,7 @@ export class UpgradeController {
       case 'none':
         return false
       case 'wait':
-        // The leader asks no machine meanwhile, so the wait must not count as a machine's silence.
+        // The leader sends no requests during the wait, so restart the timeout for the machine's response.
         this.#lastResponse = undefined
         await this.#wait(upgrade, step.why)
         return false
@@ -150,7 +150,10 @@ export class UpgradeController {
     return machine !== undefined && clock.monotonicMs() - this.#upgradedMs < intervalMs
   }
 
-  /** A wait with a time limit ends in an alarm, so it needs no event. */
+  /**
+   * Records why the upgrade waits, and writes an event about a long wait. A wait with a time limit needs no event,
+   * because it raises an alarm when it times out.
+   */
   async #wait(upgrade: Stored<UpgradeRecord>, why: string, hasLimit = false): Promise<void> {
     const { context } = this.#options
     const nowMs = context.clock.monotonicMs()
@@ -299,7 +302,7 @@ export class UpgradeController {
   ): Promise<void> {
     const { id } = machine
     if (upgrade.value.machine !== id || upgrade.value.reason !== '') {
-      // A new leader must know whose turn it is before the machine changes anything.
+      // Record the machine before it changes anything, so that a new leader knows which machine is being upgraded.
       await this.#write(upgrade, { machine: id, reason: '' })
       return
     }
@@ -321,7 +324,7 @@ export class UpgradeController {
       this.#lastResponse = { machine: id, attempt, atMs: clock.monotonicMs() }
     // Workers are not used as sources: a restricted worker cannot read the record that says which binary it may send.
     const others = all.filter((each) => each.status === 'ready' && each.role !== 'worker')
-    // A member that has not had its turn may have the binary too: in a rollback, as `jangada.previous`.
+    // A member that is not upgraded yet may have the binary too: in a rollback, as `jangada.previous`.
     const candidates = [...others.filter((each) => each.isUpgraded), ...others]
     const sources = [...new Set([source, ...candidates.map((each) => each.id)])]
     const request = { sha256: to.sha256, size: to.size, attempt }

@@ -15,7 +15,7 @@ import type { PeerConnections } from '../../wire/peer-connections.ts'
 import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../context.ts'
 
 const prepareTimeoutMs = 5000
-/** A little longer than an election timeout. A voter that does not lead by then is asked again later. */
+/** A little longer than an election timeout. If the voter does not lead by then, the transfer is retried later. */
 const transferWaitMs = 400
 const transferPollMs = 10
 

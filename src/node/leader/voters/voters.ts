@@ -73,8 +73,8 @@ export class VotersController {
   readonly #options: VotersOptions
   readonly #machines: RecordView<MachineRecord, [string]>
   /**
-   * The admissions decide which machines may vote. Machine records cannot, because each machine writes its
-   * own.
+   * The admissions decide which machines may vote. Machine records cannot be trusted for this, because each machine
+   * writes its own record.
    */
   readonly #admissions: RecordView<AdmissionRecord, [string]>
   readonly #members: RecordView<MemberRecord, [string]>
@@ -257,7 +257,7 @@ export class VotersController {
         return
       case 'transfer':
         await this.#steps.transfer(step)
-        // This term continues, so the voter has not become the leader.
+        // If this leader's term still continues, the transfer has failed.
         this.#transferFailedUntilMs.set(
           step.to,
           this.#options.context.clock.monotonicMs() + transferRetryMs,

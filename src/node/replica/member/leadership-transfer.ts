@@ -58,8 +58,8 @@ export async function transferLeadership(options: TransferOptions): Promise<Memb
       if (status.config.voters.every((id) => id === member.id)) return undefined
       const to = chooseSuccessor(status, triedMembers)
       if (to === undefined) {
-        // The record of which voters answer is reset every election timeout. It is complete again one
-        // heartbeat later.
+        // Raft resets `recentlyActive` at every election timeout. Responsive voters have it set again one heartbeat
+        // later.
         await sleep(clock, pollMs)
         continue
       }

@@ -125,7 +125,7 @@ export class Member {
     this.#leadership = { role: this.#roleOrLearner('follower'), term, leader: noMember }
   }
 
-  /** Starts the ticks, and carries out the effects that the restored state already has. */
+  /** Starts the ticks, and carries out the effects that are pending from the restored state. */
   start(): void {
     this.#carryOutEffects()
     this.#scheduleTick()
@@ -433,8 +433,9 @@ export class Member {
   }
 
   /**
-   * The commit index is usually written only with the next entry, which an idle cluster may never get. After a restart,
-   * the member would then use the configuration before its last change, and might wait for a voter that is gone.
+   * Syncs the commit index after a configuration change. It is usually written only with the next entry, which an idle
+   * cluster may never get. After a restart, the member would then use the previous configuration, and might wait for a
+   * voter that is gone.
    */
   #syncCommitIndex(): void {
     this.#options.log.append({ entries: [], mustSync: true }).catch((error: unknown) => {

@@ -58,7 +58,7 @@ export class Proposals {
     this.#submit = submit
   }
 
-  /** Every proposal is in one of these states. A proposal whose outcome is unknown has failed. */
+  /** The number of proposals in each state. A proposal whose outcome is unknown is counted as failed. */
   get counts(): Readonly<Record<'pending' | 'committed' | 'failed', number>> {
     const [pending, committed] = [this.#submitted.size + this.#appended.size, this.#committedCount]
     return { pending, committed, failed: this.#nextId - 1 - pending - committed }

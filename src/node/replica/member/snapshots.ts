@@ -110,8 +110,8 @@ export class Snapshots {
   #bytes = 0
   #writing = false
   /**
-   * The number of snapshots that have replaced the Raft log but have not been restored into the store yet. Their
-   * files must stay.
+   * The number of snapshots that have replaced the Raft log but have not been restored into the store yet. Their files
+   * must not be deleted.
    */
   #pendingRestores = 0
   /** Settles when no write of an incoming snapshot is in progress. */
@@ -244,7 +244,7 @@ export class Snapshots {
     return done
   }
 
-  /** Deletes a partial snapshot that the log has overtaken. Its sender does not continue it. */
+  /** Deletes a partial snapshot once the store has applied its index from the log. The sender will not finish it. */
   #discardOutdated({ appliedIndex }: Store): void {
     const receiving = this.#receiving
     if (receiving === undefined || receiving.snapshot.index > appliedIndex) return

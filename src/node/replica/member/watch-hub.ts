@@ -19,7 +19,7 @@ import type { WatchRequest } from '../store-access.ts'
 export const maxBytesQueued = 1_048_576
 /** The approximate memory of a queued event, without its key and value. */
 const eventOverheadBytes = 128
-/** With more watchers outside of `#byPrefix`, searching them for each key costs more than building its event. */
+/** `mayBeWatched` searches `#others` only up to this size. Beyond it, the search costs more than building the event. */
 const searchedWatchersMax = 32
 
 interface Watcher {
@@ -62,7 +62,7 @@ export class WatchHub {
   #published: Revision
   /** Every watcher that keeps up has received this revision, or began after it. */
   #progress: Revision
-  /** Undefined while no watcher has to learn of a newer revision than `#progress`. */
+  /** The current round of progress notifications; undefined between rounds. */
   #round: ProgressRound | undefined
   #watcherCount = 0
   #failure: JangadaError | undefined
@@ -123,7 +123,7 @@ export class WatchHub {
     const callsLeft = this.#progress - compactRevision
     if (this.#round === undefined && callsLeft > this.#published - this.#progress) return
     this.#continueRound(Math.max(1, callsLeft))
-    // The compact revision has risen far, beyond the revision at which this round began.
+    // If the compact revision has jumped past the revision at which that round began, notify all watchers again.
     if (compactRevision >= this.#progress) this.#continueRound(1)
   }
 

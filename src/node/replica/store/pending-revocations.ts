@@ -1,7 +1,8 @@
 /**
- * Tracks the revocations of leases that this member has proposed, until they are applied. A command names its lease
- * only by the id, and a client may grant that id again as soon as the lease is gone. So the leader proposes an expiry, or
- * the next part of a revocation, only while no other revocation of the id is pending.
+ * Tracks the revocations of leases that this member has proposed, until they are applied. A command identifies its
+ * lease only by id, and a client may grant that id again as soon as the lease is gone, so a second command could revoke
+ * the new lease. The leader therefore proposes an expiry, or the next part of a revocation, only while no other
+ * revocation of the id is pending.
  */
 import { isJangadaError } from '../../../base/errors.ts'
 import type { Index, Term } from '../../../base/ids.ts'
@@ -21,7 +22,10 @@ export class PendingRevocations {
     this.#member = member
   }
 
-  /** After a timeout, this is true for all leases until the store has caught up with the log of that moment. */
+  /**
+   * Whether a revocation of the lease may be pending. After a timeout, this is true for all leases until the store has
+   * caught up with the log of that moment.
+   */
   mayInclude(id: LeaseId): boolean {
     if (this.#proposals.has(id)) return true
     const { leadership, store } = this.#member
@@ -51,7 +55,7 @@ export class PendingRevocations {
 
   /**
    * Deletes the next keys of a lease whose revocation has begun, and never begins a revocation. The result is the refusal
-   * `leaseUnknown` if the revocation has ended. Rejects like `Member.propose` and `Member.barrier`.
+   * `leaseUnknown` if the revocation is already complete. Rejects like `Member.propose` and `Member.barrier`.
    */
   async continue(id: LeaseId): Promise<ApplyResult | undefined> {
     // A deposed leader might not have the command that began the revocation.

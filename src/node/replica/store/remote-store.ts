@@ -53,7 +53,7 @@ export class RemoteStore extends StoreWrites {
   #newestRevision: Revision = revision(0)
   /** The member that responded most recently. */
   #preferred: string | undefined
-  /** No member could be reached at the last attempt. The next call gives up sooner. */
+  /** True if no member could be reached at the last attempt. The next call then gives up sooner. */
   #isCutOff = false
   /** Members that failed, each with the time until which it is tried last. At most one entry per member. */
   readonly #avoided = new Map<string, number>()

@@ -31,7 +31,7 @@ export class SwitchingStore implements StoreAccess {
    * reported.
    */
   #caughtUp: MemberStore | undefined
-  /** The watches through other members. When the local replica takes over, they continue on it. */
+  /** The watches that other members serve. They move to the local replica when it has caught up. */
   readonly #remoteWatches = new Set<AbortController>()
 
   constructor(localStore: () => MemberStore | undefined, remote: RemoteStore) {

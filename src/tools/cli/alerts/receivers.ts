@@ -15,7 +15,10 @@ const namePositional = {
   describe: 'Name of the receiver',
 } as const
 
-/** A URL in the place of the name must not reach the node, whose audit log records the path. */
+/**
+ * Refuses a URL that was passed as the name by mistake. A webhook's URL is a secret, and the node's audit log would
+ * record it as part of the request path.
+ */
 function requireName(name: string): string {
   if (/[:/]/.test(name))
     throw usageError('the name of a receiver is a word such as "ops", not a URL')

@@ -15,7 +15,7 @@ const linesMax = 1000
 const printedMax = 10 * linesMax
 const pollMs = 1000
 /**
- * Each request of --follow goes back this far before the newest entry, because the clocks of the nodes may
+ * Each poll of `--follow` starts this long before the newest printed entry, because the clocks of the nodes may
  * differ.
  */
 const overlapMs = 60_000

@@ -92,7 +92,10 @@ export async function readPiped(
   return text.replace(/\r?\n$/, '')
 }
 
-/** A secret is never an argument, because every user of the machine could see it. */
+/**
+ * Reads a secret from a prompt or from standard input. It is never a command-line argument, which every user of the
+ * machine could see.
+ */
 export async function readSecret(
   environment: PromptEnvironment,
   what: string,

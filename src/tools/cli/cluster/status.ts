@@ -44,7 +44,7 @@ export const status = defineCommand({
   },
 })
 
-/** The public and the scope `monitor` get only the public fields of units. */
+/** Anonymous callers and callers with the scope `monitor` get only the public fields of units. */
 type Report = StatusReport<PublicUnitRow & Partial<UnitRow>>
 
 /**

@@ -17,10 +17,13 @@ import { readNames } from './names.ts'
 import { findPosition, findValueOption, type Position, splitOption } from './position.ts'
 import { splitWords, type TypedWords } from './words.ts'
 
-/** Shells need seconds to lay out longer lists. */
+/** The limit of printed candidates. Shells need seconds to lay out longer lists. */
 const candidatesMax = 1000
 
-/** Names come from other people and machines. A shell gets only those that cannot be a command or an option. */
+/**
+ * Names are untrusted, because other people and machines choose them. Only names that cannot be interpreted as shell
+ * code or as an option are offered.
+ */
 const isPlainName = (name: string): boolean => /^[\w.:\\][\w.:@\\-]*$/.test(name)
 
 interface Candidate {
@@ -48,7 +51,8 @@ export async function printCompletion(
   const sorted = [...new Map(matching.map((each) => [each.word, each])).values()].toSorted(
     (a, b) => (a.word < b.word ? -1 : 1),
   )
-  // The shell inserts the common prefix of all candidates. The first and the last one determine it, so they stay.
+  // The shell inserts the common prefix of all candidates. The first and the last candidate determine it, so truncating
+  // the list keeps both.
   const shown = sorted.filter((_, at) => at < candidatesMax - 1 || at === sorted.length - 1)
   const lines = shown.map(({ word, description }) => `${word} ${description ?? ''}`.trimEnd())
   environment.printLines([paths, typed.current, ...lines])
@@ -59,7 +63,7 @@ async function complete(
   commands: readonly CommandModule[],
   { previous, current }: TypedWords,
 ): Promise<Completion> {
-  // bash asks for the target of a redirection too.
+  // bash also requests completions for the target of a redirection.
   if (/^[\d&]?[<>]+$/.test(previous.at(-1) ?? '')) return { ...nothing, paths: 'files' }
   // The result has a `--` before the words that belong to the command of `compose exec` or `compose run`.
   const words = normalizeComposeArguments([...previous.slice(previous[0] === 'help' ? 1 : 0), ''])

@@ -64,7 +64,7 @@ export const findSubcommand = (
 ): CommandModule | undefined =>
   subcommands.find((each) => [commandName(each), each.aliases].flat().includes(word))
 
-/** The names of parameters that have the same meaning in all commands. `completes` overrides them. */
+/** The kind of value for parameter names that mean the same in all commands. A parameter's `completes` overrides it. */
 const kindsByName: readonly (readonly [RegExp, ValueKind])[] = [
   [/^units?$/, 'units'],
   [/^machine$/, 'machines'],

@@ -4,8 +4,8 @@
  */
 
 /**
- * The program cannot cancel a DNS lookup, and cannot exit during one. `RES_OPTIONS` shortens the wait for a
- * silent name server from ten seconds to one.
+ * The program cannot cancel a DNS lookup, and cannot exit during one. `RES_OPTIONS` shortens the wait for an
+ * unresponsive name server from ten seconds to one.
  */
 const askProgram = (line: string): string =>
   `RES_OPTIONS='timeout:1 attempts:1' command jangada __complete ${line} </dev/null 2>/dev/null`

@@ -1,6 +1,6 @@
 /** Splits the command line before the cursor into words. The three shells agree on the quoting that matters here. */
 
-/** A word consists of these parts. The last quotation may still be open. */
+/** A word consists of these parts. The last quoted string may lack its closing quote. */
 const part = String.raw`'[^']*'?|"(?:\\.|[^"\\])*"?|\\.?|[^\s'"\\]+`
 const partPattern = new RegExp(part, 'gs')
 const wordPattern = new RegExp(`(?:${part})+`, 'gs')

@@ -1,4 +1,4 @@
-/** `compose job`. The instances are units beside the project, and belong to no revision. */
+/** `compose job`. The job's instances are separate units that belong to no revision of the project. */
 import { assert } from '../../../base/assert.ts'
 import { isJangadaError } from '../../../base/errors.ts'
 import { jobExistsError } from '../../../base/units/jobs.ts'
@@ -60,7 +60,7 @@ export const job = defineCommand({
         'raise deploy.replicas, or add --range or --table',
       )
     await requireFreeName(args, name)
-    // A mistyped path must not start the dependencies.
+    // Open the table now, so that a mistyped path fails before the dependencies are started.
     if (args.table !== undefined && args.table !== '-') await args.environment.openFile(args.table)
     const range = count > 1 ? ({ kind: 'range', first: 1, last: count } as const) : args.range
     // A deployment deletes the project's unused secrets, so it must come before the job's secrets are stored.

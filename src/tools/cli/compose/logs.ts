@@ -1,4 +1,4 @@
-/** The commands that reach into the containers of a project: `logs` and `exec`. */
+/** The commands that access the containers of a project: `logs` and `exec`. */
 import { JangadaError } from '../../../base/errors.ts'
 import { execUserPattern } from '../../../base/protocols/exec-frames.ts'
 import type { LogRecord } from '../../../node/api/units/logs.ts'
@@ -144,7 +144,7 @@ async function execSettingsOf({
   }
 }
 
-/** Rejects with JGD_NOT_FOUND, and with JGD_CONFLICT if no such container runs. */
+/** Rejects with JGD_NOT_FOUND if the service has no such container, and with JGD_CONFLICT if it is not running. */
 async function findRunningUnit(
   node: NodeClient,
   project: string,

@@ -20,7 +20,10 @@ import type { NodeClient } from '../node-client.ts'
 import { jsonLines } from '../json-lines.ts'
 import { problemText } from './project.ts'
 
-/** A larger directory is usually the data of a database that once ran on this computer. */
+/**
+ * The size limit of a mounted path, unless `--upload` names it. A larger directory is usually the data of a database
+ * that once ran on this computer.
+ */
 const uploadBytesMax = 16 * 2 ** 20
 /** The cluster enforces the same limit. */
 const secretBytesMax = 65_536
@@ -159,7 +162,10 @@ async function storeSecret(
   return (await node.addProjectSecret(project, body)).name
 }
 
-/** An unprivileged user can record any image as the result of a build, so no privileged service may get that image. */
+/**
+ * The earlier builds that may be reused. A privileged service never reuses a build of an unprivileged user, because
+ * that user could have recorded any image as its result.
+ */
 function reusableBuilds(
   plan: ProjectPlan,
   services: readonly ServicePlan[],

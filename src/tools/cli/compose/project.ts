@@ -58,7 +58,7 @@ export interface LocalProject {
 
 /** The loader sees standard input as a file of this name in the working directory. Messages show the name. */
 const inputName = 'standard input'
-/** Far more than any Compose file has. It ends an input that has no end. */
+/** The size limit of standard input, which guards against an endless stream. Compose files are far smaller. */
 const inputBytesMax = 16 * 2 ** 20
 
 /** Reads the file of `--file -`. Rejects with JGD_USAGE. */
@@ -77,7 +77,8 @@ async function readInput(
     if (input.length > inputBytesMax) throw usageError('standard input has more than 16 MiB', hint)
   }
   if (signal.aborted) throw usageError('interrupted while reading standard input', hint)
-  // If the program before the pipe has failed, `down` must not remove the project that has the directory's name.
+  // Empty input may mean that the program before the pipe has failed. The project's name would then default to the
+  // directory's name, and `down` could remove the wrong project.
   if (input.length === 0) throw usageError('standard input is empty', hint)
   return input.bytes
 }

@@ -152,7 +152,9 @@ async function runAttached(
   const until = stateWaiter(args, node, unit)
   const attempt = { hasStarted: false }
   const onStart = (): void => void (attempt.hasStarted = true)
-  /** The unit's state before an attempt that got no response. The command may have started then. */
+  /**
+   * The unit's state before the last attempt to attach that got no response. That attempt may have started the command.
+   */
   let unanswered: UnitRow | undefined
   for (;;) {
     const row = await until((each) => each.sub === 'waiting-for-client' || hasFinished(each))
@@ -231,7 +233,10 @@ function stateWaiter(
   }
 }
 
-/** Never returns 0: a command whose input or output was cut off has not succeeded, whatever its exit code. */
+/**
+ * Reports a command that ended while this client was not attached, and returns the exit code. Never returns 0: a
+ * command whose input or output was cut off has not succeeded, whatever its exit code.
+ */
 function reportUnseenEnd({ environment, json }: GlobalArguments, row: UnitRow): number {
   const own = row.active === 'inactive' ? '0' : /^exit code (\d+)/.exec(row.message)?.[1]
   const message =

@@ -20,10 +20,13 @@ import {
 import { containerName } from './ps.ts'
 import { finishDeployment, type Rollout, type WaitArguments, waitOptions } from './wait.ts'
 
-/** After this time, the list of units shows this command's own changes. */
+/** The list of units may be stale. After this time, it is assumed to include this command's own changes. */
 const listLagMsMax = 5000
 
-/** Resolves with true when no reachable machine has a container of these units, except those that were started again. */
+/**
+ * Waits until no reachable machine has a container of these units. Stops waiting for a unit that another command has
+ * started again. Resolves with false after a timeout or Ctrl-C.
+ */
 async function waitUntilStopped(
   args: WaitArguments,
   node: NodeClient,
@@ -207,7 +210,7 @@ async function restartServices(
   project: string,
 ): Promise<void> {
   const node = openNode(args)
-  // These errors leave nothing stopped.
+  // Check the project and the service names first, so that a mistake fails before anything is stopped.
   chooseServices(await readRevision(node, project), args.services)
   let rollout: Rollout
   try {

@@ -137,7 +137,10 @@ export const up = defineCommand({
   },
 })
 
-/** Without `--force-recreate`, a file keeps the mark of the last recreation, and so stays the same. */
+/**
+ * With `--force-recreate`, marks each unit file with the new revision number, so that its containers are replaced.
+ * Otherwise the file keeps its previous mark, so that the mark causes no change.
+ */
 const withRecreations = (
   args: { readonly 'force-recreate': boolean | undefined },
   services: RevisionResponse['services'],
@@ -151,8 +154,9 @@ const withRecreations = (
   })
 
 /**
- * Refuses an update that would stop healthy containers out of turn, and prints warnings. Resolves with the running
- * units that must keep running after it. Rejects with JGD_USAGE and JGD_CONFLICT.
+ * Refuses an update that would stop healthy containers outside the order of a rolling update, or leave them without a
+ * machine, and prints warnings. Resolves with the running units that must keep running after it. Rejects with JGD_USAGE
+ * and JGD_CONFLICT.
  */
 async function checkUpdate(
   { environment }: ProjectArguments,
@@ -268,7 +272,7 @@ export async function planForCluster(
   return { plan, loaded, current, prepare }
 }
 
-/** The services with `failure_action: rollback`. */
+/** The part of a deployment that requests an automatic rollback, for the services with `failure_action: rollback`. */
 function rollbackRule({ services }: ProjectPlan, runningUnits: ReadonlySet<string>) {
   const watched = services.filter(({ update }) => update?.rollsBack)
   if (watched.length === 0) return {}

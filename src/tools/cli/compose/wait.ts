@@ -59,7 +59,7 @@ export interface Rollout {
   readonly start: readonly string[]
   /** The containers count as ready when nothing has changed for this long. */
   readonly monitorMs?: number
-  /** The units that have failed even if they exit with 0. */
+  /** The units for which any exit after an update is a failure, even with exit code 0. */
   readonly mustKeepRunning?: ReadonlySet<string>
 }
 
@@ -83,7 +83,7 @@ export async function finishDeployment(
     const wait = new RolloutWait(args, node, rollout, units)
     const { code, failed, rollbackCause } = await wait.run(response.number, monitorMs)
     if (rollbackCause !== undefined) await followRollback(args, node, rollout, rollbackCause)
-    // A restart may have failed to stop a container before.
+    // Never reset the exit code to 0: `compose restart` may already have set it because a container did not stop.
     if (code !== 0) setExitCode(code)
     if (rollbackCause !== undefined) return
     if (failed !== undefined) {

@@ -74,7 +74,7 @@ const add = defineCommand({
     const saved = { ...connection, name }
     await saveContext(configFiles, saved)
     const fields = publicFields(environment, saved)
-    // The credentials may come from a variable that the user has forgotten.
+    // Show which credentials were saved: they may come from an environment variable that the user has forgotten.
     const summary = `Context ${name} saved (credentials: ${fields.credentials ?? 'none'})`
     if (args.json) printJson(environment, { name, ...fields })
     else environment.printLines([summary, `next: jangada context use ${name}`])

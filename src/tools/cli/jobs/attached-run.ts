@@ -29,13 +29,13 @@ export class AttachedRun {
   readonly #first: JobSummary
   readonly #unit: string
   #starts = 0
-  /** The command has got input from a file or a pipe, which cannot be read again. */
+  /** True once the command has received input from a file or a pipe. That input cannot be read again. */
   #hasUsedInput = false
   /** The exit code of the last start. Undefined if its connection broke. */
   #exitCode: number | undefined
   /** The state of the unit before the last start. */
   #startedIn: UnitRow | undefined
-  /** True if the job needs no stop. */
+  /** True once the job has ended, so the caller need not stop it. */
   hasEnded = false
 
   constructor(args: GlobalArguments, job: JobSummary, options: AttachOptions) {
@@ -45,7 +45,7 @@ export class AttachedRun {
     this.#unit = instanceName(job.name, 1)
   }
 
-  /** Resolves with the exit code. Rejects if the command has not run, or if its end is unknown. */
+  /** Resolves with the exit code. Rejects if the command has not run, or if its outcome is unknown. */
   async run(): Promise<number> {
     const args = this.#args
     const { environment } = args
@@ -69,8 +69,8 @@ export class AttachedRun {
   }
 
   /**
-   * Whether the instance was lost, or waits for a client again. The state from before the last start does not count,
-   * because it may lag behind a short command.
+   * Whether the instance was lost, or waits for a client again. A state that is unchanged since before the last start
+   * is ignored, because the reported state may lag behind a short command.
    */
   #needsNewStart(row: UnitRow): boolean {
     const started = this.#startedIn
@@ -78,7 +78,10 @@ export class AttachedRun {
     return row.machine !== started?.machine || row.sinceMs !== started.sinceMs
   }
 
-  /** The leader changes the file of an instance for each attempt, but not when the instance has lost its machine. */
+  /**
+   * Whether the last start exited with 0 and the leader has begun no new attempt. Each attempt changes the instance's
+   * unit file, and thus its hash. Losing the machine does not.
+   */
   #hasSucceeded({ hash }: UnitRow): boolean {
     return this.#exitCode === 0 && hash === this.#startedIn?.hash
   }
@@ -128,7 +131,7 @@ export class AttachedRun {
     }
   }
 
-  /** Returns the exit code of the last start. Throws if its end is unknown. */
+  /** Returns the exit code of the last start. Throws if its outcome is unknown. */
   #finalExitCode(row: UnitRow): number {
     const { environment, json } = this.#args
     if (this.#hasSucceeded(row)) return 0

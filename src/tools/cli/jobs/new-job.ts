@@ -35,7 +35,7 @@ function ratePerSecondOf(value: string): number {
   return (Number(count) * 1000) / durationMs(`1${unit}`)
 }
 
-/** Returns a function from the number of all rows to the number of those that may fail. */
+/** Parses `--allow-failures`. The returned function takes the total number of rows, and returns how many may fail. */
 function allowanceOf(value: string): (total: number) => number {
   if (/^\d{1,15}$/.test(value)) return (total) => Math.min(total, Number(value))
   const percent = Number(/^(\d+(?:\.\d+)?)%$/.exec(value)?.[1])
@@ -82,7 +82,7 @@ export type JobArguments = GlobalArguments & Partial<InferredOptionTypes<typeof 
 export interface JobFile {
   readonly file: string
   readonly fileName: string
-  /** Set if the file is that of a unit of the cluster. */
+  /** The name of the unit in the cluster from which the file was read. Undefined for a local file. */
   readonly fromUnit?: string
   /** The default name of the job: `load` for `jobs/load@.service`. */
   readonly name: string
@@ -95,7 +95,10 @@ export const jobFilePositional = {
   ...completes('units', 'files'),
 } as const
 
-/** Reads the file that `word` names, or else the file of the cluster's unit. Rejects with JGD_USAGE and JGD_UNIT_SYNTAX. */
+/**
+ * Reads the local file `word`. If there is none, reads the unit file of that name from the cluster. Rejects with
+ * JGD_USAGE and JGD_UNIT_SYNTAX.
+ */
 export async function readJobFile(args: GlobalArguments, word: string): Promise<JobFile> {
   const name = unitOfFile(word).replace(/@?(?:\.service)?$/, '')
   const candidates = [...new Set([withServiceSuffix(word), `${word}@.service`])]

@@ -14,14 +14,20 @@ const failuresShown = 3
 const outputLinesShown = 5
 const lineLengthMax = 200
 
-/** An explanation is an addition to the state of a job. So a refusal, as for the scope `monitor`, is not an error. */
+/**
+ * Explanations are optional, so a failed request yields an empty list. For example, the node refuses the request if the
+ * token has the scope `monitor`.
+ */
 const orNothing = <T>(explanation: Promise<readonly T[]>): Promise<readonly T[]> =>
   explanation.catch((error: unknown) => {
     if (isJangadaError(error)) return []
     throw error
   })
 
-/** Empty unless the job is blocked, or has instances of which none runs. It examines the whole cluster. */
+/**
+ * Explains why the job is blocked, or why none of its instances runs. Otherwise the result is empty. The requests
+ * examine the whole cluster.
+ */
 export function explainStall(node: NodeClient, job: JobSummary): Promise<readonly string[]> {
   if (job.isBlocked) return Promise.resolve([`${job.name} starts no more rows: ${job.message}`])
   return orNothing(explainInstances(node, job))

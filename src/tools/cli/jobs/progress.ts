@@ -5,7 +5,7 @@ import { durationText } from '../format.ts'
 import type { JobSummary } from '../generated/api.ts'
 import type { CommandEnvironment, Line } from '../output-filter.ts'
 
-/** The least time between two lines where they cannot replace each other, as in the log of a CI run. */
+/** The minimum interval between progress lines if a line cannot be overwritten, as in the log of a CI run. */
 const plainLineEveryMs = 10_000
 const columnsDefault = 80
 
@@ -44,7 +44,7 @@ export function progressText(job: JobSummary): string {
 /** A line on standard error. On a terminal, each text replaces the previous one. */
 export class ProgressLine {
   readonly #environment: CommandEnvironment
-  /** The last text. On a terminal, it is empty unless the cursor is behind this text. */
+  /** The text that was last shown. On a terminal, it is reset to empty when the line is cleared. */
   #text = ''
   #printedMs = -Infinity
 
@@ -73,7 +73,7 @@ export class ProgressLine {
     }
   }
 
-  /** Prints lines that stay. */
+  /** Prints permanent lines, which the next progress text does not overwrite. */
   print(lines: readonly Line[]): void {
     this.clear()
     this.#environment.stderr(lines)

@@ -4,7 +4,7 @@ import type { JobResult } from '../generated/api.ts'
 /** The header has a column for each result file. To find their names, this many results or characters are buffered. */
 const sampleMax = { results: 1000, length: 32 * 2 ** 20 }
 const fileColumnsMax = 64
-/** A longer text gets no cell. */
+/** A result file with more characters is not included in the CSV. */
 const cellLengthMax = 1024
 
 type Cells = Readonly<Record<string, (result: JobResult) => string | number>>
@@ -47,7 +47,7 @@ export interface CsvOptions {
   /** The columns of the job's table. */
   readonly columns: readonly string[]
   readonly hasOutput: boolean
-  /** Called for each result with the number of its files that got no cell. */
+  /** Called for each result with the number of its files whose content is not in the CSV. */
   readonly onOtherFiles: (count: number) => void
 }
 

@@ -19,7 +19,10 @@ const ownFlags = new Set(['name', 'detach', 'rm', 'help'])
 const toOption = (name: string, value: string | undefined): string =>
   `--${ownFlags.has(name) ? '' : `${dockerFlagOption}=`}${name}${value === undefined ? '' : `=${value}`}`
 
-/** Converts the first of `words`, and takes its value. Undefined if it is not a flag of Docker. */
+/**
+ * Removes the first word and its value from `words`, and converts them to yargs options. Returns undefined if the word
+ * is not a Docker flag.
+ */
 function takeDockerFlags(words: string[]): readonly string[] | undefined {
   const [word = ''] = words
   const [, long, given] = /^--([^=]+)(?:=(.*))?$/s.exec(word) ?? []
@@ -88,7 +91,7 @@ export interface Container {
   readonly isAttached: boolean
 }
 
-/** The default of `docker stop`. That of systemd is 90 s. */
+/** The default timeout of `docker stop`. systemd's default is 90 s. */
 const stopTimeoutSeconds = '10'
 
 export function unitFileOf({ flags, words, machineLabels, isAttached }: Container): string {

@@ -77,7 +77,10 @@ class StopWait {
     return undefined
   }
 
-  /** A lost machine may never answer, so its containers cause only a warning. */
+  /**
+   * Resolves with false after Ctrl-C or the timeout. A lost machine may never answer, so its containers cause only a
+   * warning.
+   */
   async #waitForContainers(job: string): Promise<boolean> {
     const { environment, json } = this.#args
     for (;;) {
@@ -96,7 +99,10 @@ class StopWait {
     }
   }
 
-  /** The instances that are still on a machine, without those of a rerun. Undefined if the node does not answer. */
+  /**
+   * The removed instances that are still on a machine. Excludes the new instances of a rerun. Undefined if the node
+   * does not answer.
+   */
   async #readRemovedInstances(job: string) {
     try {
       const { units } = await openNodeWithTimeout(this.#args).listUnits()

@@ -8,7 +8,9 @@ import { usageError } from '../command.ts'
 
 /** In JSON, a single character can take six bytes (`\u0001`). */
 const lineLengthMax = 6 * jobLimits.rowBytes
-/** The keys of this many JSON objects are the columns. Later lines are sent as they are read, so they cannot add any. */
+/**
+ * The keys in this many initial JSON lines become the columns. Later lines are streamed, so they cannot add columns.
+ */
 const sampleLines = 1000
 const chunkLength = 64 * 1024
 /** A decoder puts this character in the place of bytes that are not UTF-8. */
@@ -23,7 +25,10 @@ interface TableRecord {
 
 type Refuse = (line: number, reason: string) => JangadaError
 
-/** Holds little in memory, whatever the size of the table. Throws JGD_USAGE with the name of the file and the line. */
+/**
+ * Streams the table, so memory use does not depend on its size. Throws JGD_USAGE with the name of the file and the
+ * line.
+ */
 export async function* tableUpload(
   fileName: string,
   source: AsyncIterable<Uint8Array>,
@@ -49,7 +54,7 @@ export async function* tableUpload(
   yield utf8(chunk)
 }
 
-/** Finds the first visible character. It tells the format, because no column of a CSV file can begin with `{`. */
+/** Finds the first visible character. It identifies the format, because a CSV column name cannot begin with `{`. */
 async function peek(source: AsyncIterable<Uint8Array>) {
   const [iterator, decoder] = [source[Symbol.asyncIterator](), new TextDecoder()]
   const read: Uint8Array[] = []
@@ -161,7 +166,7 @@ const exactJson = JSON as unknown as {
   rawJSON(text: string): unknown
 }
 
-/** A value that is not a string becomes its JSON. A number keeps its digits, because it may be an id of 64 bits. */
+/** A value that is not a string becomes its JSON. A number keeps its digits, because it may be a 64-bit id. */
 function parseObject(text: string, refuse: (reason: string) => JangadaError): JsonLine['object'] {
   if (!text.trimStart().startsWith('{')) throw refuse('the line is not a JSON object')
   try {

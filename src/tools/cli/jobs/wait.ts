@@ -12,7 +12,7 @@ import { ProgressLine, progressText, stateColour } from './progress.ts'
 
 /** The short pause applies while a job may end at any moment. */
 const pollMs = { short: 100, usual: 500 }
-/** A machine that has lost power closes no connection. */
+/** The request timeout. A machine that has lost power does not close its connections, so a request could hang. */
 const responseMsMax = 15_000
 /** The longest outage to wait for: enough for a reboot of the node's machine. */
 const outageMsMax = 300_000
@@ -53,7 +53,7 @@ export async function* followJob(
   for (;;) {
     const yieldedMs = monotonicMs()
     yield update
-    // The caller may have been attached to the container for hours.
+    // The caller may have been attached to the container for hours. That time must not count as an outage.
     if (monotonicMs() - yieldedMs > responseMsMax) answeredMs = busySinceMs = monotonicMs()
     if (update.job.state !== 'running') return
     const isNearEnd = (update.job.leftMs ?? monotonicMs() - busySinceMs) < 3000
@@ -88,7 +88,7 @@ const noQuorumError = (name: string): JangadaError =>
     },
   )
 
-/** Finds out why a job makes no progress. It asks less and less often, because the requests are expensive. */
+/** Finds out why a job makes no progress. The checks back off exponentially, because their requests are expensive. */
 export class StallWatch {
   readonly #args: GlobalArguments
   #finishedRows = -1

@@ -46,7 +46,7 @@ export const txn = defineCommand({
   },
 })
 
-/** The node checks the content. */
+/** Checks only that the text is a JSON object. The node validates the transaction. */
 function parseJson(file: string, text: string): RunTransactionRequest {
   let value: unknown
   try {

@@ -59,7 +59,7 @@ export const watch = defineCommand({
   },
 })
 
-/** A retry may succeed. */
+/** Whether a retry may succeed. */
 const isTemporary = (error: unknown): boolean =>
   isJangadaError(error, 'JGD_NO_QUORUM') || isJangadaError(error, 'JGD_SHUTTING_DOWN')
 

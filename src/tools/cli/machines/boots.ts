@@ -130,7 +130,7 @@ async function followBoots(
 ): Promise<void> {
   const lineOf = (boot: BootRow): string =>
     `${nameOf(boot)} ${boot.stage}${boot.problem === null ? '' : `: ${boot.problem.cause}`}`
-  // A pending machine may report the MAC address of another one.
+  // Prefer the machine id as the key, because a pending machine may report the MAC address of another machine.
   const keyOf = (boot: BootRow): string => boot.machine ?? boot.mac
   environment.whenOutputCloses('exit')
   let known = new Map(first.boots.map((boot) => [keyOf(boot), lineOf(boot)]))

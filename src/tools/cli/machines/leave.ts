@@ -12,8 +12,8 @@ import { requestDrain, waitForDrain } from './drain-machine.ts'
 
 const pollMs = 500
 /**
- * A node fails requests with these codes for some seconds after its own member was removed, and so does every node while
- * the leader changes.
+ * A node returns these errors for some seconds after it was removed as a Raft member. Every node returns them during a
+ * leader change.
  */
 const temporaryCodes = new Set(['JGD_NO_QUORUM', 'JGD_SHUTTING_DOWN', 'JGD_OUTCOME_UNKNOWN'])
 /** The number of requests in a row that may fail with one of `temporaryCodes`. */
@@ -116,7 +116,10 @@ async function requireNotLost(node: NodeClient, machine: string): Promise<void> 
   })
 }
 
-/** Refuses a saved context: the user may mean this machine, but the node of another machine would answer. */
+/**
+ * The id of the machine whose node answers. Throws JGD_USAGE if a saved context is in use: the user may mean this
+ * machine, but the node of another machine would answer.
+ */
 async function localMachineId(args: GlobalArguments, node: NodeClient): Promise<string> {
   const { context, endpoint } = await chooseNode(args)
   if (context !== undefined && endpoint !== undefined) {

@@ -65,7 +65,7 @@ export const stopOutcome: CheckOutcome = (rows, unchangedMs, name) => {
 
 /**
  * Like `stopOutcome`, for a unit whose desired state was `loaded` before the stop. As under fleet, the agent stops only
- * the host units that it has started, so waiting for another one would not help.
+ * the host units that it has started, so it is pointless to wait for a host unit that systemd has started.
  */
 export const alreadyLoadedOutcome: CheckOutcome = (rows, unchangedMs, name) => {
   const row = rows.find(

@@ -91,7 +91,10 @@ export async function stopAndLaunch(
   return { hasStopped, output }
 }
 
-/** Repeats the second half of a restart. After the last attempt it throws an error with the `command` to run by hand. */
+/**
+ * Calls `start`, the second half of a restart, and retries if it fails. After the last attempt it throws an error with
+ * the `command` to run by hand.
+ */
 export async function startWithRetries<T>(
   { sleep }: Pick<CliEnvironment, 'sleep'>,
   { what, command }: { readonly what: string; readonly command: string },

@@ -34,7 +34,7 @@ interface Refusal {
 interface UnplacedUnitWatchOptions {
   /** Print nothing. */
   readonly isQuiet?: boolean
-  /** The command also waits while `needsOperator` returns true. */
+  /** True if the command keeps waiting even when `needsOperator` returns true. */
   readonly waitsForMachine?: boolean
   /** The time limit of the wait; 0 means no limit. */
   readonly timeoutMs?: number

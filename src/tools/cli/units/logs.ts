@@ -52,7 +52,7 @@ export const logs = defineCommand({
     if (follow === true && (previous === true || args.until !== undefined)) {
       throw usageError(`--follow and --${previous ? 'previous' : 'until'} exclude each other`)
     }
-    // A template never runs, so its name stands for its instances.
+    // A template never runs, so its name selects all its instances.
     const unit = fullNames(args.units).map((name) => name.replace(/@(\.\w+)$/, '@*$1'))
     if (unit.length > namesMax) {
       throw usageError(`at most ${namesMax} units may be named`, "use a pattern such as 'web@*'")

@@ -98,7 +98,8 @@ class LogPrinter {
         : ''
     const label = this.#labelOf(line)
     if (label === undefined) return `${time}${line.text}\n`
-    // A colour that one unit leaves on must not hide the lines of the others. An empty string ends each colour.
+    // A colour that one unit leaves on must not hide the lines of the others. Painting an empty string emits the code
+    // that resets all colours.
     const reset = isOutputTty && line.text.includes('\u001b') ? paint('dim', '') : ''
     const text = line.text.endsWith('\r') ? line.text.slice(0, -1) : line.text
     const prefix = paint(labelColour(label.index), `${label.text.padEnd(this.#width)} |`)

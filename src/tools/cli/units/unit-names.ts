@@ -25,7 +25,7 @@ export function fullNames(words: readonly string[]): string[] {
   return [...new Set(names)]
 }
 
-/** Podman's Quadlet describes `web.service` in the file `web.container`. */
+/** In Podman's Quadlet format, the file `web.container` defines the unit `web.service`. */
 const quadletSuffix = '.container'
 
 export const isQuadletFile = (path: string): boolean => path.endsWith(quadletSuffix)

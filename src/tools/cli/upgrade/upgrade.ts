@@ -114,7 +114,7 @@ function describeMissedMachines(
 }
 
 interface NewImage {
-  /** The name of the image that it replaces. */
+  /** The name of the existing image to replace. */
   readonly name: string
   readonly version: string
   /** The digest of its root image. */

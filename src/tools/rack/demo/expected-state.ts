@@ -113,8 +113,8 @@ export function waitForStatus(
 }
 
 /**
- * The state of each member, machine and unit. A state that appears for the first time is progress
- * (`Wait.progress`). `conditions` may be missing: benches also run earlier builds, which do not report them.
+ * The state of each member, machine and unit. A state that appears for the first time counts as progress (see
+ * `Wait.progress`). `conditions` may be missing: benchmarks also run earlier builds, which do not report them.
  */
 export const statesIn = ({ members, machines, units }: StatusReport): string[] => [
   ...members.map(({ name, role }) => `${name}: ${role}`),

@@ -1,6 +1,6 @@
 /**
  * Checks the rules of unit files from outside: it compares the files with what the engines run. It shares no
- * code with the scheduler or the scheduler's checker, so that it can find bugs in them.
+ * code with the scheduler or the scheduler's verifier, so that it can find bugs in them.
  */
 import { matchesGlob } from 'node:path'
 
@@ -55,8 +55,8 @@ export function rulesOf(file: string): FileRules {
 
 /**
  * Checks that `units` run on `machines`, which are all machines that can be observed. A unit whose only
- * possible machine is not among them does not count as missing. With `isHostOff`, a unit that may be waiting
- * for its volume does not count either.
+ * possible machine is not among them does not count as missing. With `isHostOff`, a unit with a volume is not reported
+ * as missing either, because the volume may be on the host that is off.
  */
 export function checkRules(
   units: ReadonlyMap<string, FileRules>,

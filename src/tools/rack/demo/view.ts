@@ -80,6 +80,6 @@ export const onNetwork = (rack: Rack, script: string, args: readonly string[]): 
     ...[process.execPath, '--input-type=module', '-e', script, '--', ...args],
   ])
 
-/** The machines that are hosts of the rack, as the cluster knows them. */
+/** The machines that are hosts of the rack, as listed in the cluster status. */
 export const machinesOf = (rack: Rack, status: StatusReport): ObservedMachine[] =>
   status.machines.filter(({ name }) => rack.spec.hosts.some((host) => host.name === name))

@@ -68,8 +68,9 @@ async function writeFiles(directory: string, files: Files): Promise<void> {
 }
 
 /**
- * Whether hosts may use the working directory without an overlay. Users edit files there, and an overlay does not
- * show that a file below it was replaced. Directories that a host needs for itself are never shared.
+ * Whether hosts may bind-mount the working directory instead of seeing it through overlayfs. Users edit files there,
+ * and overlayfs does not notice when a file in its lower layer is replaced. Directories that a host needs for itself
+ * are never shared.
  */
 export const canShare = (directory: string): boolean =>
   !/^\/(dev|etc|proc|run|sys)(\/|$)/.test(directory) &&
@@ -158,8 +159,8 @@ async function readPackagedUnits(): Promise<Files> {
 
 const rackUnits = (): Files => ({
   'jangada.service': embeddedAsset('systemd/jangada.service'),
-  // With its hardening, the node gets a new /proc, which has the computer's boot id. Newer versions of systemd also
-  // mount a new /sys.
+  // The unit's hardening options give the node a new /proc, which would show the computer's boot id. Newer versions of
+  // systemd also mount a new /sys. So bind the host's own versions again.
   'jangada.service.d/rack.conf': `[Service]
 BindReadOnlyPaths=/run/rack/boot_id:/proc/sys/kernel/random/boot_id /sys/class
 `,

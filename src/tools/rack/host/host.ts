@@ -113,9 +113,9 @@ export async function waitForEngine(
 }
 
 /**
- * Runs `argv` on the host, in all its namespaces and in its cgroups. nsenter alone does not join the cgroups. It
- * forks to enter the pid namespace, and only the child joins them: systemd cannot list a cgroup that contains a
- * process from outside.
+ * Runs `argv` on the host, in all its namespaces and in its cgroups. nsenter alone does not join the cgroups. The outer
+ * nsenter forks to enter the pid namespace, and only its child joins the cgroups: systemd cannot list a cgroup that
+ * contains a process from outside.
  */
 export function execIn(
   layout: CgroupLayout,

@@ -48,7 +48,7 @@ export const execQuote = (word: string): string =>
 const systemctl = (host: RunningHost, ...words: string[]): Promise<string> =>
   host.sh(['env', 'SYSTEMCTL_SKIP_SYSV=1', 'systemctl', ...words])
 
-/** The path from outside of a file in the host's /etc/systemd/system. */
+/** The path of a file in the host's /etc/systemd/system, as seen from outside the host. */
 const configFile = (host: RunningHost, name: string): string =>
   path.join(host.directory, 'etc-systemd/system', name)
 
@@ -62,8 +62,8 @@ const isPackaged = (directory: string, unit: string): boolean =>
 
 /**
  * Enables and starts a service. systemd restarts it whenever it ends, until `stopService`. `jangada`, `docker` and
- * `containerd` have the unit files that users run, and `argv` replaces only their command. A running service keeps
- * its process.
+ * `containerd` have the unit files that users run, and `argv` replaces only their command. A service that is already
+ * running is not restarted.
  */
 export async function startService(
   host: RunningHost,
@@ -82,7 +82,7 @@ export async function startService(
 
 /**
  * Disables and stops a service: systemd sends `signal`, and SIGKILL after the unit's `TimeoutStopSec=`. The engine
- * starts again at the next boot.
+ * still starts at the next boot, even if it was disabled here.
  */
 export async function stopService(
   host: RunningHost,
@@ -91,7 +91,7 @@ export async function stopService(
 ): Promise<void> {
   const unit = unitOf(service)
   await writeConfig(host, `${unit}.d/stop.conf`, `[Service]\nKillSignal=SIG${signal}\n`)
-  // The next client of its socket would start the service again.
+  // Stop the socket unit too. Otherwise socket activation would start the service again.
   const sockets = [`${service}.socket`].filter((socket) => isPackaged(host.directory, socket))
   await systemctl(host, 'disable', '--now', ...sockets, unit)
 }

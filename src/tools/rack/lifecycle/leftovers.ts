@@ -40,8 +40,8 @@ export async function snapshotSystem(options: RackLocation = {}): Promise<System
 }
 
 /**
- * The items of `after` that are not in `before`. Other programs start and end in the meantime, so by default
- * only items of the rack count. `all` returns the rest too.
+ * The items of `after` that are not in `before`. Other programs start and end in the meantime, so by default only the
+ * rack's items are returned. The scope `all` returns the rest too.
  */
 export function findLeftovers(
   before: SystemSnapshot,
@@ -70,7 +70,8 @@ async function processItems(rack: ResolvedRack): Promise<SystemResource[]> {
   const namespaces = new Map<string, boolean>()
   const processes: SystemResource[] = []
   for (const pid of pids) {
-    // A dead process keeps its pid namespace until its parent collects it, which may be the computer's init.
+    // A dead process keeps its pid namespace until its parent, which may be the computer's init, reaps it. Skip such
+    // zombies.
     const reference = await processRef(Number(pid))
     if (reference === undefined) continue
     const cgroup = (await orUndefined(readFile(`/proc/${pid}/cgroup`, 'utf8'))) ?? ''

@@ -51,8 +51,8 @@ export async function checkRequirements(options: {
 }
 
 /**
- * Throws `JGD_RACK` if systemd cannot boot with these cgroups. With version 1 it needs its own hierarchy, which a
- * host cannot create.
+ * Throws `JGD_RACK` if systemd cannot boot with these cgroups. With cgroup v1, systemd needs the hierarchy
+ * `name=systemd`, which a host cannot create.
  */
 export function checkCgroups(layout: CgroupLayout): void {
   if (layout.version === 2) return

@@ -32,7 +32,7 @@ const killedCode = 137
 const environment = {
   PATH: '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
   HOME: '/root',
-  // Hosts see the files in /root. A current context there would send their commands to a real cluster.
+  // Hosts see the files in /root. A saved `jangada context` there would send their commands to a real cluster.
   XDG_CONFIG_HOME: '/run/config',
   TERM: 'xterm',
   LANG: 'C.UTF-8',

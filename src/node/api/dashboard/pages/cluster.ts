@@ -44,7 +44,10 @@ export function clusterPage(source: PageSource): ClusterPage {
   }
 }
 
-/** The exact size changes with every write, and each change would be sent to all browsers. */
+/**
+ * Rounds to two significant digits. The exact size changes with every write, and each change would be sent to all
+ * browsers.
+ */
 const roughly = (bytes: number): number => Number(bytes.toPrecision(2))
 
 function detailsOf(source: PageSource): NonNullable<ClusterPage['details']> {

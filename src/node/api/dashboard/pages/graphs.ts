@@ -10,7 +10,7 @@ export const metricsMaxAgeMs = 5000
 interface GraphDefinition {
   readonly title: string
   readonly unit: Graph['unit']
-  /** The name of the series for the label of each line. */
+  /** Maps the label of each line to the name of its series. */
   readonly seriesByLine: Readonly<Record<string, string>>
 }
 

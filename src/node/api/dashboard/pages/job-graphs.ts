@@ -41,7 +41,7 @@ export function progressGraphs(
   ]
 }
 
-/** A clock may have been set back. The later samples then replace those of the same times. */
+/** Keeps the times ascending. If a clock was set back, the newer samples replace the older ones that they overlap. */
 function ascending(samples: readonly Sample[]): Sample[] {
   const kept: Sample[] = []
   for (const sample of samples) {

@@ -132,7 +132,7 @@ export function jobPage(source: PageSource): JobPage {
   const template = templateOfJob(name)
   const { jobInstances } = live.units
   const rows = jobInstances.oldestOf(name, listedMax).flatMap((unit) => unit.rows)
-  // The page asks the scheduler only while no instance runs. Otherwise the waiting instances change too fast.
+  // Explain why an instance is unplaced only while no instance runs. Otherwise the waiting instances change too fast.
   const waiting =
     stateOf(found) === 'waiting' ? rows.find(({ sub }) => sub === 'unplaced') : undefined
   return {

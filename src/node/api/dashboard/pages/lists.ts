@@ -19,7 +19,7 @@ const unitsPerVolumeMax = 8
 
 export function eventsPage(source: PageSource): Page {
   const { query } = source
-  // The filter must not see more of a message than the viewer does.
+  // Filter on the message as the viewer sees it. Otherwise a search could reveal hidden text.
   const listed = eventsFor(source).filter((event) =>
     matches(query, event.severity === 'info' ? 'good' : 'bad', () => [
       readableEvent(source, event).message,
@@ -105,7 +105,9 @@ const keyItem = ({ key, version, modRevision, lease }: KvItem): KeyItem => ({
   lease,
 })
 
-/** Lists the keys of users. The API refuses the keys of the system, whatever the viewer's scope is. */
+/**
+ * Lists the user keys in the key-value store. The API refuses access to system keys, whatever the viewer's scope is.
+ */
 export function keysPage(source: PageSource): Page {
   const { filter: prefix = '', after, name } = source.query
   const { value: list } = getCachedOrThrow<KvListResponse>(source, {

@@ -15,9 +15,9 @@ import type { NoticePage, Paged, PageQuery } from '../views.ts'
 export interface PageSource {
   readonly query: PageQuery
   readonly scope: Frame['scope']
-  /** Has only the units and machines that the viewer may see. */
+  /** Contains only the units and machines that the viewer may see. */
   readonly overview: Overview
-  /** Has all records, whatever the viewer may see. */
+  /** Contains all records, including those that the viewer may not see. */
   readonly live: LiveCluster
   readonly member: MemberView
   /** On the wall clock, in whole seconds, so that the time alone changes a view only once a second. */
@@ -29,13 +29,16 @@ export interface PageSource {
 const itemsPerPage = 100
 /** The number of events on the pages of the cluster, a machine and a unit. */
 const latestEventsMax = 8
-/** The page of a unit or machine has more to show below its instances. */
+/** Smaller than `itemsPerPage`, because the page of a unit or machine has more content below its instances. */
 const instancesPerPage = 20
 
-/** Messages, unit files and logs can quote a command line, and so a password. */
+/** Whether the viewer may see messages, unit files and logs. They can quote a command line with a password. */
 export const mayRead = ({ scope }: PageSource): boolean => scope !== 'public' && scope !== 'monitor'
 
-/** The setting `status` applies to the public. It takes effect before the rows of units have caught up. */
+/**
+ * How much detail the viewer gets. For anonymous viewers, the setting `status` decides. It is read directly, so a
+ * change applies before the rows of units are rebuilt.
+ */
 export const detailFor = ({
   scope,
   live,
@@ -56,7 +59,7 @@ export const noticeOf = ({ status, message, hint = '' }: JangadaError): NoticePa
   hint,
 })
 
-/** The response for a page that has nothing else to show. Throws the API's error. */
+/** Like `getCached`, but throws the API's error. For pages that have nothing to show without this response. */
 export function getCachedOrThrow<T>(
   source: PageSource,
   request: CachedRequest,
@@ -86,7 +89,7 @@ export function pageOf<From, Item>(
 
 export const needsAttention = (health: Health): boolean => health === 'bad' || health === 'waiting'
 
-/** Whether a list with this query has the item. */
+/** Whether an item with this health and these texts passes the query's filters. */
 export function matches(
   { filter, show }: PageQuery,
   health: Health,
@@ -138,7 +141,7 @@ export function eventItem(source: PageSource, event: PublicEvent): EventItem {
   }
 }
 
-/** Newest first. The public gets as many as from `/status`. */
+/** Newest first. Anonymous viewers get only as many events as `/status` returns. */
 export const eventsFor = ({ overview, scope }: PageSource): readonly PublicEvent[] =>
   scope === 'public' ? overview.events().slice(0, eventsInStatus) : overview.events()
 

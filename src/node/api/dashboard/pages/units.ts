@@ -16,7 +16,7 @@ import type { UnitPage, UnitsPage } from '../views.ts'
 import { graphsOf } from './graphs.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 
-/** The browser sends a request for each unit of an action. */
+/** The maximum number of units that one action may change. The browser sends a request for each of them. */
 const targetsMax = 500
 const refusalsMax = 3
 const machinesPerReasonMax = 4
@@ -95,7 +95,7 @@ export function unitPage(source: PageSource): UnitPage {
   }
 }
 
-/** Leaves out the template, and destroyed units, which have rows while they stop. */
+/** The units that an action applies to. Leaves out the template, and destroyed units that are still stopping. */
 function targetsOf({ units }: Service): UnitPage['targets'] {
   if (units.length > targetsMax + 1) return undefined
   return units.flatMap(({ name, record, rows }) => {
@@ -119,7 +119,10 @@ export function whyOf(source: PageSource, { name, machine, sub }: UnitRow): Unit
 
 const reasonsOf = memoize(groupReasons)
 
-/** The machines that may run the unit form one group, whatever their rank is. Rare refusals share the last group. */
+/**
+ * Groups the machines by reason. All machines that may run the unit form one group, whatever their rank. The least
+ * common reasons for a refusal are merged into the last group.
+ */
 function groupReasons({ machines, isPlaced, unit }: WhyResponse): PlacementReason[] {
   type Machines = WhyResponse['machines']
   const withVerdict = (wanted: string): Machines =>

@@ -1,6 +1,6 @@
 /**
- * Decides what a PUT, POST or DELETE changes, by etcd's rules. A change has guards for everything that the
- * decision has read, so it is committed only if the decision is still right.
+ * Decides what a PUT, POST or DELETE changes, by etcd's rules. A change has guards (transaction comparisons) for
+ * everything that the decision has read, so it is committed only if the decision is still right.
  */
 import { utf8 } from '../../../../base/encoding/bytes.ts'
 import {
@@ -32,7 +32,7 @@ export interface Write extends Guarded {
   readonly key: string
   readonly value: Uint8Array
   readonly previous: StoredNode | undefined
-  /** The topmost node that the write creates. It is guarded against the contents of an earlier directory there. */
+  /** The topmost node that the write creates. A guard ensures that no contents of a deleted directory remain there. */
   readonly created: Path | undefined
 }
 
@@ -41,7 +41,7 @@ export interface Deletion extends Guarded {
   readonly previous: StoredNode
 }
 
-/** The digits in the name of a posted key. */
+/** The number of digits in the name of a key that POST creates. */
 const postedNameLength = 20
 
 /** For PUT and POST. `nowMs` is on the wall clock. Rejects with `V2Error`. */
@@ -68,7 +68,8 @@ export async function decideWrite(tree: Tree, request: KeysRequest, nowMs: numbe
   const created = previous === undefined ? firstMissing(lookup) : undefined
   if (created !== undefined) {
     compare.push(unchanged(sweepKey(created), undefined))
-    // Otherwise a slower node could add a lower number later, and two clients would hold the same lock.
+    // POSTed keys must appear in ascending order. If a slower machine added a lower number later, two clients would
+    // hold the same lock.
     if (isPost) compare.push(hasNoNewChild(tree, parentOf(created)))
     then.push(touch(creationKey(parentOf(created))), ...parentsFrom(created, path))
   }
@@ -151,7 +152,10 @@ function requireCondition(
   if (failures.length > 0) throw new V2Error('compareFailed', failures.join(' '), tree.revision)
 }
 
-/** The parents are the same directories, though their TTLs may change. The node is unchanged, or still missing. */
+/**
+ * Guards that the parents are still the same directories (their TTLs may change), and that the node is unchanged or
+ * still missing.
+ */
 const guardsOf = (lookup: Lookup): Compare[] => [
   ...lookup.directories.map(
     ({ item: { key, createRevision: to } }) =>

@@ -55,7 +55,7 @@ export const root: TreeNode = { path: [], createdIndex: 0, modifiedIndex: 0 }
 
 export const isDirectory = ({ value }: TreeNode): boolean => value === undefined
 
-/** Lists and waits skip a hidden node, unless they name it or a node below it. */
+/** Lists and waits skip a hidden node, unless the request's path is that node or below it. */
 export const isHidden = (name: string): boolean => name.startsWith('_')
 
 /** Throws JGD_FEATURE_LEVEL for the record of a newer release. */
@@ -82,14 +82,18 @@ function nodeJson(node: TreeNode, nowMs: number): NodeJson {
   return { key: pathText(path), value, dir, ...expiry, modifiedIndex, createdIndex }
 }
 
-/** A node may outlive its date after a leader change, and the clocks of two machines may differ. */
+/**
+ * Clamps the remaining TTL, because a node may outlive its expiry time after a leader change, and clocks may differ.
+ */
 function expiryJson({ seconds, writtenMs }: NonNullable<TreeNode['ttl']>, nowMs: number): NodeJson {
   const expiresMs = writtenMs + 1000 * seconds
   const secondsLeft = Math.min(seconds, Math.max(1, Math.ceil((expiresMs - nowMs) / 1000)))
   return { expiration: new Date(expiresMs).toISOString(), ttl: secondsLeft || undefined }
 }
 
-/** The body of a GET: `top`, with those of `contents` that are connected to it and not hidden, sorted by name. */
+/**
+ * Renders the body of a GET: `top` and its descendants in `contents`, sorted by name, without hidden or orphaned ones.
+ */
 export function* listYielding(
   { top, contents }: Listing,
   nowMs: number,
@@ -122,7 +126,7 @@ export function* listYielding(
 const byName = (a: TreeNode, b: TreeNode): number => (nameOf(a.path) < nameOf(b.path) ? -1 : 1)
 const nameOf = (path: Path): string => path.at(-1) ?? ''
 
-/** The event shows the TTLs as of the write, if the write has recorded its date. */
+/** The event shows the TTLs as they were at the time of the write, if the record contains that time. */
 export function writeEvent(
   action: WriteAction,
   node: StoredNode,

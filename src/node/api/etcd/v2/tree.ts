@@ -15,7 +15,7 @@ import type { Consistency } from '../../../replica/store-access.ts'
 import { V2Error } from './errors.ts'
 import { isDirectory, readNode, type StoredNode } from './nodes.ts'
 
-/** The v2 API has no pages, so a whole list is in memory. */
+/** Lists are limited in size, because the v2 API has no pagination and a whole list is built in memory. */
 export const listedNodesMax = 20_000
 const listedBytesMax = 16 * 1_048_576
 const keysPerPage = 500
@@ -33,7 +33,7 @@ export interface Lookup {
   readonly directories: readonly StoredNode[]
   /** Undefined if the node does not exist, and for the root. */
   readonly node?: StoredNode
-  /** A file in the place of a parent. */
+  /** A file that was found where the path needs a parent directory. */
   readonly obstacle?: StoredNode
 }
 

@@ -13,7 +13,7 @@ import { Keys } from './keys.ts'
 import { jsonLine } from './nodes.ts'
 import { keysMethods, keysUrl } from './request.ts'
 
-/** The reasons for refusing the paths at and below these. */
+/** Unsupported path prefixes, each with the reason that the client gets. */
 const unsupported = [
   ['/v2/auth', 'Jangada has no etcd users and roles: use "jangada token" and "jangada user"'],
   ['/v2/stats/leader', 'Jangada has no statistics of etcd: use /metrics on port 7380'],

@@ -1,4 +1,4 @@
-/** `GET …?wait=true`: finds the v2 events in the store's history. A revision has at most one. */
+/** `GET …?wait=true`: finds the v2 events in the store's history. A revision has at most one v2 event. */
 import { fromUtf8 } from '../../../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
@@ -37,13 +37,14 @@ export async function startOfWait(
 ): Promise<Revision> {
   const next = revision(latest.revision + 1)
   if (waitIndex === 0 || waitIndex >= next) return revision(waitIndex || next)
-  // The history is compacted by age, and etcd's is not. A file that has not changed needs no history.
+  // Unlike etcd's v2 history, ours is compacted by age. So do not require history for a file that has not changed.
   const { node } = await latest.lookUp(path)
   if (node !== undefined && !isDirectory(node) && node.modifiedIndex < waitIndex) return next
   // The watch may read the whole history at once, so many new waits must not begin in the same turn.
   await new TimeSlices(clock).yieldToEventLoop()
   try {
-    // The `prevNode` of an event is read at the revision before it. Only a watch tells where the history begins.
+    // The `prevNode` of an event is read at the revision before it. Probe that revision with a watch, which is the only
+    // way to learn where the history begins.
     const probe = { key: deletionKey, fromRevision: revision(waitIndex - 1) }
     for await (const _ of store.watch(probe, signal)) break
     return revision(waitIndex)
@@ -114,7 +115,7 @@ async function eventOf(
     const node = readNode(change.item)
     return node.action && writeEvent(node.action, node, previous, clock.wallMs())
   }
-  // The contents of a removed directory have already ended with its event.
+  // Send no event for the contents of a removed directory: the directory's own event has covered them.
   if (previous === undefined) return undefined
   if (path.length < request.path.length && !isDirectory(previous)) return undefined
   return removalEvent(deleteActionOf(batch) ?? 'expire', previous, batch.revision, clock.wallMs())

@@ -1,6 +1,6 @@
 /**
- * Commits the changes of `changes.ts`, and decides again when another node's change came first. Each node with a TTL
- * has a lease of its own.
+ * Commits the changes of `changes.ts`, and retries when a change from another machine was committed first. Each file or
+ * directory with a TTL has its own lease.
  */
 import { assert } from '../../../../base/assert.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
@@ -36,7 +36,7 @@ export interface Outcome {
 
 export class Writer {
   readonly #context: StoreContext
-  /** Requests for one path take turns, because only one of them could win each race. */
+  /** Requests for one path run one at a time. Run concurrently, all but one would conflict and retry. */
   readonly #turns = new KeyedQueues()
 
   constructor(context: StoreContext) {
@@ -64,7 +64,7 @@ export class Writer {
   /** Undefined if nothing was changed, and the request must be decided again. */
   async #attempt(request: KeysRequest): Promise<Outcome | undefined> {
     try {
-      // A refusal has no transaction with guards, so the read itself must be current.
+      // Read linearizably: a refused request commits no transaction, so no guard would detect a stale read.
       const tree = await Tree.latest(this.#context.store, 'linearizable')
       return await (request.method === 'DELETE'
         ? this.#delete(tree, request)
@@ -119,7 +119,9 @@ export class Writer {
     return readNode({ ...read.result.items[0], value })
   }
 
-  /** A client that repeats its TTL, as sidekicks and locks do, keeps its lease. This saves two log entries. */
+  /**
+   * A client that repeats its TTL, as fleet's sidekick units and locks do, keeps its lease. This saves two log entries.
+   */
   async #leaseFor(ttlSeconds: number, previous: StoredNode | undefined): Promise<LeaseId> {
     const { store } = this.#context
     const lease = previous?.ttl?.seconds === ttlSeconds ? previous.item.lease : undefined
@@ -135,7 +137,7 @@ export class Writer {
     const { succeeded, revision } = await store.transact({ compare, then, otherwise: [] })
     if (!succeeded) return undefined
     await releaseLease(store, previous.item.lease)
-    // This frees the space immediately. After a failure, the leader sweeps the directory.
+    // Delete the directory's contents now, to free the space. If that fails, the leader deletes them later.
     if (isDirectory(previous)) await sweepDirectory(store, previous.path).catch(ignoreStoreError)
     return { event: removalEvent(action, previous, revision, clock.wallMs()), revision }
   }

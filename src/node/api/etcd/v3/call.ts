@@ -21,9 +21,12 @@ import type { Decoded } from './schema.ts'
 const termAgeMsMax = 1000
 /** The approximate memory of a row of a response, without its key and value. */
 const rowOverheadBytes = 256
-/** All responses that a node is building at the same time. */
+/** The memory limit for all responses that a node is building at the same time. */
 const buildingBytesMax = 4 * responseBytesMax
-/** Compaction also removes the history of Jangada's own keys. Without a pause, no long list could be read. */
+/**
+ * The rate limit for compactions by clients. They also remove the history of Jangada's own keys, so constant compaction
+ * would make every long, paginated list fail.
+ */
 const compactions = { perSecond: 0.1, burst: 10 }
 
 export class V3Node {
@@ -89,9 +92,9 @@ export class V3Node {
   }
 
   /**
-   * Resolves with the revision of this node's copy, once it has the writes of the node's own clients. etcd waits
-   * for its copy in every write. Waiting in the reads that need it keeps writes fast. Without a quorum, the copy is
-   * used as it is.
+   * Resolves with the revision of this node's copy, once it has the writes of the node's own clients. etcd waits for
+   * its local copy in every write. Here only the reads that need it wait, which keeps writes fast. Without a quorum,
+   * the copy is used as it is.
    */
   async waitForOwnWrites(): Promise<Revision> {
     const local = await this.revision('local')

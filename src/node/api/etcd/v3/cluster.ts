@@ -6,7 +6,9 @@ import { etcdError, nameOf, unsupportedError } from './errors.ts'
 import * as messages from './messages.ts'
 import type { Decoded, Init } from './schema.ts'
 
-/** Patroni asks for the members before it authenticates. Such a client learns only the URL that it already has. */
+/**
+ * Patroni lists the members before it authenticates. An anonymous TLS client gets only the URL that it already uses.
+ */
 export async function memberList({
   node,
   client,
@@ -26,7 +28,7 @@ export async function memberList({
   return { header, members }
 }
 
-/** The store's revision stands in for the index of the Raft log. */
+/** Reports the store's revision as the index of the Raft log. */
 export async function status({
   node,
   client,

@@ -25,7 +25,10 @@ export interface Codec<Output> {
   /** Throws for invalid input. */
   decode(message: DescMessage, input: Uint8Array): unknown
   encode(message: DescMessage, fields: Fields): Output
-  /** Inserts `items` at the start of a message's `list`. Each of them is a message with only one item of that list. */
+  /**
+   * Inserts `items` at the start of the field `list` of `message`. Each item is an encoded message that contains only
+   * one element of that list.
+   */
   prepend(items: readonly Output[], list: DescField, message: Output): Output
 }
 
@@ -37,7 +40,7 @@ const fieldsMax = 16_384
 /** A longer list is encoded in time slices. */
 const itemsAtOnceMax = 4
 const reasonLengthMax = 200
-/** Longer than any number or name of an enum's value. Parsing a million digits would block the event loop. */
+/** Longer than any valid number or enum name. Parsing a million digits would block the event loop. */
 const wordLengthMax = 64
 
 export const binaryCodec: Codec<Uint8Array> = {
@@ -96,8 +99,8 @@ function parseJson(text: string): JsonValue {
 }
 
 /**
- * Removes unknown fields, which etcd ignores. The library's `ignoreUnknownFields` would also ignore an unknown name
- * of an enum's value, and a compare would then silently test something else.
+ * Removes unknown fields, which etcd ignores. The library's `ignoreUnknownFields` would also ignore an unknown enum
+ * name, and a compare would then silently test something else.
  */
 function knownFields(message: DescMessage, json: JsonValue): JsonValue {
   if (typeof json !== 'object' || json === null) return json

@@ -18,7 +18,7 @@ export interface Condition {
 const signs = { EQUAL: '=', GREATER: '>', LESS: '<', NOT_EQUAL: '!=' } as const
 const numberFields = { VERSION: 'version', CREATE: 'createRevision', MOD: 'modRevision' } as const
 
-/** Throws for an invalid or unsupported compare, and for a key of the system, whose value it would reveal. */
+/** Throws for an invalid or unsupported compare, and for a system key, because a compare would reveal its value. */
 export function conditionOf(compare: Decoded<typeof messages.Compare>): Condition {
   const key = keyOf(compare.key)
   rejectSystemKeys({ key })

@@ -8,10 +8,13 @@ import { type Codec, decode, encode } from './codecs.ts'
 import { etcdError, toGrpcError } from './errors.ts'
 import { auditUrl, type Method, type StreamMethod, type UnaryMethod } from './methods.ts'
 
-/** Anyone may send such a request, so it must be cheap to decode. */
+/** Anyone may call a method with the scope `open`, so its request must be cheap to decode. */
 const openRequestBytesMax = 4096
 const leaderCheckMs = 500
-/** Longer than an election. A stream with `hasleader` ends after this time without a leader. */
+/**
+ * Longer than an election. A stream that requires a leader (gRPC metadata `hasleader`) ends after this time without
+ * one.
+ */
 const leaderSilentMs = 2000
 
 export interface Exchange<Output> {
@@ -39,7 +42,7 @@ export async function runUnary<Output>(
     if (node.isTermOld) await node.readTerm()
     const handle = (): Promise<object> =>
       method.handle({ node, client, caller, responseBudget }, request)
-    // The writes of local clients are only counted, so their keys are not needed.
+    // The audit log only counts the writes of local clients, so it does not need their keys.
     const url = auditUrl(method, client.mode === 'local' ? undefined : write)
     const response = await (write === undefined
       ? handle()

@@ -37,7 +37,7 @@ export function etcdError(name: keyof typeof etcdErrors): GrpcError {
   return new GrpcError(code, `etcdserver: ${text}`)
 }
 
-/** A request that etcd would accept, or for which etcd has no error of its own. */
+/** The error for an invalid request that etcd would accept, or for which etcd has no error of its own. */
 export const invalidError = (reason: string): GrpcError =>
   new GrpcError(invalidArgument, `jangada: ${reason}`)
 

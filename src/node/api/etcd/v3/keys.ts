@@ -8,7 +8,7 @@ import type { Decoded } from './schema.ts'
 
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 const lenientDecoder = new TextDecoder('utf-8', { ignoreBOM: true })
-/** Further bytes of a range's end cannot change how it compares with a key. */
+/** A range's end is truncated to this length. Further bytes cannot change how it compares with a key. */
 const endBytesMax = 4 * (maxKeyLength + 1)
 const codePointsEnd = 0x11_0000
 
@@ -65,7 +65,7 @@ const isContinuation = (byte: number): boolean => (byte & 0xc0) === 0x80
 const characterAtOrAfter = (codePoint: number): string =>
   String.fromCodePoint(codePoint >= 0xd800 && codePoint < 0xe000 ? 0xe000 : codePoint)
 
-/** The parts of a selection that are outside of the system's keys: none, one or two, in order. */
+/** The parts of a selection that are outside the system keys: none, one or two, in order. */
 export function userRanges(selection: Selection): readonly Selection[] {
   const { key, rangeEnd } = selection
   if (rangeEnd === undefined) return isSystemKey(key) ? [] : [selection]
@@ -76,8 +76,8 @@ export const covers = ({ key, rangeEnd }: Selection, candidate: string): boolean
   rangeEnd === undefined ? candidate === key : candidate >= key && candidate < rangeEnd
 
 /**
- * The number by which etcd's clients know a lease. The store has it in decimal. Undefined for the leases of other
- * APIs, whose ids have 24 characters.
+ * The numeric id of a lease for etcd's clients. The store keeps it as a decimal string. Undefined for the leases of
+ * other APIs, whose ids have 24 characters.
  */
 export const leaseNumberOf = (id: LeaseId | undefined): bigint | undefined =>
   id !== undefined && /^-?\d{1,19}$/.test(id) ? BigInt(id) : undefined

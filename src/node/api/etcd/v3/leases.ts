@@ -90,7 +90,7 @@ const transientCodes: ReadonlySet<string> = new Set([
   'JGD_SHUTTING_DOWN',
 ])
 
-/** Repeats the query during a change of the leader, so that a client does not take its lease for lost. */
+/** Repeats the query during a change of the leader, so that a client does not conclude that its lease is lost. */
 async function askLeader(
   { node }: Pick<Call, 'node'>,
   query: LeaseQuery,

@@ -16,7 +16,7 @@ import { WatchStream } from './watch.ts'
 interface MethodBase<Request, Response> {
   /** The service and the method, without the package. */
   readonly name: string
-  /** The paths of the gateway after `/v3/`. The audit log names the method by the first. */
+  /** The paths of the gateway after `/v3/`. The audit log uses the first path. */
   readonly paths: readonly [string, ...string[]]
   readonly request: MessageType<Request>
   readonly response: MessageType<Response>
@@ -212,7 +212,7 @@ const unsupported: readonly (readonly [RegExp, string])[] = [
   ],
 ]
 
-/** Undefined when the path is not that of a method of etcd that is left out on purpose. */
+/** Returns the error for an etcd method that is deliberately unsupported; undefined for any other path. */
 export function refusalOf(path: string): GrpcError | undefined {
   const reason = unsupported.find(([pattern]) => pattern.test(path))?.[1]
   return reason === undefined ? undefined : unsupportedError(`not supported: ${reason}`)

@@ -38,7 +38,8 @@ export async function compact(
   const isAllowed = client.mode === 'tls' || node.compactions.take(clock.monotonicMs())
   if (!isAllowed) throw etcdError('tooManyRequests')
   await store.compact(oldestKept)
-  // The next local read must be refused, also on a follower.
+  // Wait until this node has applied the compaction, so that even a follower refuses the next local read of a compacted
+  // revision.
   await node.revision('linearizable')
   return { header: await currentHeader(call) }
 }
@@ -81,7 +82,7 @@ export async function scan(
       for (const item of page.items) sink.add(item)
       if (latest === 0) latest = page.revision
       at ??= page.revision
-      // This node has the revision of the first page.
+      // This node has applied the revision of the first page, so it can read the other pages locally.
       consistency = 'local'
       const last: KeyValue | undefined = page.more ? page.items.at(-1) : undefined
       key = last && `${last.key}\0`
@@ -114,7 +115,7 @@ export class RangeRows implements RowSink {
   readonly #sortsByValue: boolean
   /** Invariant: with a limit, it holds the first `#limit` rows of the final order, and at most as many more. */
   #rows: KeyValue[] = []
-  /** All keys in the range. As in etcd, filters and the limit do not change it. */
+  /** The number of keys in the range. As in etcd, filters and the limit do not change it. */
   #count = 0
   #matches = 0
 

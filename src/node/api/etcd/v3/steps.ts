@@ -1,6 +1,6 @@
 /**
  * Translates the operations of etcd's transactions into those of the store, and their results back. One step may
- * need several operations: a range around the system's keys has two parts, and `prev_kv` is a read before the write.
+ * need several operations: a range that spans the system keys has two parts, and `prev_kv` is a read before the write.
  */
 import { type Revision, revision } from '../../../../base/ids.ts'
 import type { KeyValue, Operation, OperationResult } from '../../../../core/store/types.ts'
@@ -124,8 +124,8 @@ export const operationsOf = (
   })
 
 /**
- * Builds the responses to the steps of a committed transaction. `results`: those of each step's operations. `at`:
- * the store's revision after the transaction.
+ * Builds the responses to the steps of a committed transaction. `results` has the results of each step's operations.
+ * `at` is the store's revision after the transaction.
  */
 export async function responsesOf(
   call: Call,
@@ -153,8 +153,8 @@ const isChange = (result: OperationResult): boolean =>
 
 /**
  * Reads a range from the history, because it has more rows than a transaction of the store returns. A transaction
- * changes a key at most once. So a step sees a key as it is afterwards if an earlier step has written it, and
- * otherwise as it was before.
+ * changes a key at most once. So if an earlier step has written a key, this step sees the key as it is after the
+ * transaction. It sees any other key as it was before the transaction.
  */
 async function readAgain(
   call: Call,
@@ -167,7 +167,7 @@ async function readAgain(
     scan(call.node, ranges, { revision: readAt, consistency: 'linearizable' }, into)
   if (readRevision !== undefined) return void (await read(readRevision, reads, sink))
   const written = steps.slice(0, position).flatMap(({ writes }) => writes)
-  // Only a put leaves a key behind, and a put writes a single key.
+  // A written key still exists only after a put, and a put always writes a single key.
   const singleKeys = written.filter(
     ({ key, rangeEnd }) => rangeEnd === undefined && reads.some((range) => covers(range, key)),
   )

@@ -136,7 +136,7 @@ async function splitForDeletion({ node }: Call, selection: Selection): Promise<S
   return [...batches, { ...selection, key: start }]
 }
 
-/** Runs a transaction without writes at one revision. It does not enter the log. */
+/** Runs a transaction without writes at one revision. It does not go through the Raft log. */
 async function read(
   call: Call,
   conditions: readonly Condition[],

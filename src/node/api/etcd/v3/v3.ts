@@ -64,7 +64,7 @@ async function answerGateway(node: V3Node, request: HttpRequest): Promise<HttpRe
     return { status: 200, headers: jsonHeaders, body: await runUnary(exchange, method, body) }
   }
   const results = runStream(exchange, method, splitObjects(body), { signal, requiresLeader: false })
-  // An error before the first result gets an HTTP status. Patroni would otherwise take its lease for expired.
+  // An error before the first result gets an HTTP status. Patroni would otherwise conclude that its lease has expired.
   const first = await results.next()
   return { status: 200, headers: jsonHeaders, body: linesOf(node, first, results) }
 }

@@ -1,6 +1,6 @@
 /**
- * The service `Watch`. One stream carries many watches. Each of them waits until the client has read its last
- * response, so a slow client costs no memory here: the store's watches continue from the history.
+ * The service `Watch`. One stream carries many watches. Each watch waits until the client has read the previous
+ * response, and then continues from the store's history. So a slow client costs no memory here.
  */
 import { utf8 } from '../../../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
@@ -23,7 +23,7 @@ type WatchResponse = Init<Decoded<typeof messages.WatchResponse>>
 type Event = Init<Decoded<typeof messages.Event>>
 type WatchCall = StreamCall<WatchResponse>
 
-/** Each change is tested against every watch that is not of a prefix ending in a slash. */
+/** Limits the cost of a change, which is tested against every watch except those of a prefix that ends in a slash. */
 const watchesPerNodeMax = 16_384
 /** This limit keeps a single client from taking all watches of a node. */
 const watchesPerStreamMax = 4096
@@ -76,7 +76,8 @@ export class WatchStream {
     const from = revisionOf(request.startRevision) ?? revision(now + 1)
     const watch = new Watch(this.#call, id, request, selection, from)
     await this.#send({ ...created, watchId: id })
-    // A new watch may read the whole history at once, so the watches of many streams must not begin in the same turn.
+    // A new watch may read the whole history at once, so the watches of many streams must not begin in the same turn of
+    // the event loop.
     await node.slices.yieldToEventLoop()
     if (signal.aborted) return
     this.#watches.set(id, watch)
@@ -192,9 +193,11 @@ class Watch {
     this.#wake()
   }
 
-  /** Resolves when all events up to `to` have been sent. This node's copy must have that revision. */
+  /**
+   * Resolves when all events up to `to` have been sent. This node's copy of the store must have reached that revision.
+   */
   async catchUp(to: Revision): Promise<void> {
-    // An idle watch of the store says nothing, but a new one says how far the store is.
+    // Restart the store watch: an idle watch sends nothing, but a new watch reports the current revision.
     if (this.#next <= to) this.#pass.abort()
     while (this.#next <= to && !this.#isStopped) {
       this.#advanced ??= Promise.withResolvers()
