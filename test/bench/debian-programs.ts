@@ -12,7 +12,8 @@ const fetchTimeoutMs = 300_000
 
 /**
  * Resolves with a directory that contains the files of these packages, without their dependencies. The packages are
- * downloaded once. Throws if they cannot be downloaded or unpacked. `codename` chooses another release than this computer's.
+ * downloaded once. Throws if they cannot be downloaded or unpacked. `codename` selects a Debian release other than this
+ * computer's.
  */
 export async function debianPrograms(
   packages: readonly string[],

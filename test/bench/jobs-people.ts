@@ -1,7 +1,7 @@
 /**
- * How many people of `examples/load-test` fit into a gigabyte. The example's drivers run on this computer, as they would in
- * their containers. Each starts its browser through a script that first joins the browsers' cgroup, so this cgroup has every
- * process of the browsers and none of a driver.
+ * Measures how many simulated users ("people") of `examples/load-test` fit into a gigabyte. The example's drivers run
+ * on this computer, as they would in their containers. Each starts its browser through a script that first joins the
+ * browsers' cgroup, so this cgroup has every process of the browsers and none of a driver.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -32,9 +32,9 @@ const cgroupNames = {
 }
 
 export interface PeopleOptions {
-  /** The first rows of `people.csv`; at most 100, which is the default. */
+  /** The number of rows to take from the start of `people.csv`; at most 100, which is the default. */
   readonly people?: number
-  /** The people in each browser. The default is that of docs/load-testing.md. */
+  /** The number of people in each browser. The default is that of docs/load-testing.md. */
   readonly batch?: number
   readonly onProgress: (line: string) => void
 }
@@ -51,7 +51,10 @@ interface Stage {
   readonly target: string
 }
 
-/** Needs root, and takes four minutes. Throws if a person has an error, or if they were never all there together. */
+/**
+ * Needs root, and takes four minutes. Throws if a person has an error, or if the people were never all in the chat at
+ * the same time.
+ */
 export async function benchPeople(options: PeopleOptions): Promise<Figure[]> {
   const deps = rackDependencies()
   const layout = await cgroups.readCgroupLayout()
@@ -77,7 +80,8 @@ export async function benchPeople(options: PeopleOptions): Promise<Figure[]> {
 async function measure(stage: Stage, options: PeopleOptions): Promise<Figure[]> {
   const { people = 100, batch = 25, onProgress } = options
   const rows = (await readRows()).slice(0, people)
-  // A cached file counts for the cgroup that has read it first. In a cluster, that is the engine, which has unpacked the image.
+  // The page cache of a file is charged to the cgroup that read it first. In a cluster, that is the engine, which has
+  // unpacked the image.
   onProgress('one person loads the files of Chromium into the page cache')
   await drive(stage, [{ row: 0, values: { ...rows[0]?.values, staySeconds: '0' } }], 'others')
 
@@ -168,7 +172,7 @@ async function drive(
   return (await Promise.all(files)).map((text) => JSON.parse(text) as Event[])
 }
 
-/** All memory that counts for the cgroup, with that of the kernel and with its page cache. */
+/** All memory that is charged to the cgroup, including kernel memory and page cache. */
 async function usedMb(layout: cgroups.CgroupLayout, name: string): Promise<number> {
   const file = layout.version === 2 ? 'memory.current' : 'memory.usage_in_bytes'
   return Number(await readCgroupFile(layout, name, file)) / 1e6
@@ -179,7 +183,7 @@ async function usedCpuMs(layout: cgroups.CgroupLayout, name: string): Promise<nu
   return Number(/usage_usec (\d+)/.exec(await readCgroupFile(layout, name, 'cpu.stat'))?.[1]) / 1000
 }
 
-/** In version 1, only one of the hierarchies has the file. */
+/** With cgroup v1, only one of the hierarchies has the file. */
 const readCgroupFile = (
   layout: cgroups.CgroupLayout,
   name: string,

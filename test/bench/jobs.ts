@@ -62,7 +62,9 @@ function jangadaJobs(rack: Rack): Runner {
   }
 }
 
-/** Each slot of GNU parallel has its engine, so that all engines have the same number of containers. */
+/**
+ * Each job slot of GNU parallel always uses the same engine, so that all engines have the same number of containers.
+ */
 async function gnuParallel(rack: Rack): Promise<Runner> {
   const directory = await debianPrograms(['parallel'])
   const pids = await Promise.all(hostNames(rack).map((host) => rack.initPid(host)))

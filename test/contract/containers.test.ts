@@ -116,7 +116,7 @@ await t.test('a real Docker engine', async (t) => {
       },
     })
   })
-  await t.test('puts a link into a container, and reports its ports', (t) =>
+  await t.test('creates a symlink in a container, and reports its ports', (t) =>
     linksSocket(t, socketPath),
   )
   await t.test('limits the output of a container unless logging is configured', (t) =>

@@ -9,7 +9,7 @@ import { resultDirectories } from '../../src/platform/files/result-directories.t
 import type { ResultDirectories } from '../../src/ports/files/result-directories.ts'
 import { SimulatedResultDirectories } from '../sim/ports/engine/result-directories.ts'
 
-/** Writes a file as a container does that has mounted `directory`. */
+/** Writes a file in the same way as a container that has mounted `directory`. */
 type Write = (directory: string, name: string, text: string) => void
 
 const contentOf = async (directories: ResultDirectories, name: string) =>
@@ -47,7 +47,7 @@ t.test('real directories', (t) =>
   }),
 )
 
-t.test('links and pipes are not read, and a sparse file counts with its length', async (t) => {
+t.test('links and pipes are not read, and a sparse file counts at its full length', async (t) => {
   const top = t.testdir({ 'of-the-machine': { file: 'not a result' } })
   const directories = resultDirectories(path.join(top, 'results'))
   const directory = await directories.create('b2')

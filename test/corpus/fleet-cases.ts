@@ -84,7 +84,7 @@ function startOrder(
   return { stages, machineUnits: [...machineUnits] }
 }
 
-/** The declared dependencies, the service of a timer, and the units after which a linked container is named. */
+/** The declared dependencies, the service of a timer, and the units named in `--link` or `--volumes-from`. */
 function dependenciesOf(unit: Unit): readonly string[] {
   if (!unit.parsed.ok) return []
   const { spec } = unit.parsed

@@ -23,7 +23,7 @@ const stubbedPrograms = `etcdctl fleetctl curl wget ping ncat nc jq ifconfig jou
   mkfs mkfs.ext4 mkfs.btrfs wipefs dd fallocate mkswap losetup swapon swapoff modprobe insmod sysctl iptables
   reboot shutdown rm chmod chown touch mkdir sleep echo printf`
 
-/** Records its call. The services of the host itself, and the comparison, get the original program. */
+/** A stub that records its calls. For the host's own services and the test's commands, it runs the original program. */
 const stubProgram = `#!/bin/bash
 name=\${0##*/} unit=
 [[ $(</proc/self/cgroup) =~ /([^/]+[.](service|mount))($|[[:space:]]) ]] && unit=\${BASH_REMATCH[1]}
@@ -47,7 +47,7 @@ if grep -qxF "$0" /run/corpus/daemons; then exec busybox sleep 100000; fi
 `
 
 /**
- * Takes all capabilities from every container. The stub image needs none, and `--privileged` then also works on a
+ * Drops all capabilities of every container. The stub image needs none, and `--privileged` then also works on a
  * computer that lacks some of them.
  */
 const runcWrapper = `#!/bin/sh

@@ -1,6 +1,7 @@
 /**
  * Runs units of the corpus twice, on two equal hosts. The reference gives the files to systemd, as fleet did. The
- * subject submits them to a cluster. Both start and then stop the unit, and a user must observe the same.
+ * subject submits them to a cluster. Both start and then stop the unit, and a user must observe the same behaviour on
+ * both.
  */
 import path from 'node:path'
 import { servicesOnEveryMachine } from '../../src/core/units/sections/service.ts'
@@ -19,7 +20,7 @@ import { type CorpusFile, outcomeOf } from './fleet.ts'
 
 const binary = path.join(import.meta.dirname, '../../dist/jangada')
 const pollMs = 400
-/** Two idle hosts differ if neither has changed for this long. */
+/** A difference between the two idle hosts is final once neither has changed for this long. */
 const patienceMs = 6000
 /** A unit that restarts forever is never idle. */
 const settleMsMax = 45_000

@@ -1,4 +1,7 @@
-/** The binary as a cluster of one, among shells, pipes and disks that misbehave. Each test has namespaces of its own. */
+/**
+ * Runs the binary as a one-node cluster, with shells, pipes and disks that misbehave. Each test has namespaces of its
+ * own.
+ */
 import { execFile } from 'node:child_process'
 import path from 'node:path'
 import { promisify } from 'node:util'
@@ -8,7 +11,9 @@ const binaryDirectory = path.join(import.meta.dirname, '../../dist')
 
 t.setTimeout(300_000)
 
-/** `$node` is the process of the node. The directory has a short path, because that of a socket is limited. */
+/**
+ * `$node` is the process of the node. The directory has a short path, because the length of a socket path is limited.
+ */
 const startCluster = `
 mount -t tmpfs tmpfs /var/log
 cd /var/log
@@ -39,15 +44,18 @@ async function runBesideNode(script: string): Promise<string> {
   return stdout
 }
 
-t.test('a second node is refused the state directory, even from another network', async (t) => {
-  const output = await runBesideNode(
-    `unshare --net jangada up --state-dir state --socket other/api.sock; echo code $?
+t.test(
+  'a second node cannot use the state directory, even from another network namespace',
+  async (t) => {
+    const output = await runBesideNode(
+      `unshare --net jangada up --state-dir state --socket other/api.sock; echo code $?
     kill -KILL $node; wait $node 2>/dev/null
     $up >log & node=$!
     wait_for_node; echo the lock ends with its process`,
-  )
-  t.match(output, /another node uses .*state \(JGD_CONFLICT\)\n.*\ncode 1\nthe lock ends/)
-})
+    )
+    t.match(output, /another node uses .*state \(JGD_CONFLICT\)\n.*\ncode 1\nthe lock ends/)
+  },
+)
 
 t.test('a node whose log cannot be written keeps running, and can be stopped', async (t) => {
   const output = await runBesideNode(
@@ -71,7 +79,7 @@ t.test('a command finishes its changes although nobody reads its output', async 
   t.match(output, /^users: joe\njangada: cannot write the output: ENOSPC.*\ncode 1\n$/)
 })
 
-t.test('a command that never ends by itself ends with its reader', async (t) => {
+t.test('a command that never ends by itself exits when its reader does', async (t) => {
   const output = await runBesideNode(
     `lease=$(jangada kv lease grant 1m)
     while sleep 0.2; do jangada kv put key value; jangada secret set key <log; jangada secret rm key; done &>/dev/null &
@@ -103,7 +111,7 @@ t.test('a user keeps the old certificate if the disk has no space for the new on
   t.match(output, /cannot create full\/ann.pem: ENOSPC.*\n.*\nother\nyes/)
 })
 
-t.test('mistakes outside of the command line get a next step', async (t) => {
+t.test('errors about an unusable directory suggest a next step', async (t) => {
   const output = await runBesideNode(
     `touch file; jangada recover --state-dir file
     mkdir gone; cd gone; rmdir ../gone; jangada status; true`,

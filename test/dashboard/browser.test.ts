@@ -50,7 +50,7 @@ t.teardown(async () => {
   await Promise.all([plain.close(), tls.close()])
 })
 
-/** The URL of each page, and a text that shows that all of it has arrived. */
+/** The URL of each page, and a text that appears once the page has loaded completely. */
 const pages = {
   cluster: ['/', 'n12 is lost'],
   machines: ['/machines', 'DiskPressure'],
@@ -69,7 +69,7 @@ const pages = {
   settings: ['/settings', 'admission'],
 } as const
 
-/** Opens a tab that is closed after the test, which fails if the tab has had a problem. */
+/** Opens a tab that is closed after the test, and fails the test if the tab has had a problem. */
 async function tabFor(t: Test, token?: string): Promise<Tab> {
   const tab = await openTab(browser, token === undefined ? publicOrigin : origin)
   t.teardown(() => tab.page.browserContext().close())
@@ -109,7 +109,7 @@ t.test('the pages can be read and filtered without JavaScript', async (t) => {
   for (const [name, [url, text]] of Object.entries(pages)) {
     let shown = ''
     const expected = name === 'service' ? 'Conflicts=web@*.service' : text
-    // On a busy computer, the first response may leave out the parts that other machines must give.
+    // On a busy computer, the first response may leave out the parts that come from other machines.
     for (let loads = 0; loads < 10 && !shown.includes(expected); loads += 1) {
       await page.goto(`${origin}${url}`)
       shown = String(await page.evaluate('document.querySelector("main").innerText'))
@@ -128,7 +128,7 @@ t.test('the pages can be read and filtered without JavaScript', async (t) => {
   t.same(problems, [])
 })
 
-t.test('the public port follows the cluster, and offers no action', async (t) => {
+t.test('the page on the public port updates live, and offers no action', async (t) => {
   const { page, problems } = await tabFor(t)
   await page.goto(`${publicOrigin}/status`)
   await seeText(page, '1 machine is lost, 1 unit is failing')

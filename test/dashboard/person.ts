@@ -4,7 +4,7 @@ import type { Page } from 'puppeteer-core'
 /** Only a page that hangs takes this long. */
 const timeout = 120_000
 
-/** Answers the browser's question for a password once. The browser must remember it from then on. */
+/** Answers the browser's password prompt once. The browser must remember it from then on. */
 export async function signIn(page: Page, origin: string, token: string): Promise<void> {
   await page.authenticate({ username: '', password: token })
   await page.goto(`${origin}/members`)

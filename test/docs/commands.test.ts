@@ -1,4 +1,4 @@
-/** No command of the documentation escapes the tests: a story runs it, or it is a test itself. */
+/** Every command in the documentation is tested: a story runs it, or it is a test itself. */
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
 import { documentedCommands } from '../etcd/compare.ts'
@@ -70,7 +70,7 @@ t.test('a test runs each command of another program within a sentence', async (t
   t.comment(`${inline.length} in the text, ${distinct(inline)} distinct: ${counts.join(', ')}`)
 })
 
-t.test('a part of the long test tells each long story', async (t) => {
+t.test('test/long/docs.ts runs each long story', async (t) => {
   const source = readFileSync(`${repository}/test/long/docs.ts`, 'utf8')
   const told = [...source.matchAll(/longStories\.(\w+)/g)].map(([, name]) => name)
   t.same(
@@ -120,7 +120,7 @@ t.test('the parser accepts every example of the help texts', async (t) => {
   t.same(refused, [])
 })
 
-t.test('the parser finds mistakes, also in the mere name of a command', async (t) => {
+t.test('the parser finds mistakes, even in a command without its arguments', async (t) => {
   for (const words of [
     'conjure',
     'kv conjure',
@@ -156,15 +156,18 @@ t.test('the commands, files and exit codes of a page are found', async (t) => {
   t.equal(page.problems.length, 2)
 })
 
-t.test('a command of another program differs from its name, and from other code', async (t) => {
-  const names = 'See `ss`, `docker run`, `docker run --rm` and `/bin/sh -c …`.'
-  const instructions = 'See `ss -lnp` and `docker port web`. Run\n`docker ps`, and check `dmesg`.'
-  const page = parsePage('a.md', `${names} ${instructions} Use \`ExecStop=docker stop web\`.`)
-  t.same(
-    page.otherCommands.map(({ text, isName }) => (isName ? 'a name' : text)),
-    [...Array(4).fill('a name'), 'ss -lnp', 'docker port web', 'docker ps', 'dmesg'],
-  )
-})
+t.test(
+  'a command of another program is distinguished from a mere mention, and from other code',
+  async (t) => {
+    const names = 'See `ss`, `docker run`, `docker run --rm` and `/bin/sh -c …`.'
+    const instructions = 'See `ss -lnp` and `docker port web`. Run\n`docker ps`, and check `dmesg`.'
+    const page = parsePage('a.md', `${names} ${instructions} Use \`ExecStop=docker stop web\`.`)
+    t.same(
+      page.otherCommands.map(({ text, isName }) => (isName ? 'a name' : text)),
+      [...Array(4).fill('a name'), 'ss -lnp', 'docker port web', 'docker ps', 'dmesg'],
+    )
+  },
+)
 
 t.test('only the tests of this repository need no story', async (t) => {
   const tests = [

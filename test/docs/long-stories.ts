@@ -1,4 +1,4 @@
-/** The stories that `npm run test:long -- docs` tells. `test/long/docs.ts` gives each part its rack. */
+/** The stories that `npm run test:long -- docs` runs. `test/long/docs.ts` gives each part its rack. */
 import path from 'node:path'
 import type { Command } from './pages.ts'
 import { programStories } from './program-stories.ts'
@@ -36,7 +36,7 @@ const start: readonly Story[] = [{ page: 'README.md', selects: inSections('Two c
 const release: readonly Story[] = [
   {
     page: 'docs/releases.md',
-    // The key must not replace one of the user's.
+    // The new SSH key must not overwrite a key of the user.
     steps: {
       'ssh-keygen -t': {
         on: 'computer',
@@ -58,7 +58,7 @@ const release: readonly Story[] = [
 const isAdmission = beginsWith(/^jangada (machines --pending|admit)/)
 const nodeAnswers = 'eventually jangada quorum'
 
-/** Three hosts with nothing of Jangada become a cluster, which is then upgraded. */
+/** Three hosts without Jangada become a cluster, which is then upgraded. */
 const installation: readonly Story[] = [
   {
     page: 'README.md',
@@ -133,7 +133,7 @@ const images: readonly Story[] = [
     page: 'docs/boot.md',
     selects: inSections('Images'),
     steps: {
-      // Hosts do not reach Debian's packages.
+      // The hosts of a rack cannot reach the Debian mirrors.
       'jangada image build': { on: 'computer', before: 'PATH=$PWD/dist:$PATH' },
       'jangada image import image': { replace: hashOf('image.tar.zst') },
       'jangada image import debian': { replace: hashOf('debian.tar.zst') },

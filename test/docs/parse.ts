@@ -55,7 +55,7 @@ export async function parseJangada(text: string): Promise<Parsed> {
   return parsed
 }
 
-/** Adds what a name lacks, because the parser looks for unknown words only in a complete command. */
+/** Adds the missing arguments, because the parser looks for unknown words only in a complete command. */
 async function completeAndParse(text: string): Promise<Parsed> {
   const args = argumentsOf(text)
   for (let added = 0; ; added += 1) {

@@ -167,7 +167,7 @@ const services: Story = {
     'systemctl restart jangada': { after: 'eventually jangada quorum' },
     'systemctl stop': { after: '! systemctl is-active jangada' },
     'apt-get': {
-      // The package recommends a kernel.
+      // Skip the recommended packages, which include a kernel.
       before: `cp wireguard-tools_*.deb /var/cache/apt/archives
         echo 'APT::Install-Recommends false;' >/etc/apt/apt.conf.d/no-recommends`,
       after: 'wg --version',

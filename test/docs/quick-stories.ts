@@ -1,4 +1,4 @@
-/** The stories that `npm test` tells, one after the other, on one cluster of three hosts. */
+/** The stories that `npm test` runs, one after the other, on one cluster of three hosts. */
 import type { Command } from './pages.ts'
 import { inSections, type Story } from './story.ts'
 

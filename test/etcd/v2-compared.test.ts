@@ -102,7 +102,7 @@ const etcdctlCommands = [
   'watch --after-index $(index /services/web | xargs expr -1 +) /services/web',
   '-o extended watch --recursive --after-index $(index /lock | xargs expr -1 +) /',
   '-o json set /short lived --ttl 1 >put; etcdctl watch -r --after-index $(written put) /short; etcdctl get /short',
-  // The output has the port, which etcdctl would choose at random.
+  // The endpoint is given, because the output includes its port, which etcdctl would otherwise choose at random.
   '--endpoints http://127.0.0.1:2379 cluster-health',
   'member list',
 ].map((command) => `etcdctl ${command}`)
@@ -179,7 +179,7 @@ const httpCommands = [
 ]
 
 /**
- * The cluster's own records move the index too. So indexes are replaced by their order within one output.
+ * Writes of the cluster's own records advance the index too. So indexes are replaced by their order within one output.
  * TTLs are rounded, because time passes.
  */
 function normalize(output: string): string {

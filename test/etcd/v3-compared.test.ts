@@ -3,7 +3,7 @@ import { compareWithEtcd } from './compare.ts'
 
 t.setTimeout(300_000)
 
-/** The node's revision also counts the writes of the system, so commands name revisions by their keys. */
+/** The cluster's own writes also advance the node's revision, so the commands look up each revision from a key. */
 const prelude = String.raw`
 field() { sed -n "s/^\"$1\" : //p" | head -1; }
 modrev() { etcdctl get "$1" -w fields | field ModRevision; }

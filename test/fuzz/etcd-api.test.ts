@@ -133,7 +133,8 @@ t.test('requests succeed or are refused, and leave the system alone', async (t) 
 t.test(
   'the end of a range selects the same keys as its bytes, even if they are not UTF-8',
   async (t) => {
-    // The order of characters beyond U+FFFF differs only against those from U+E000 on.
+    // UTF-8 and UTF-16 sort differently only where a character beyond U+FFFF is compared with one from U+E000 to
+    // U+FFFF.
     const text = fc.string({
       unit: fc.constantFrom('a', '\x7f', '\x80', '¿', 'ÿ', 'Ā', '\u07ff', '\u0800', '\ud7ff', '😀'),
       minLength: 1,
@@ -156,7 +157,7 @@ t.test(
   },
 )
 
-t.test('gRPC frames are read whatever the chunks, and other bytes are refused', async (t) => {
+t.test('gRPC frames are read however they are split, and other bytes are refused', async (t) => {
   const messages = fc.array(fc.uint8Array({ maxLength: 300 }))
   const isReadBack = fc.property(messages, fc.integer({ min: 1, max: 400 }), (sent, chunkBytes) => {
     const bytes = concat(sent.map(grpcFrame))

@@ -29,7 +29,7 @@ const rack = await startRack(t, { hosts: hosts.length, cluster: { metadata, work
 const browser = await launchBrowser(inNetwork(rack.spec.switch.pid))
 t.teardown(() => browser.close())
 
-/** It works a little, and writes a line about it. */
+/** A unit that does a little work every two seconds, and logs a line about it. */
 const worker = `[Unit]
 Description=Checks files
 [Service]
@@ -124,7 +124,7 @@ await t.test(
 await t.test('the first page shows a power cut, and its alert', async (t) => {
   await page.goto(`${origin}/`)
   const samples = `JSON.parse(document.getElementById('screen').textContent).view.page.details.graphs?.[0].lines[0].values.length`
-  // The graphs of the pictures should have a few minutes to show.
+  // Wait until the graphs in the screenshots have a few minutes of data.
   while (Number((await page.evaluate(samples)) ?? 0) < 24) {
     await new Promise((resolve) => setTimeout(resolve, 5000))
     await page.reload()

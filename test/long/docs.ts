@@ -122,7 +122,7 @@ async function inline(t: Test): Promise<void> {
   const story = inlineStory(await runnableInlineCommands())
   await tellAll(t, [story], rack, shortCommandMsMax)
 
-  // A host lacks this unit, and does not reach Debian's packages.
+  // A host lacks this unit and cannot reach the Debian mirrors, so the test provides the unit and the package.
   const directory = prepareDirectory('docs/operations.md')
   cpSync('/lib/systemd/system/nftables.service', path.join(directory, 'nftables.service'))
   run('sh', '-c', 'cd "$0" && apt-get download wireguard-tools', directory)

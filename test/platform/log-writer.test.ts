@@ -38,7 +38,7 @@ t.test('`flush` returns if the reader has ended, or if the disk is full', async 
   }
 })
 
-t.test('a full pipe gets the rest when it is read again', async (t) => {
+t.test('the remaining lines are written once a full pipe is read again', async (t) => {
   const { reader, writer } = openPipe(t)
   t.teardown(() => closeSync(reader))
   const lines = Array.from({ length: 20_000 }, (_, number) => `${number}\n`)

@@ -17,7 +17,7 @@ const mail = {
 }
 const login = { username: 'jangada', password: mailPassword }
 
-t.test('the result of a webhook says whether to try again, and quotes nothing', async (t) => {
+t.test('a webhook result says whether to retry, and omits the URL and the body', async (t) => {
   const { url, requests } = await startWebhook(t, [503, 429, 404, 302, 0, 204])
   const post = () =>
     notifier.post({ url: url.replace('//', '//user:p%40ss@'), body: { a: 1 }, id: 'x' })

@@ -85,7 +85,7 @@ await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', asy
       { what, ...boot },
       async () => /jangada-boot: .* kernel .* is up/.test(await consoleOf(name)) || undefined,
     )
-    // n1 waits only a second for the boot node, which is busy sending the root image. Then the command fails.
+    // Retry, because n1 waits only a second for the boot node, which is busy sending the root image.
     const stages = await retryJangada(rack, 'n1', 'boots', mac)
     t.match(stages, /firmware has an address[^]*has loaded grubx64\.efi[^]*has its boot script/)
     // From here on, the boot is the same as with BIOS, which the next test covers.

@@ -37,7 +37,10 @@ await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).len
 const expected = await startExamples(rack)
 t.pass('the examples run only where their rules allow it')
 
-/** Makes the unit's container print, and resolves with its last 100 lines as soon as they must have been copied. */
+/**
+ * Makes the unit's container print output. Waits until that output must have been copied to other machines, and
+ * resolves with the last 100 lines.
+ */
 async function printLastWords(host: string, unit: string): Promise<string> {
   const containers = await containersOn(rack, [host])
   const { id = '' } = containers.find((each) => each.unit === unit && isRunning(each)) ?? {}
@@ -51,7 +54,7 @@ async function printLastWords(host: string, unit: string): Promise<string> {
     '-c',
     `seq 150 | sed 's/^/${id} /' >/proc/1/fd/1`,
   ])
-  // The delay is the promise that is tested: lines from 5 s before a power cut survive it.
+  // This tests the guarantee that lines printed 5 s before a power cut are not lost.
   await sleep(rack.clock, 5000)
   return Array.from({ length: 100 }, (_, at) => `${id} ${at + 51}\n`).join('')
 }

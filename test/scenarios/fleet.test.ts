@@ -69,7 +69,8 @@ await t.test(
     await jangada(rack, 'n1', 'start', 'on@n{1..3}')
     const hostsOf = await client.runningHosts()
     for (const host of hosts) t.equal(hostsOf(`on@${host}.service`), host)
-    // Without --wait-for-machine, a late poll would find that no machine fits, and end the wait with another code.
+    // Without --wait-for-machine, a late poll would find that no machine fits, and the command would exit with a
+    // different code.
     const start = [
       jangadaPath,
       'start',

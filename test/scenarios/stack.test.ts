@@ -276,7 +276,7 @@ await t.test(
   },
 )
 
-await t.test('workers find their hub again when its machine loses power', async (t) => {
+await t.test('containers reach a service again after its machine loses power', async (t) => {
   const grid = projectOn(rack, 'grid')
   await grid.write(
     'compose.yaml',

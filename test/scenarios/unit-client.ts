@@ -67,7 +67,7 @@ export class UnitClient {
     await this.waitForHosts('the units are gone', (hostsOf) =>
       names.every((name) => hostsOf(name) === ''),
     )
-    // Until its machine has reported the stop, a unit still counts in placements.
+    // Until its machine has reported the stop, a unit still affects the placement of other units.
     await this.#waitFor('the cluster has forgotten the units', async () =>
       (await this.#unitRows()).some(({ name }) => names.includes(name)) ? undefined : true,
     )

@@ -142,7 +142,7 @@ await t.test(
       t.ok(await connects(machine, 7380), machine)
       t.notOk(await connects(machine, 7382), machine)
     }
-    // The node adds the rule again, so a single attempt may come too late.
+    // The node restores the deleted rule, possibly before the container connects, so the test retries.
     const what = 'the container connects without the rules'
     await until(rack.clock, { what, timeoutMs: 60_000, pollMs: 100 }, async () => {
       await rack.exec('n1', ['iptables', '-D', 'INPUT', '-j', 'JANGADA-INPUT'])
@@ -151,7 +151,7 @@ await t.test(
   },
 )
 
-await t.test('anyone reads valid metrics, with names of units if the status is full', async (t) => {
+await t.test('metrics are public and valid, and include unit names with status=full', async (t) => {
   const scrape = (machine: string): Promise<string> =>
     rack.sh('n2', [
       'curl',

@@ -93,12 +93,12 @@ export class CommittedRecords {
     return newest === undefined ? '' : hashOf(newest.events)
   }
 
-  /** Returns the key at the newest revision. */
+  /** Returns the key's value at the newest revision. */
   get(key: string): KeyValue | undefined {
     return this.#items.get(key)
   }
 
-  /** Returns the key at `atRevision`; undefined when it did not exist. */
+  /** Returns the key's value at `atRevision`; undefined when it did not exist. */
   getAt(key: string, atRevision: number): KeyValue | undefined {
     return this.#versions.get(key)?.findLast((version) => version.revision <= atRevision)?.item
   }

@@ -124,7 +124,7 @@ export interface ProcessOptions {
 export class SimulatedProcess {
   readonly clock: SimulatedClock
   readonly entropy: Entropy
-  /** No loop copies or removes blobs, unless a test calls `run`. */
+  /** The background loop that copies and removes blobs runs only if a test calls `run`. */
   readonly blobs: Blobs
   readonly logs: NodeLogs
   readonly #options: ProcessOptions

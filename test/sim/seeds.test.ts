@@ -15,7 +15,7 @@ const seedsMax = 120
 const seedsMin = isLong ? Infinity : scaled(20)
 /** How many seeds of each process run again in the other process. */
 const repeatedSeeds = isLong ? 10 : 1
-/** A second process uses the second core of a small computer, but takes longer to warm up than a few seeds take. */
+/** A second process uses the second core of a small computer, but its warm-up is too slow for a quick run. */
 const runners = isQuick ? [runnerInThisProcess()] : [runnerInThisProcess(), startRunner()]
 t.teardown(() => Promise.all(runners.map((runner) => runner.stop())))
 /** Allows for slow computers, on which a seed takes ten seconds. */

@@ -125,7 +125,7 @@ function createSimulation(
   })
   if (clients === undefined || holders === undefined)
     throw new Error('an invariant was not created')
-  // In every third history, agents work with lists of containers that are older than their own starts and stops.
+  // With every third seed, agents get stale container lists, which may lack their own latest starts and stops.
   if (seed % 3 === 0) for (const { engine } of cluster.machines) engine.listDelayMsMax = 700
   options.onCluster?.(cluster)
   const faults = new Faults(cluster)

@@ -1,5 +1,5 @@
 /**
- * Real nodes and a real etcd for etcd's own clients. Each runs in a network namespace, so clients use their
+ * Real nodes and a real etcd, for tests with etcd's own clients. Each runs in a network namespace, so clients use their
  * default ports. The nodes have no container engine. Needs root and the binary.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
@@ -222,7 +222,7 @@ export async function connectHosts(t: Scope, count: number): Promise<NodeHost[]>
   return Array.from({ length: count }, (_, at) => {
     const namespace = connectClient(t, lan, `port${at}`)
     ip('link', 'set', `port${at}`, 'master', 'switch')
-    // A machine's id comes from its MAC address, and random addresses do not count.
+    // A machine's id comes from its MAC address, and randomly generated MAC addresses are ignored.
     execFileSync('ip', ['-n', namespace, 'link', 'set', 'eth0', 'address', `52:54:00:00:00:1${at}`])
     const host = new NodeHost(t, namespace, programs, at + 1)
     addAddress(namespace, 'eth0', `${host.address}/24`)

@@ -34,14 +34,17 @@ export class V2Client {
     this.#caller = caller
   }
 
-  /** `line` is a method and a key, with or without a query: `PUT /a?value=1`. A wait resolves with its first event. */
+  /**
+   * `line` is a method and a key, with or without a query: `PUT /a?value=1`. A watch (`wait=true`) resolves with its
+   * first event.
+   */
   async send(line: string): Promise<V2Response> {
     const { status, headers, body } = await this.#call(line)
     const json = typeof body === 'string' ? body : await text(body)
     return { ...(JSON.parse(json) as object), status, index: Number(headers['X-Etcd-Index']) }
   }
 
-  /** Resolves when the wait has begun. The list then grows by `ACTION KEY` for each event. */
+  /** Starts a watch. Resolves with a list to which `ACTION KEY` is appended for each event. */
   async follow(keyAndQuery: string): Promise<string[]> {
     const { body } = await this.#call(`GET ${keyAndQuery}&wait=true&stream=true`)
     const events: string[] = []

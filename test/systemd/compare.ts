@@ -34,7 +34,8 @@ const unitsPerRunMax = 250
  */
 export async function compareMany(seed: number, count: number): Promise<readonly Comparison[]> {
   const random = new SeededRandom(seed)
-  // Since systemd 254, a backslash no longer continues a comment in an environment file. We keep the rule of fleet's time.
+  // Since systemd 254, a backslash no longer continues a comment in an environment file. Our parser keeps the older
+  // rule, which fleet's users had.
   const continuesComments = Number.parseInt(await systemdVersion(), 10) < 254
   const forThisSystemd = (given: CommandCase): CommandCase =>
     continuesComments

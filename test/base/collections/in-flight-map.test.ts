@@ -14,7 +14,10 @@ t.test('entries keep their order, and may be deleted while they are listed', asy
   t.same([map.size, map.get(1), map.get(2)], [2, undefined, { name: 'request 2' }])
 })
 
-/** Passes 2 MB of values through an old map, and returns the bytes that collections of the young generation do not free. */
+/**
+ * Adds and deletes 2 MB of values in a map that is in V8's old generation. Returns the bytes that minor garbage
+ * collections do not free.
+ */
 function retainedBytes(mapClass: 'Map' | 'InFlightMap'): number {
   const source = new URL('../../../src/base/collections/in-flight-map.ts', import.meta.url)
   const script = `

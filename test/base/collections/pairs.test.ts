@@ -1,7 +1,7 @@
 import t from 'tap'
 import { Pairs } from '../../../src/base/collections/pairs.ts'
 
-t.test('a name has its partners in the order in which they were added', async (t) => {
+t.test('the names paired with a name are listed in insertion order', async (t) => {
   const pairs = new Pairs()
   for (const second of ['b', 'b', 'a', 'c']) pairs.set('x', second, true)
   t.same([...pairs.secondsOf('x')], ['b', 'a', 'c'])

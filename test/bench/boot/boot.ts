@@ -56,7 +56,7 @@ interface Lans {
   readonly debian: BootLan
 }
 
-/** The result of one server in one run. An item is a new machine or a MB. */
+/** The result of one server in one run. An item is one new machine for DHCP, and one MB for downloads. */
 interface RunTiming {
   readonly wallMsPerItem: number
   readonly cpuMsPerItem: number
@@ -65,7 +65,7 @@ interface RunTiming {
 interface Comparison {
   readonly name: string
   readonly competitor: string
-  /** The largest ratio of the times that meets the goal. */
+  /** The largest ratio of Jangada's time to the competitor's time that meets the goal. */
   readonly goal: number
   readonly measure: (server: 'jangada' | 'competitor', runIndex: number) => Promise<RunTiming>
 }
@@ -171,7 +171,7 @@ async function prepareFiles(
   return { path: file, sha256 }
 }
 
-/** Each node compresses its binary once, after its first start. */
+/** Waits until each node has compressed its binary, which it does once, after its first start. */
 async function untilCompressed(rack: Rack): Promise<void> {
   const wait = 'until ls /var/lib/jangada/compressed-binary/*.zst; do sleep 0.5; done'
   for (const host of members) {
@@ -183,7 +183,7 @@ interface ClientLoad {
   readonly count: number
   /** The number of the first machine, so that each run has new machines. */
   readonly firstIndex: number
-  /** Without it, all machines are switched on within a second. */
+  /** The most machines that wait for DHCP at a time. By default, all are switched on within a second. */
   readonly concurrency?: number
 }
 

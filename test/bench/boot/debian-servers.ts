@@ -5,7 +5,7 @@ import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { debianPrograms } from '../debian-programs.ts'
 import { bootLink, netmask, range } from './boot-lan.ts'
 
-/** atftpd does not have its usual port, because tftpd-hpa uses it. */
+/** atftpd cannot listen on the standard TFTP port, because tftpd-hpa uses it. */
 export const ports = { tftpd: 69, atftpd: 1069, nginx: 80 }
 /** This directory is on the host's real disk, not on an overlay. */
 const leaseFile = '/var/lib/containerd/dnsmasq.leases'

@@ -28,7 +28,7 @@ async function cpuWhileChanging({ cpuMs, changeUnit }: CostOptions): Promise<num
   return (100 * ((await cpuMs()) - beforeMs)) / (performance.now() - startMs)
 }
 
-/** Call this before any dashboard was opened: the node keeps following the cluster for ten minutes after that. */
+/** Call this before any dashboard is opened: after a visit, the node keeps watching the records for ten minutes. */
 export const measureWithoutDashboards = cpuWhileChanging
 
 /** `without`: the result of `measureWithoutDashboards`. */

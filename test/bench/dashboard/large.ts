@@ -42,7 +42,7 @@ async function largeCluster(stopSignal: AbortSignal): Promise<Node> {
       at % 9973 === 1 ? { active: 'failed', sub: 'failed' } : {},
     )
   }
-  // A member has parsed all unit files in advance.
+  // Parse all unit files in advance, as a real member does.
   await readClusterWithFiles(node.context)
   return node
 }
@@ -59,7 +59,7 @@ const recordFirstView = `window.firstViewMs = new Promise((resolve) => {
   addEventListener('DOMContentLoaded', check)
 })`
 
-/** From the request until the browser has painted all machines, and its script has taken over. The cache is empty. */
+/** From the request until the browser has painted all machines and run the page's script. The cache is empty. */
 async function timeFirstView(
   browser: Browser,
   origin: string,
@@ -87,7 +87,7 @@ const longestFrame = `new Promise((resolve) => {
   requestAnimationFrame(frame)
 })`
 
-/** Each round has a new API, which has not read the records yet, like a node that nobody has looked at. */
+/** Each round has a new API, which has not read the records yet, like a node whose dashboard was never opened. */
 async function timeFirstViews(node: Node, browser: Browser): Promise<Figure[]> {
   const [cold, counted, warm]: [number[], number[], number[]] = [[], [], []]
   for (let round = 0; round < rounds; round += 1) {

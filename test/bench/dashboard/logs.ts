@@ -1,6 +1,7 @@
 /**
  * Compares `jangada logs -f` with one `docker logs -f` for each container. 50 containers on one engine print 1,000,000
- * lines together, without a pause. The time runs from their signal until the last line is in a file.
+ * lines together, without a pause. The time is measured from the signal that makes them print until the last line is in
+ * a file.
  */
 import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
 import { busyboxImage } from '../../../src/tools/rack/lifecycle/images.ts'
@@ -10,7 +11,7 @@ import { withRack } from '../rack.ts'
 
 const containers = 50
 const linesEach = 20_000
-/** With its number and its container, a line has 80 bytes. */
+/** Together with the container number and the line number, a line has 80 bytes. */
 const padding = 'x'.repeat(70)
 const lineBytes = 80
 const timeoutMs = 300_000
@@ -52,7 +53,7 @@ const readers: readonly Reader[] = [
 export function benchLogs(runs: number, progress: (line: string) => void): Promise<Figure[]> {
   return withRack({ hosts: 2, metadata: { n1: { engine: 'flood' } } }, async (rack) => {
     const pids = await startContainers(rack)
-    // The first flood is not counted, so that the first reader has no colder start than the others.
+    // The first flood is not counted, so that the first reader is not the only one with a cold start.
     await measure(rack, readers[0] as Reader, pids)
     const seconds = readers.map((): number[] => [])
     for (let run = 1; run <= runs; run += 1) {

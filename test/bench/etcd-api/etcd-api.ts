@@ -89,7 +89,7 @@ async function startNodes(hosts: readonly NodeHost[], mode: Mode): Promise<{ tok
   if (mode === 'local') return {}
   await setEtcd(hosts, mode)
   const { token } = await first.api<TokenCreated>('POST', '/v1/tokens', { role: 'deploy' })
-  // A linearizable read brings the token to each node.
+  // After a linearizable read, each node has the new token in its store.
   for (const host of hosts) await host.api('GET', '/v1/kv?key=any')
   return { token: formatBearer(assertPresent(parseToken(token), 'a new token')) }
 }

@@ -26,7 +26,10 @@ const port = 2379
 const warmUpRounds = 3
 const keyOf = (number: number): string => `bench-${String(number).padStart(5, '0')}`
 
-/** Only a process on the member's host can connect to its loopback address. It passes the socket on, and ends. */
+/**
+ * Only a process on the member's host can connect to its loopback address. So a child process connects there, passes
+ * the sockets to this process, and exits.
+ */
 async function openLocally(inside: readonly string[], count: number): Promise<Connection[]> {
   const script = `for (let at = 0; at < ${count}; at += 1) {
     const socket = require('node:net').connect(${port}, '127.0.0.1', () => process.send('', socket))
@@ -41,7 +44,7 @@ async function openLocally(inside: readonly string[], count: number): Promise<Co
   throw new Error('cannot connect to the loopback address of a member')
 }
 
-/** Puts `value` to all keys, or reads them without one. */
+/** Puts `value` to all keys, or reads all keys if `value` is undefined. */
 async function warmUp(
   connections: readonly Connection[],
   value: string | undefined,

@@ -23,7 +23,7 @@ export const idlePerPort = 1000
 /** The number of slow readers, and of watchers. */
 export const readers = 200
 export const statusPerSecond = 1000
-/** The clients that request the status in turn. */
+/** The number of clients that poll the status. */
 export const statusClients = 100
 /** The keys that slow readers list, and the key that is watched. */
 export const pagePrefix = 'overload/page/'

@@ -28,7 +28,7 @@ const loadHost = 'n4'
 const healthAddressSuffix = '.250'
 const unitCount = 1000
 const unitsAtATime = 16
-/** A page of 1.6 MB: the values of 16 keys. */
+/** The number of keys that slow readers list. Their values make a response of 1.6 MB. */
 const pageKeys = 16
 const pageValue = 'v'.repeat(100_000)
 const watchedValue = 'w'.repeat(200_000)

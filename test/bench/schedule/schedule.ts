@@ -19,7 +19,7 @@ const goals = { coldMs: 2000, lostMs: 20, stretchMs: 50 }
 const oneSizeMsMax = 1_800_000
 /** Larger clusters are measured without a store and agents. */
 const storeUnitsMax = 100_000
-/** One process holds the cluster and the records of the bench. */
+/** The heap must be large, because one process holds the whole cluster and the records of the bench. */
 const heapFlag = '--max-old-space-size=12000'
 const planFlags = [heapFlag, '--expose-gc', '--max-semi-space-size=32']
 

@@ -52,9 +52,9 @@ export interface HostRow {
   /** Kilobytes (1,000 bytes) a second. */
   readonly sentKb: number
   readonly receivedKb: number
-  /** Kilobytes written to the log, a second. */
+  /** Kilobytes written to the log per second. */
   readonly walKb: number
-  /** Syncs of the log, a second. Each write to the log has one. */
+  /** Syncs of the log per second. Each write to the log has one. */
   readonly syncs: number
 }
 

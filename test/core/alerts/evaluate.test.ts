@@ -26,7 +26,7 @@ class Leader {
     this.#lastGroupMs = { firing: -Infinity, resolved: -Infinity }
   }
 
-  /** Returns the notifications of this time. */
+  /** Advances the time by `seconds`, and returns the notifications of that period. */
   run(
     seconds: number,
     subjects: readonly string[],
@@ -113,7 +113,7 @@ t.test('ten thousand problems that end slowly cause a few notifications', async 
   t.equal(leader.firing.size, 0)
 })
 
-t.test('the last problems of an overflow get alerts of their own', async (t) => {
+t.test('when an overflow ends, the remaining problems get their own alerts', async (t) => {
   const leader = new Leader()
   leader.run(80, names(300))
   leader.run(300, ['u299'])
@@ -129,23 +129,26 @@ t.test('neither a new leader nor a new text repeats a notification', async (t) =
   t.match(leader.firing.get('a'), { description: 'second cause', sinceMs: 0 })
 })
 
-t.test('a problem on a lost machine keeps its alert, but fires none', async (t) => {
+t.test('problems on a lost machine keep their alerts, but fire no new ones', async (t) => {
   const leader = new Leader()
   leader.run(80, ['a'])
   t.same(leader.run(600, ['a', 'b'], '', true), [])
   t.same([...leader.firing.keys()], ['a'])
 })
 
-t.test('short terms add up, even for more problems than the record has room for', async (t) => {
-  const leader = new Leader()
-  const runTerms = (subjects: readonly string[]): string[] =>
-    names(10).flatMap((_, term) => {
-      leader.replace()
-      // Each leader may list the problems in another order.
-      return leader.run(15, term % 2 === 0 ? subjects : subjects.toReversed())
-    })
-  t.same(runTerms(names(1000)), ['firing: more than 255 units are not placed'])
-  t.equal(leader.saved, undefined, 'problems beyond the overflow cause no writes')
-  t.same(runTerms([]), ['resolved: more than 255 units are not placed'])
-  t.equal(leader.saved, undefined)
-})
+t.test(
+  'the hold time adds up over short leader terms, even with more problems than the record can list',
+  async (t) => {
+    const leader = new Leader()
+    const runTerms = (subjects: readonly string[]): string[] =>
+      names(10).flatMap((_, term) => {
+        leader.replace()
+        // Each leader may list the problems in another order.
+        return leader.run(15, term % 2 === 0 ? subjects : subjects.toReversed())
+      })
+    t.same(runTerms(names(1000)), ['firing: more than 255 units are not placed'])
+    t.equal(leader.saved, undefined, 'problems beyond the overflow cause no writes')
+    t.same(runTerms([]), ['resolved: more than 255 units are not placed'])
+    t.equal(leader.saved, undefined)
+  },
+)

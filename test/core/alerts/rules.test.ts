@@ -1,4 +1,4 @@
-/** The limits of the rules. `test/node/alerts/alerts.sim.test.ts` causes each problem in a whole cluster. */
+/** The thresholds of the alert rules. `test/node/alerts/alerts.sim.test.ts` causes each problem in a whole cluster. */
 import { readFileSync } from 'node:fs'
 import t from 'tap'
 import {
@@ -65,20 +65,23 @@ t.test('a machine that is off raises no alert', async (t) => {
   }
 })
 
-t.test('the quorum is at risk only when a silent voter leaves no reserve', async (t) => {
-  const isAtRisk = (count: number, silent: number): boolean => {
-    const voters = Array.from({ length: count }, (_, at) => ({
-      name: `n${at}`,
-      isReachable: at >= silent,
-    }))
-    return problemsOf(quorumAtRisk, { voters }).length > 0
-  }
-  t.same([isAtRisk(1, 0), isAtRisk(3, 0), isAtRisk(5, 1)], [false, false, false])
-  t.same([isAtRisk(3, 1), isAtRisk(5, 2)], [true, true])
-})
+t.test(
+  'the quorum is at risk only when a voter is unreachable and no further voter may fail',
+  async (t) => {
+    const isAtRisk = (count: number, silent: number): boolean => {
+      const voters = Array.from({ length: count }, (_, at) => ({
+        name: `n${at}`,
+        isReachable: at >= silent,
+      }))
+      return problemsOf(quorumAtRisk, { voters }).length > 0
+    }
+    t.same([isAtRisk(1, 0), isAtRisk(3, 0), isAtRisk(5, 1)], [false, false, false])
+    t.same([isAtRisk(3, 1), isAtRisk(5, 2)], [true, true])
+  },
+)
 
 t.test(
-  'a full store counts as a disk, and the conditions of a lost machine are outdated',
+  'a full store is reported like a full disk, and the conditions of a lost machine are outdated',
   async (t) => {
     const conditions = [{ type: 'DiskPressure', status: true, reason: '', message: '', sinceMs: 1 }]
     const machines = [machine({ status: 'lost', conditions })]
@@ -109,7 +112,7 @@ t.test('a certificate is reported two weeks before it expires', async (t) => {
   t.equal(problemsOf(certificateExpiring, aYearAhead).length, 2, 'whatever the clock of the leader')
 })
 
-t.test('a unit fails while it restarts, but not because it once restarted', async (t) => {
+t.test('a unit is reported as failing only if it restarted recently', async (t) => {
   const descriptionOf = (changes: Partial<UnitStateRecord>): string | undefined => {
     const state = {
       unit: 'a.service',
@@ -158,7 +161,7 @@ t.test('a schedule is stalled after one failed run, or three skipped ones', asyn
   t.same([countAfter('failed', 0), countAfter('skipped', 2), countAfter('skipped', 3)], [1, 0, 1])
 })
 
-t.test('instances may wait for a machine while others of their job run', async (t) => {
+t.test('unplaced instances raise no alert while others of their job run', async (t) => {
   const jobs = [job('busy', { running: 1 }), job('stuck', {})]
   const unplacedInstances = ['busy', 'stuck', 'stuck'].map((name) => ({
     job: name,

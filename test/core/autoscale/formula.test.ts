@@ -37,7 +37,7 @@ t.test('a metric without any measurement has no result, and says why', async (t)
   })
 })
 
-t.test('a total is divided by the share of one instance', async (t) => {
+t.test('a total is divided by the target value per instance', async (t) => {
   const forTotal = (total: number, current: number) =>
     readTotal('url', total, 10, current).result?.needed
   t.equal(forTotal(101, 2), 11)

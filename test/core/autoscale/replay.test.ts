@@ -7,7 +7,7 @@ const minutes = (count: number, total: number | null) => Array<number | null>(6 
 const replayOf = (...totals: (number | null)[][]) =>
   replay(rules, { startMs: 0, stepMs: 10_000, metrics: [{ goal, totals: totals.flat() }] })
 
-t.test('a peak of load adds instances, which go five minutes after it', async (t) => {
+t.test('a peak of load adds instances, which are removed five minutes later', async (t) => {
   const result = replayOf(minutes(1, null), minutes(9, 1), minutes(10, 4), minutes(40, 0.4))
   t.match(result, { startMs: 60_000, startCount: 2 })
   t.same(

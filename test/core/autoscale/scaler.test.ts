@@ -2,7 +2,7 @@ import t from 'tap'
 import type { Reading } from '../../../src/core/autoscale/formula.ts'
 import { type ScalingRound, roundMs, Scaler } from '../../../src/core/autoscale/scaler.ts'
 
-/** A need of null is a metric without data. */
+/** `needed` is null for a metric without data. */
 const reading = (needed: number | null): Reading => ({
   metric: 'url',
   target: 10,
@@ -98,7 +98,7 @@ t.test('scaling down never leaves only the instances that are not ready', async 
   t.equal(countAfter(true, false, false, false), 2)
 })
 
-t.test('a bound of the target overrides the rules', async (t) => {
+t.test('a bound from the service, such as for canaries, overrides the maximum', async (t) => {
   const service = new Service(8, { max: 2 })
   t.equal(service.round([1], { bounds: [{ min: 4, reason: 'canaries run' }] }), 4)
   t.match(service.reason, /but canaries run$/)

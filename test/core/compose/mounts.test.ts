@@ -45,20 +45,23 @@ t.test('a relative path with files is uploaded, with a warning if it is writable
   t.end()
 })
 
-t.test('a warning says that privileged and other services share no uploaded files', async (t) => {
-  const warningsOf = (web: string, proxy: string): string =>
-    lines(
-      compose(`services: {web: {image: a, ${web}}, proxy: {image: a, ${proxy}}}`, {
-        files: { 'data/a': '' },
-      }).warnings,
-    )
-  const [writes, reads] = ['volumes: ["./data:/d"]', 'volumes: ["./data:/d:ro"]']
-  const warning = /services.proxy: .* does not see what web writes to \.\/data/
-  t.match(warningsOf(writes, `${reads}, privileged: true`), warning)
-  t.match(warningsOf(`${writes}, privileged: true`, reads), warning)
-  t.notMatch(warningsOf(writes, reads), warning)
-  t.equal(warningsOf(reads, `${reads}, privileged: true`), '')
-})
+t.test(
+  'a warning says that privileged and unprivileged services do not share uploaded files',
+  async (t) => {
+    const warningsOf = (web: string, proxy: string): string =>
+      lines(
+        compose(`services: {web: {image: a, ${web}}, proxy: {image: a, ${proxy}}}`, {
+          files: { 'data/a': '' },
+        }).warnings,
+      )
+    const [writes, reads] = ['volumes: ["./data:/d"]', 'volumes: ["./data:/d:ro"]']
+    const warning = /services.proxy: .* does not see what web writes to \.\/data/
+    t.match(warningsOf(writes, `${reads}, privileged: true`), warning)
+    t.match(warningsOf(`${writes}, privileged: true`, reads), warning)
+    t.notMatch(warningsOf(writes, reads), warning)
+    t.equal(warningsOf(reads, `${reads}, privileged: true`), '')
+  },
+)
 
 t.test('a path that has become a volume stays one when files appear in it', (t) => {
   const setup = { files: { 'data/a': '' }, existingVolumes: new Set([dataVolume]) }

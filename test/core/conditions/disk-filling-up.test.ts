@@ -4,7 +4,7 @@ import {
   updateDiskFilling,
 } from '../../../src/core/conditions/disk-filling-up.ts'
 
-t.test('a disk fills up from 90 % until it is below 87 %, with one message', async (t) => {
+t.test('the condition begins at 90 %, ends below 87 %, and keeps its message', async (t) => {
   let state = initialFillingState
   const messageAt = (bytesPercent: number, inodesPercent = 0): string | undefined => {
     state = updateDiskFilling(state, { path: '/data', bytesPercent, inodesPercent }, 0, 'n1')

@@ -33,9 +33,12 @@ t.test('the rate is the recent one while the job runs, and the average afterward
   t.same(speedOf(ended, run.history, 999_000), { rowsPerSecond: 5.5, leftMs: null })
 })
 
-t.test('no time left is given before the first result, or while the job is blocked', async (t) => {
-  const waiting = runFor(10, () => 0)
-  t.same(speedOf(waiting.status, waiting.history, 10_000), { rowsPerSecond: null, leftMs: null })
-  const run = runFor(10, (seconds) => seconds)
-  t.equal(speedOf({ ...run.status, isBlocked: true }, run.history, 10_000).leftMs, null)
-})
+t.test(
+  'the remaining time is unknown before the first result, and while the job is blocked',
+  async (t) => {
+    const waiting = runFor(10, () => 0)
+    t.same(speedOf(waiting.status, waiting.history, 10_000), { rowsPerSecond: null, leftMs: null })
+    const run = runFor(10, (seconds) => seconds)
+    t.equal(speedOf({ ...run.status, isBlocked: true }, run.history, 10_000).leftMs, null)
+  },
+)

@@ -7,7 +7,7 @@ const machine = (id: string, changes: Partial<Machine> = {}): Machine => ({
   ...{ id, name: id, status: 'ready', durable: false, supportsJobs: true, ...changes },
 })
 
-t.test('machines with a disk are asked first, and the others take turns', async (t) => {
+t.test('machines with a disk are preferred, and the others take turns', async (t) => {
   const lost = machine('lost', { status: 'lost', durable: true })
   const others = [lost, machine('a'), machine('b'), machine('c'), machine('d', { durable: true })]
   t.has(chooseSecondCopy(others, 0), { candidates: ['d', 'a', 'b'] })

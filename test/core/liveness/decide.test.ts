@@ -111,7 +111,7 @@ t.test(
 )
 
 t.test(
-  'right after an election, the leader waits before it marks many machines as lost, but marks two at once',
+  'right after an election, the leader postpones marking many machines as lost, but not just two',
   (t) => {
     const many = [1, 2, 3, 4, 5].map((n) => silentMachine(n, 8000))
     const view = { electedMs: 10_000, deadlines: deadlines(5), nowMs: 10_800 }

@@ -7,7 +7,7 @@ import {
 } from '../../../src/core/liveness/mass-loss.ts'
 
 t.test(
-  'two lost machines are not a mass loss, nor is a fifth of many, nor are old losses',
+  'a mass loss needs recent losses of more than two machines, and of more than a fifth of all',
   async (t) => {
     const lossesAt = (count: number, ms: number): number[] =>
       Array.from({ length: count }, () => ms)

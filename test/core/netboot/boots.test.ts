@@ -147,7 +147,7 @@ t.test('a slow download stays the current stage while the initramfs renews its a
   t.end()
 })
 
-t.test('a machine that takes no address for 30 s has found another DHCP server', (t) => {
+t.test('another DHCP server is suspected if a machine takes no address for 30 s', (t) => {
   const retries = [0, 4, 12, 28].map((at) => [at, { kind: 'discover', client: 'pxe' }] as const)
   const boot = bootOf(retries)
   t.same(stageTexts(boot), ['firmware requests an address, 4 times'])

@@ -95,7 +95,7 @@ t.test('the reply to a request on port 4011 goes to the source port', (t) => {
   t.end()
 })
 
-t.test('a proxy renews the leases of its cluster, and refuses nothing', (t) => {
+t.test('in proxy mode, a node renews the leases of its cluster, and sends no NAK', (t) => {
   const ask = (fields: Omit<DhcpClientRequest, 'type'>, view = machineWithBinding) =>
     summary(decide(parse(request({ type: 'request', client: udhcpc, ...fields })), proxy, view))
   t.match(ask({ ciaddr: ip('10.77.0.150') }), { type: 'ack', yiaddr: '10.77.0.150' })

@@ -133,7 +133,7 @@ t.test('a machine that must wait prints the reason and asks again', (t) => {
   t.end()
 })
 
-t.test('only a machine with its state on a disk stops trying the network', (t) => {
+t.test('only a machine with its state on a disk falls back to booting from disk', (t) => {
   const withDisk = [
     createIpxeWriter(templates.ipxe, 2),
     createGrubWriter(templates.grub, 2),

@@ -118,7 +118,7 @@ t.test('settings that contradict each other are refused with the reason', (t) =>
   t.end()
 })
 
-t.test('the relay of a subnet is its router, and hides other DHCP servers', (t) => {
+t.test('a subnet with a relay defaults to it as the router, and to full mode', (t) => {
   const node = { router: ip('192.168.1.1'), nameServers: [ip('192.168.1.2')] }
   const relay = '192.168.1.1,10.77.0.1'
   const behindRelay = { router: '10.77.0.1', 'name-servers': '192.168.1.2', dhcp: 'full' }

@@ -49,7 +49,7 @@ t.test('during an update, the old container keeps the ports from the old unit fi
 })
 
 t.test(
-  'a forwarded port leads to the machine, and only while the container is healthy',
+  'a forwarded port is routed to the machine, and only while the container is healthy',
   async (t) => {
     const plain = {
       settings: undefined,

@@ -28,23 +28,29 @@ const backends = (endpoints: readonly EndpointRecord[], more: Partial<TablesInpu
     port.backends.map(({ address }) => address),
   )
 
-t.test('a port leads to the ready containers, unless the machine uses it', async (t) => {
-  const endpoints = [endpoint('y'), endpoint('x'), endpoint('z', { isReady: false })]
-  t.same(backends(endpoints), ['x', 'y'])
-  t.same(backends(endpoints, { listeningPorts: new Set(['80/tcp']) }), [])
-  t.same(backends(endpoints, { listeningPorts: new Set(['80/udp']) }), ['x', 'y'])
-})
+t.test(
+  'a port forwards to the ready containers, unless the machine itself listens on it',
+  async (t) => {
+    const endpoints = [endpoint('y'), endpoint('x'), endpoint('z', { isReady: false })]
+    t.same(backends(endpoints), ['x', 'y'])
+    t.same(backends(endpoints, { listeningPorts: new Set(['80/tcp']) }), [])
+    t.same(backends(endpoints, { listeningPorts: new Set(['80/udp']) }), ['x', 'y'])
+  },
+)
 
 t.test('a port never mixes two services, even while its owner is not ready', async (t) => {
   t.same(backends([endpoint('x'), endpoint('y', { service: 'api@.service' })]), ['y'])
   t.same(backends([endpoint('x'), endpoint('y', { service: 'api@.service', isReady: false })]), [])
 })
 
-t.test('a contested port has no backends, and a forwarded port does not loop back', async (t) => {
-  t.same(backends([endpoint('x', { contestedPorts: ['80/tcp'] })]), [])
-  t.same(backends([endpoint('y', { networks: [] })]), ['y'])
-  t.same(backends([endpoint('y', { networks: [], machine: 'a' })]), [])
-})
+t.test(
+  'a port that two services claim has no backends, and a forwarded port does not loop back',
+  async (t) => {
+    t.same(backends([endpoint('x', { contestedPorts: ['80/tcp'] })]), [])
+    t.same(backends([endpoint('y', { networks: [] })]), ['y'])
+    t.same(backends([endpoint('y', { networks: [], machine: 'a' })]), [])
+  },
+)
 
 t.test(
   'a subnet is detected if it overlaps this machine’s address or another network',

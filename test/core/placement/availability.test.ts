@@ -46,7 +46,7 @@ t.test(
   },
 )
 
-t.test('the scheduler asks which instances run only while a unit needs a machine', (t) => {
+t.test('the scheduler needs the run states of instances only while a unit is waiting', (t) => {
   const scheduler = new Scheduler()
   const instances = [1, 2, 3].map((n) =>
     unit(`w@${n}.service`, { minAvailable: 2, priority: 10 }, true, big),

@@ -23,16 +23,19 @@ t.test('a remedy is suggested when a machine refuses a unit', async (t) => {
   t.equal(remedyOf({ machineOf: ['none.service'] }), 'jangada start none.service')
 })
 
-t.test('a unit waits for a peer only if a machine can run the peer', async (t) => {
-  const isTemporary = (memoryBytes: number): boolean => {
-    const dependent = unit('a.service', { machineOf: ['peer.service'] })
-    const peer = unit('peer.service', {}, true, { memoryBytes })
-    const snapshot = { machines: [machine(0)], units: [dependent, peer], placements: [] }
-    return placementReasons(snapshot, dependent)[0]?.isTemporary === true
-  }
-  t.ok(isTemporary(gib))
-  t.notOk(isTemporary(1000 * gib))
-})
+t.test(
+  'an unplaced MachineOf target is a temporary obstacle only if a machine can run it',
+  async (t) => {
+    const isTemporary = (memoryBytes: number): boolean => {
+      const dependent = unit('a.service', { machineOf: ['peer.service'] })
+      const peer = unit('peer.service', {}, true, { memoryBytes })
+      const snapshot = { machines: [machine(0)], units: [dependent, peer], placements: [] }
+      return placementReasons(snapshot, dependent)[0]?.isTemporary === true
+    }
+    t.ok(isTemporary(gib))
+    t.notOk(isTemporary(1000 * gib))
+  },
+)
 
 t.test('a unit waits for a container that is being stopped', async (t) => {
   const target = unit('a.service', {}, true, { memoryBytes: machine(0).capacity.memoryBytes })

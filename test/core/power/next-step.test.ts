@@ -7,12 +7,15 @@ const empty = { machine: { id: 'a', name: 'n1', metadata: {}, durable: true } } 
 const stepOf = (power: Omit<PowerRecord, 'sinceMs'>, facts: Partial<PowerFacts>, waitedMs = 0) =>
   nextShutdownStep({ ...power, sinceMs: 1 }, { ...empty, ...facts }, waitedMs).kind
 
-t.test('a unit cancels an idle power-off, but only delays a manual one', async (t) => {
-  const busy = { unit: 'web.service' }
-  t.equal(stepOf({ state: 'draining', cause: 'idle' }, {}), 'record-shutdown')
-  t.equal(stepOf({ state: 'draining', cause: 'idle' }, busy), 'cancel')
-  t.equal(stepOf({ state: 'draining', cause: 'operator' }, busy), 'wait')
-})
+t.test(
+  'a unit on the machine cancels an idle power-off, but only delays a manual one',
+  async (t) => {
+    const busy = { unit: 'web.service' }
+    t.equal(stepOf({ state: 'draining', cause: 'idle' }, {}), 'record-shutdown')
+    t.equal(stepOf({ state: 'draining', cause: 'idle' }, busy), 'cancel')
+    t.equal(stepOf({ state: 'draining', cause: 'operator' }, busy), 'wait')
+  },
+)
 
 t.test('a shutdown is cancelled if the machine becomes a member, or on timeout', async (t) => {
   const off = { state: 'off', cause: 'operator' } as const

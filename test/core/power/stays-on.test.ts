@@ -11,7 +11,7 @@ const machine = (address: string, changes: Partial<MachineRecord> = {}): Machine
 const own = machine('10.0.1.1')
 const power = { state: 'off', cause: 'idle', sinceMs: 1 } as const
 
-t.test('an empty machine stays on while the cluster needs it, or it would lose data', async (t) => {
+t.test('an empty machine stays on if the cluster needs it, or if it would lose data', async (t) => {
   const why = (facts: Partial<PowerFacts>, changes: Partial<MachineRecord> = {}) =>
     whyStaysOn({
       ...{ machine: { ...own, ...changes }, upgrade: undefined },

@@ -3,7 +3,7 @@ import { WakeBackoff } from '../../../src/core/power/wake-backoff.ts'
 
 const minutes = (count: number): number => count * 60_000
 
-t.test('waking pauses after a batch in which all failed, and then tries one machine', async (t) => {
+t.test('waking pauses after a whole batch has failed, then tries one machine', async (t) => {
   const backoff = new WakeBackoff()
   t.equal(backoff.recordFailure(0, minutes(5)), undefined)
   t.equal(

@@ -20,7 +20,7 @@ t.test('the boot addresses of a restricted worker are ignored', async (t) => {
   t.equal(new WakeSenders([worker, neighbour]).nearestTo(['10.0.3.150'])[0], neighbour)
 })
 
-t.test('only the nearest nodes of a large cluster are asked', async (t) => {
+t.test('in a large cluster, only the nearest nodes send Wake-on-LAN packets', async (t) => {
   const nodes = Array.from({ length: 2000 }, (_, at) => voterAt(`10.0.${at >> 7}.${at % 128}`))
   const nearest = new WakeSenders(nodes).nearestTo(['10.0.9.200'])
   t.equal(nearest.length, sendersMax)

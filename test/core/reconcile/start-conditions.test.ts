@@ -60,7 +60,7 @@ t.test('a dependency that ignores its failure counts as completed', async (t) =>
   t.same(summarize(machine.settle()), ['start web.service'])
 })
 
-t.test('a template stands for all its instances on the machine', async (t) => {
+t.test('a dependency on a template waits for all its instances on the machine', async (t) => {
   const machine = new TestMachine()
   for (const name of ['job@1.service', 'job@2.service']) machine.place(name)
   machine.place('web.service', dependsOn('job@.service', 'completed'))

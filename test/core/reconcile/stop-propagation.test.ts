@@ -17,7 +17,7 @@ const unitOf = (name: string, requires: string[], fields: Partial<DesiredUnit>) 
   }) as DesiredUnit
 
 t.test(
-  'a stop passes through a loaded unit, unless a later launch has started that unit',
+  'a stop propagates through a loaded unit, unless a later launch has started that unit',
   async (t) => {
     const stoppedUnits = (launchRevision: number): string[] =>
       propagateStops([

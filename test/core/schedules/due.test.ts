@@ -11,7 +11,7 @@ const hourly: Calendar = {
   latest: (untilMs) => Math.floor(untilMs / hourMs) * hourMs,
 }
 
-/** Follows an hourly schedule with a grace time of 15 minutes while the clock shows these hours. */
+/** Checks an hourly schedule with a grace time of 15 minutes at each of these clock times, given in hours. */
 function follow(
   missed: ScheduleSettings['missed'],
   hours: readonly number[],

@@ -251,7 +251,7 @@ t.test('after one approval by an operator, a machine rejoins automatically', asy
 const defaultDiskPolicy = { byProfile: undefined, isForAll: false }
 const disksAllowedForAll = { ...defaultDiskPolicy, isForAll: true }
 
-t.test('a worker that claims an empty disk does not become a voter', async (t) => {
+t.test('a worker that reports an empty disk does not become a voter', async (t) => {
   const disks = [{ name: 'sda', bytes: 8e9, status: 'empty', reason: '' } as const]
   t.same(grantDisk(joinedAdmission(), undefined, disks, disksAllowedForAll), { diskPermission: {} })
   t.same(grantDisk(joinedAdmission(), undefined, disks, defaultDiskPolicy), {})

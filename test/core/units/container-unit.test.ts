@@ -109,7 +109,7 @@ t.test('a line that is valid only for some machine ids is refused at submit', as
   }
 })
 
-t.test('files that must be read on the machine are requested round by round', async (t) => {
+t.test('files that must be read on the machine are requested in several rounds', async (t) => {
   const spec = specOf(`[Service]
 EnvironmentFile=/etc/%H.env
 ExecStart=docker run --env-file \${DIR}/web.env -e FROM_UNIT b`)

@@ -151,7 +151,7 @@ t.test('cleanup before and after the container is left out or done by the agent'
 })
 
 t.test(
-  'a fixed sleep before the container delays it, and any other causes a warning',
+  'a fixed sleep before the container delays its start, and any other sleep causes a warning',
   async (t) => {
     const text = serviceFile(
       'ExecStartPre=/bin/sleep 0.5m',
@@ -284,14 +284,17 @@ t.test('a unit waits for a mount only if that is a unit of the cluster', async (
   for (const name of ['web@.service', 'web@1.service']) t.same(refusals(template, name), [], name)
 })
 
-t.test('an instance is accepted with the ordering of its template', async (t) => {
-  for (const order of ['After=srv-%i.mount', 'After=web@%i.service', 'Before=api@%i.service']) {
-    const text = `[Unit]\n${order}\n${serviceFile('ExecStart=docker run b')}`
-    for (const name of ['web@.service', 'web@1.service', 'web.service']) {
-      t.same(refusals(text, name), [], `${order} in ${name}`)
+t.test(
+  'After= and Before= with %i are accepted in templates, instances and plain units',
+  async (t) => {
+    for (const order of ['After=srv-%i.mount', 'After=web@%i.service', 'Before=api@%i.service']) {
+      const text = `[Unit]\n${order}\n${serviceFile('ExecStart=docker run b')}`
+      for (const name of ['web@.service', 'web@1.service', 'web.service']) {
+        t.same(refusals(text, name), [], `${order} in ${name}`)
+      }
     }
-  }
-})
+  },
+)
 
 t.test('every machine has the addresses that CoreOS kept in /etc/environment', async (t) => {
   const line = 'ExecStart=docker run -p ${COREOS_PRIVATE_IPV4}:80:80 b ${COREOS_PUBLIC_IPV4}'

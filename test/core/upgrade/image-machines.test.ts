@@ -15,7 +15,7 @@ t.test('the upgrade does not reboot a machine whose volumes are in memory', asyn
   t.equal(whyNotRebooted({ durable: true }, risks), undefined)
 })
 
-t.test('a machine reboots only when it will get the image', async (t) => {
+t.test('a machine reboots only when it can boot the new image', async (t) => {
   const { manifest } = fakeSystemImage({
     vmlinuz: Uint8Array.of(1),
     'root.squashfs': Uint8Array.of(2),

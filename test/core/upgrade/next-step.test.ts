@@ -43,11 +43,14 @@ t.test('the machine whose turn it is comes before all others, whatever its statu
   t.match(step, { kind: 'upgrade', machine: { name: 'n5' } })
 })
 
-t.test('a machine that has kept its turn does not restart without a majority', async (t) => {
-  const upgrade = { ...running, machine: second.id, absent: [third.id] }
-  const step = nextUpgradeStep(upgrade, changed(third, { status: 'lost' }))
-  t.match(step, { kind: 'wait', why: /without n2.* no majority/ })
-})
+t.test(
+  'the machine whose turn it is does not restart if that would leave no majority',
+  async (t) => {
+    const upgrade = { ...running, machine: second.id, absent: [third.id] }
+    const step = nextUpgradeStep(upgrade, changed(third, { status: 'lost' }))
+    t.match(step, { kind: 'wait', why: /without n2.* no majority/ })
+  },
+)
 
 t.test('the upgrade does not wait for a machine that is off', async (t) => {
   const machines = [{ ...leader, isUpgraded: true }, machine('n7', { status: 'off' })]
@@ -107,7 +110,7 @@ t.test('a machine that does not boot the image is not rebooted, but must be heal
 })
 
 t.test(
-  'after a complete upgrade, only an absent machine is asked again when it reboots',
+  'after a complete upgrade, only a machine listed as absent gets another turn when it reboots',
   async (t) => {
     const to = { sha256: 'a'.repeat(64) }
     const record = { v: 1, machine: 'n1', ...to, bootId: 'first', atMs: 1 } as const

@@ -130,12 +130,15 @@ t.test('a new target keeps the turn of a machine that may be replacing its binar
     t.equal(start({ ...replacing, state }, third).machine, undefined, `not when it is ${state}`)
 })
 
-t.test('a stopped rollback does not make the bad release the way back', async (t) => {
-  const paused = pauseUpgrade(revertUpgrade(completeUpgrade(upgrade, 1), conditions, 2))
-  t.match(start(paused, third, second), { to: third, from: first })
-  const image = { image: 'jangada', to: third, running: first, ...times }
-  t.throws(() => startUpgrade(paused, image, conditions), {
-    code: 'JGD_CONFLICT',
-    hint: /resume"$/,
-  })
-})
+t.test(
+  'after a paused rollback, the bad release does not become the next rollback target',
+  async (t) => {
+    const paused = pauseUpgrade(revertUpgrade(completeUpgrade(upgrade, 1), conditions, 2))
+    t.match(start(paused, third, second), { to: third, from: first })
+    const image = { image: 'jangada', to: third, running: first, ...times }
+    t.throws(() => startUpgrade(paused, image, conditions), {
+      code: 'JGD_CONFLICT',
+      hint: /resume"$/,
+    })
+  },
+)

@@ -24,9 +24,9 @@ const waitFor = (what: string, isTrue: () => Promise<boolean> | boolean): Promis
   until(clock, { what, timeoutMs: 60_000 }, async () => ((await isTrue()) ? true : undefined))
 
 /**
- * The clock of an agent. While the clock is held, time stands still and long timers take a minute, which tolerates a
- * fencer that starts or responds slowly on a busy computer. A deadline then counts from when the request is sent. The
- * clock starts out held.
+ * The clock of an agent. While the clock is held, time stands still and timers of more than 100 ms take a minute. This
+ * tolerates a fencer that starts or responds slowly on a busy computer. A deadline then counts from when the request is
+ * sent. The clock starts out held.
  */
 function holdableClock(): Clock & { hold(): void; release(): void } {
   let heldAtMs: number | undefined = clock.monotonicMs()

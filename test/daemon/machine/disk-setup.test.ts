@@ -316,7 +316,7 @@ t.test('with a new mainboard, a power cut after a renewal does not lose the disk
   for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, machine.at('disk'))
   await writeCertificate(directoryDisk(machine.at('state')), 'renewed')
   const copy = crash(t, machine, disk)
-  // The directory has reached its place on the disk, but the new file's inode is only in the journal.
+  // Simulate that the directory's block was written to the disk, while the new file's inode is only in the journal.
   const [from, to] = [`/dev/${disk.name}p3`, `/dev/${copy.name}p3`]
   const block = run('debugfs', '-R', 'bmap /state 0', from)
   run('dd', `if=${from}`, `of=${to}`, 'bs=4096', 'count=1', `skip=${block}`, `seek=${block}`)

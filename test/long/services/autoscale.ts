@@ -20,7 +20,7 @@ const rack = await startRack(t, { hosts: 3, cluster: {} })
 const shop = projectOn(rack, 'shop')
 const downAfterSeconds = 20
 
-/** Each request counts to 20,000 in a shell. */
+/** For each request, this script counts to 20,000 to use CPU time. */
 const work = `#!/bin/sh
 i=0; while [ $i -lt 20000 ]; do i=$((i + 1)); done
 printf 'Content-Type: text/plain\\r\\n\\r\\ndone\\n'

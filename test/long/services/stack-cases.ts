@@ -60,7 +60,7 @@ volumes: {data: }`,
 )
 
 await t.test(
-  '30 and then 60 workers are spread evenly, and find their hub after a drain',
+  '30 and then 60 replicas are spread evenly, and reach the hub service after a drain',
   async (t) => {
     const grid = projectOn(rack, 'grid')
     await grid.write(

@@ -70,7 +70,7 @@ t.test('the mounts of all units that start at the same time are recorded', async
   )
 })
 
-t.test('the entries of many jobs do not push out the entry of a stopped unit', async (t) => {
+t.test('in data-mounts.json, many jobs do not evict the entry of a stopped unit', async (t) => {
   const fixture = new AgentFixture()
   const db = { unit: 'db.service', mountPoints: ['/data'] }
   const jobs = Array.from({ length: 1023 }, (_, at) => ({
@@ -172,7 +172,7 @@ t.test('a unit does not wait for a disk that was mounted only after its start', 
 })
 
 t.test(
-  'a new unit waits for a retired disk, and its message says how to start it without the disk',
+  'a new unit waits for a disk that is no longer mounted, and its message says how to start it without the disk',
   async (t) => {
     const fixture = new AgentFixture()
     fixture.mountPoints = ['/', '/old', '/data']

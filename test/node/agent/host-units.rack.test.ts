@@ -161,7 +161,7 @@ await t.test(
 )
 
 await t.test(
-  'failures say what systemd has found, and a finished job stays finished',
+  'failed units show the cause that systemd reports, and a finished job stays finished',
   async (t) => {
     await start({
       'missing.service': '[Service]\nExecStart=/opt/bin/missing\n',

@@ -368,7 +368,7 @@ t.test('a container starts the loaded sidekick that it requires, as under fleet'
 })
 
 t.test(
-  'as under fleet, a stop does not reach a loaded unit that systemd has started',
+  'as under fleet, a stop has no effect on a loaded unit that systemd has started',
   async (t) => {
     const cluster = await startWithHostUnits()
     await request(cluster, 'PUT', '/v1/units/cache.service', { file: daemon(), desired: 'loaded' })
@@ -497,7 +497,7 @@ t.test('a job that a host unit requires runs once', async (t) => {
 })
 
 t.test(
-  'a sidekick with RemainAfterExit= runs again after a restart of its unit that the agent has missed',
+  'a sidekick with RemainAfterExit= runs again when its unit restarts, even if the agent misses the restart',
   async (t) => {
     const cluster = await startWithHostUnits()
     await startUnit(cluster, 'web.service', daemon())

@@ -60,7 +60,7 @@ async function replaceLeader(cluster: SimulatedCluster): Promise<void> {
   await cluster.runUntil(() => machine.process?.server !== undefined, limitMs)
 }
 
-/** The failed instance of `full` and the waiting ones of `stuck` stay, and must not count as units. */
+/** The job `full` leaves a failed instance, and `stuck` leaves waiting ones. They must not raise alerts about units. */
 async function causeProblemsOfJobs(cluster: SimulatedCluster): Promise<void> {
   await request(cluster, 'PATCH', '/v1/settings', { settings: { 'results-quota-mib': '1' } })
   const large = { kind: 'write', path: '/results/large', text: 'x'.repeat(2 ** 20) } as const
@@ -332,7 +332,7 @@ t.test('a voter that restarts neither repeats nor forgets the loss of the quorum
   t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1)
 })
 
-t.test('a late resolution does not end the next loss of the quorum', async (t) => {
+t.test('a delayed resolution does not resolve the alert of the next quorum loss', async (t) => {
   const cluster = await startCluster(3)
   await addWebhook(cluster, 'ops')
   await cluster.runFor(1000)

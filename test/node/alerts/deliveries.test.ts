@@ -1,4 +1,4 @@
-/** The bounds of the leader's deliveries, on a real store and a clock that only counts. */
+/** The limits on the leader's delivery of notifications, with a real store and a fake clock. */
 import t, { type Test } from 'tap'
 import { term } from '../../../src/base/ids.ts'
 import { alertOf } from '../../../src/core/alerts/evaluate.ts'
@@ -84,20 +84,23 @@ t.test('a notification that is refused does not hold up the next one for long', 
   t.same(leader.attempts, [...Array.from({ length: refusedAttemptsMax }, () => 'bad'), 'good'])
 })
 
-t.test('the newest notifications wait, and are sent when the receiver is corrected', async (t) => {
-  let result: SendResult = unavailable
-  const leader = await startLeader(t, () => result, { skipsPauses: false })
-  leader.notify('0')
-  await until(() => leader.pauses.length === 1)
-  const titles = Array.from({ length: pendingNotificationsMax + 5 }, (_, at) => String(at + 1))
-  for (const title of titles) leader.notify(title)
-  await until(async () => (await leader.waiting()) === pendingNotificationsMax)
-  t.match(await leader.lastEvent(), /more than 200 notifications wait/)
-  result = accepted
-  leader.saveReceiver(2)
-  await until(async () => (await leader.waiting()) === 0)
-  t.same(leader.attempts, ['0', ...titles.slice(5)])
-})
+t.test(
+  'the newest notifications stay queued, and are sent when the receiver is corrected',
+  async (t) => {
+    let result: SendResult = unavailable
+    const leader = await startLeader(t, () => result, { skipsPauses: false })
+    leader.notify('0')
+    await until(() => leader.pauses.length === 1)
+    const titles = Array.from({ length: pendingNotificationsMax + 5 }, (_, at) => String(at + 1))
+    for (const title of titles) leader.notify(title)
+    await until(async () => (await leader.waiting()) === pendingNotificationsMax)
+    t.match(await leader.lastEvent(), /more than 200 notifications wait/)
+    result = accepted
+    leader.saveReceiver(2)
+    await until(async () => (await leader.waiting()) === 0)
+    t.same(leader.attempts, ['0', ...titles.slice(5)])
+  },
+)
 
 t.test('a receiver that is removed during an attempt leaves no record', async (t) => {
   const response = Promise.withResolvers<SendResult>()

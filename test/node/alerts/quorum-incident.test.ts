@@ -24,7 +24,7 @@ function openFile(disk: SimulatedDisk, id = cluster): IncidentFile {
   return new IncidentFile({ clusterId: id, disk: disk.mount(), clock, log: quietLog })
 }
 
-t.test('a full disk keeps an alert that fires, but not one that is resolved', async (t) => {
+t.test('on a full disk, the file keeps a firing alert, and loses a resolved one', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   await openFile(disk).write(firing)
   disk.capacityBytes = 0

@@ -18,7 +18,7 @@ interface Sender extends ApiClient {
   readonly api: Api
 }
 
-/** By the listener and the routes. */
+/** Keyed by the listener and the routes. */
 const apps = new Map<string, Promise<FastifyInstance>>()
 /** The senders of the open requests, by the header `x-client`. `app.inject` can pass on only text. */
 const senders = new Map<string, Sender>()

@@ -176,7 +176,7 @@ t.test('a worker keeps a pack as long as a record names it as the holder', async
   t.same(cluster.holders, [])
 })
 
-t.test('each machine can have only one question about its packs in progress', async (t) => {
+t.test('each machine can have only one blob.listHeld call in progress', async (t) => {
   const listHeld = new Cluster().node('a').blobs.methods().calls.get('blob.listHeld')!
   const ask = async (machineId: string) => listHeld({}, { peer: { machineId } } as CallContext)
   const responses = await Promise.allSettled([ask(worker), ask(worker), ask('d')])
@@ -184,20 +184,23 @@ t.test('each machine can have only one question about its packs in progress', as
   t.same(await ask(worker), [])
 })
 
-t.test('a blob is removed after an hour in no revision, but not without a quorum', async (t) => {
-  const cluster = new Cluster()
-  await cluster.upload('a')
-  cluster.store.put(project([digest], []))
-  await cluster.time.runFor(70 * minuteMs)
-  cluster.store.put(project([]))
-  await cluster.time.runFor(59 * minuteMs)
-  cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: false }
-  await cluster.time.runFor(5 * minuteMs)
-  t.same(cluster.holders, ['a', 'b', 'c'])
-  cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: true }
-  await cluster.time.runFor(minuteMs)
-  t.same(cluster.holders, [])
-})
+t.test(
+  'a blob that no revision has used for an hour is removed, but only with a quorum',
+  async (t) => {
+    const cluster = new Cluster()
+    await cluster.upload('a')
+    cluster.store.put(project([digest], []))
+    await cluster.time.runFor(70 * minuteMs)
+    cluster.store.put(project([]))
+    await cluster.time.runFor(59 * minuteMs)
+    cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: false }
+    await cluster.time.runFor(5 * minuteMs)
+    t.same(cluster.holders, ['a', 'b', 'c'])
+    cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: true }
+    await cluster.time.runFor(minuteMs)
+    t.same(cluster.holders, [])
+  },
+)
 
 t.test('a blob is kept while a unit that belongs to no project uses it', async (t) => {
   const cluster = new Cluster()

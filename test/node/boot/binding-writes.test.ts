@@ -4,7 +4,7 @@ import { systemClock } from '../../../src/platform/clock.ts'
 import { localStore } from './local-store.ts'
 import { runLoopTurns } from './simulated-link.ts'
 
-t.test('a single write is committed at once, and a stream of writes is collected', async (t) => {
+t.test('a single write is committed at once, and the writes after it are batched', async (t) => {
   const timers: (() => void)[] = []
   const revisions: number[] = []
   const writer = new BindingWriter({

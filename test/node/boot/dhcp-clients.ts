@@ -29,8 +29,8 @@ export interface ClientsResult {
 }
 
 /**
- * iPXE sends a request at these times, and gives up when the next retry would be due. No other firmware gives up
- * earlier.
+ * iPXE sends a request at these times, and gives up at the time at which it would otherwise retry again. No other
+ * firmware gives up earlier.
  */
 const triesAtMs = [0, 1000, 3000, 7000]
 const giveUpMs = 15_000

@@ -39,7 +39,7 @@ t.test('only the machine that has the requesting address gets the boot script', 
   }
 })
 
-t.test('GRUB gets the same responses as iPXE, in its own language', async (t) => {
+t.test('GRUB gets the same responses as iPXE, as a GRUB script', async (t) => {
   t.teardown(() => (machineWithDisk.mac = undefined))
   const grub = { path: '/boot/script.grub' }
   const { ask, stages } = makeBootNode()
@@ -294,7 +294,7 @@ t.test('the old connection is reset when a machine reboots during a download', a
   t.equal(resets, 1, 'the download has ended')
 })
 
-t.test('a client that disconnects leaves an incomplete file in the timeline', async (t) => {
+t.test('the boot timeline shows a partial download if the client disconnects', async (t) => {
   const { ask, stages } = makeBootNode()
   const { body } = await ask({ path: kernelPath })
   for await (const _ of body as AsyncIterable<Uint8Array>) break

@@ -46,7 +46,8 @@ t.test(
   },
 )
 
-// Only UEFI asks port 4011. dnsmasq names itself as the next server, and shim and GRUB must ignore that.
+// Only UEFI sends requests to the ProxyDHCP port 4011. dnsmasq names itself as the next server, and shim and GRUB must
+// ignore that.
 t.test('a machine with Secure Boot boots beside another DHCP server', options, async (t) => {
   const directory = t.testdir(imageFiles)
   const { network, node } = makeOfficeNetwork(t, directory)

@@ -102,7 +102,7 @@ t.test('another DHCP server behind the relay raises an alarm', async (t) => {
   t.equal(foreignServer(), undefined, 'no client has chosen it for half an hour')
 })
 
-t.test('a restart neither forgets a chosen server nor brings back an old one', async (t) => {
+t.test('the alarm about another DHCP server survives restarts until it expires', async (t) => {
   const disk = newDisk()
   const restart = async () => {
     await runLoopTurns()

@@ -319,7 +319,7 @@ t.test('an address is not given out unless the store has committed it', async (t
 
 const hourMs = 3_600_000
 
-t.test('the expired address of a visitor is reused', async (t) => {
+t.test('the expired address of a client that was never admitted is reused', async (t) => {
   const cluster = localStore()
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await runLoopTurns()
@@ -331,7 +331,7 @@ t.test('the expired address of a visitor is reused', async (t) => {
 })
 
 t.test(
-  'the oldest free bindings are deleted, so that visitors do not fill the store',
+  'the oldest free bindings are deleted, so that short-lived clients do not fill the store',
   async (t) => {
     const cluster = localStore()
     const { bindings, advanceClock } = makeBootNode(t, cluster.access)
@@ -564,7 +564,7 @@ t.test('addresses in records that only a newer build can read are not given out'
   }
 })
 
-t.test('50 management controllers leave addresses for 50 blank machines', async (t) => {
+t.test('50 blank machines still get addresses after 50 BMCs have got theirs', async (t) => {
   const cluster = localStore()
   const { bindings } = makeBootNode(t, cluster.access)
   await runLoopTurns()

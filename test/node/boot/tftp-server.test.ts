@@ -95,7 +95,7 @@ t.test('200 machines that are switched on together all get their first block', a
   t.equal(connections.filter(({ sent }) => sent.flat().includes(1)).length, 200)
 })
 
-t.test('further requests get no response while many clients have not answered', async (t) => {
+t.test('new requests are ignored while many transfers wait for their first ACK', async (t) => {
   const { connections, onRequest, request } = await startServer(t)
   for (let port = 1; port <= unansweredMax; port += 1) {
     onRequest(readRequest('a', []), { address: `10.77.0.${20 + (port % 100)}`, port })

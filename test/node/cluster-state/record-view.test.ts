@@ -92,7 +92,7 @@ t.test('a view returns each key that changed, a few at a time', (t) => {
   t.end()
 })
 
-t.test('the owner of a view can take all keys as soon as it learns of a new list', (t) => {
+t.test('after a reset, the change callback can already take all changed keys', (t) => {
   const takenKeys: string[] = []
   const view: ChangeTrackingView<unknown, [string]> = new ChangeTrackingView(crashes, () =>
     takenKeys.push(...view.takeChangedKeys()),

@@ -174,7 +174,7 @@ t.test('a machine that starts from its disk returns to its earlier image', async
   t.same(readSlots(), [old, next])
 })
 
-t.test('only an upgrade tries an image again that GRUB has abandoned', async (t) => {
+t.test('an image that GRUB has abandoned is retried only by an upgrade', async (t) => {
   const machine = await startMachine({ isFromDisk: true })
   const { cluster, readSlots, warnings } = machine
   cluster.nextRootImage = next
@@ -222,7 +222,7 @@ t.test('a binary that was upgraded without a reboot becomes the fallback', async
   }
 })
 
-t.test('a binary is stored only after its trial', async (t) => {
+t.test('a new binary is written to a boot slot only after its trial period', async (t) => {
   const { cluster, startNode, readBinaries } = await startMachine({ isFromDisk: true })
   cluster.binaryOnTrial = 'v2'
   const updates = startNode(old, 'a', 'v2')

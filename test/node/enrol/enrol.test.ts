@@ -188,7 +188,7 @@ t.test('a wrong, an expired and a deleted token are refused', async (t) => {
   t.notOk(text.includes(parsed.secret), 'no event holds the secret')
 })
 
-t.test('the secret is not sent to a server that fails the pin', async (t) => {
+t.test('the secret is not sent to a server that fails the CA pin check', async (t) => {
   const [cluster, impostor] = [await makeCluster(t), await makeCluster(t, 'sticky', 'impostor')]
   const token = await tokenFor(cluster)
   const addresses = [{ host: '127.0.0.1', port: impostor.port }]
@@ -198,7 +198,7 @@ t.test('the secret is not sent to a server that fails the pin', async (t) => {
 })
 
 t.test(
-  'a server fails the pin if it presents our CA with a leaf that the CA did not sign',
+  'a server fails the CA pin check if it presents our CA with a leaf that the CA did not sign',
   async (t) => {
     const [cluster, impostor] = [await makeCluster(t), await makeCluster(t, 'sticky', 'impostor')]
     const { createServer } = await import('node:tls')

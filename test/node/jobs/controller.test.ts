@@ -54,7 +54,7 @@ const worker = {
   },
 } as MachineRecord
 
-t.test('workers that take no copy block a job until one of them does', async (t) => {
+t.test('a job is blocked until a worker stores a second copy of its results', async (t) => {
   const farm = new Farm(3)
   farm.workers = [worker]
   farm.blobs.copies = 1
@@ -65,7 +65,7 @@ t.test('workers that take no copy block a job until one of them does', async (t)
   t.equal(await verifyAndCountResults(farm), 1)
 })
 
-t.test('a worker whose release has no jobs blocks a job until it has left', async (t) => {
+t.test('a worker without job support blocks a job until it leaves the cluster', async (t) => {
   const farm = new Farm(3)
   farm.workers = [{ ...worker, featureLevel: features.jobs - 1 }]
   farm.blobs.copies = 1
@@ -78,7 +78,7 @@ t.test('a worker whose release has no jobs blocks a job until it has left', asyn
 const endedOnMachine = ({ store }: Farm, unit: string): string | undefined =>
   units.read(store.store.get(units.key(unit))!)?.value.ended?.machine
 
-t.test('a row that has a second placement is recorded as ended with its report', async (t) => {
+t.test('a row with two placements is recorded as ended when one machine reports', async (t) => {
   const farm = new Farm(2)
   farm.runMs = () => 3_600_000
   await farm.start(2)
@@ -93,7 +93,7 @@ t.test('a row that has a second placement is recorded as ended with its report',
   t.equal(endedOnMachine(farm, unit.name), machine)
 })
 
-t.test('a row whose report the leader has no room for is recorded as ended', async (t) => {
+t.test('a row is recorded as ended even if the leader cannot buffer its report', async (t) => {
   const farm = new Farm(3)
   const reportOf = farm.reportOf.bind(farm)
   const files = [{ name: 'large', bytes: new Uint8Array(4 * 2 ** 20) }]
@@ -108,7 +108,7 @@ t.test('a row whose report the leader has no room for is recorded as ended', asy
   )
 })
 
-t.test('a row runs again if its ready machine does not repeat the report', async (t) => {
+t.test('a row runs again if its machine is ready but does not resend the result', async (t) => {
   const farm = new Farm(1)
   farm.runMs = () => 3_600_000
   farm.blobs.copies = 1
@@ -125,7 +125,7 @@ t.test('a row runs again if its ready machine does not repeat the report', async
   t.equal(farm.starts.length, 2)
 })
 
-t.test('a stop keeps the results of short rows for which the leader had no room', async (t) => {
+t.test('stopping a job keeps the results that the leader could not buffer yet', async (t) => {
   const farm = new Farm(3)
   const reportOf = farm.reportOf.bind(farm)
   const files = [{ name: 'large', bytes: new Uint8Array(4 * 2 ** 20) }]
@@ -187,7 +187,7 @@ async function farmWithoutMachineOfResult(): Promise<Farm> {
   return farm
 }
 
-t.test('a row whose result waits on the leader does not run on another machine', async (t) => {
+t.test('a row does not run elsewhere while the leader has its unstored result', async (t) => {
   const farm = await farmWithoutMachineOfResult()
   t.equal(farm.starts.length, 1)
   farm.blobs.copies = 2
@@ -349,7 +349,7 @@ t.test('only the machine of an instance can report its result', async (t) => {
   t.has(await farm.finish(), { state: 'succeeded' })
 })
 
-t.test('the rate spaces the starts, also across a change of the leader', async (t) => {
+t.test('--rate limits the starts, even across a leader change', async (t) => {
   const farm = new Farm(3)
   await farm.start(41, { parallel: 100, ratePerSecond: 4 })
   await farm.time.runFor(3010)
@@ -360,7 +360,7 @@ t.test('the rate spaces the starts, also across a change of the leader', async (
   t.ok(farm.starts[40]! < 10_500, 'no drift')
 })
 
-t.test('the rate spaces first and further attempts after a wait for machines', async (t) => {
+t.test('--rate limits first attempts and retries after a wait for free machines', async (t) => {
   const farm = new Farm(3)
   farm.runMs = () => 5000
   farm.exitCodeOf = () => 1
@@ -374,7 +374,7 @@ t.test('the rate spaces first and further attempts after a wait for machines', a
   t.ok(Math.min(...gaps) > 890, 'no burst')
 })
 
-t.test('a job says when its rate holds rows back behind waiting instances', async (t) => {
+t.test('a job reports when --rate delays rows because instances still wait', async (t) => {
   for (const [rows, parallel, isHeldBack] of [
     [4, 4, true],
     [2, 4, false],

@@ -133,7 +133,7 @@ const losses = {
 }
 
 for (const [loss, cause] of Object.entries(losses)) {
-  t.test(`a new leader soon runs a row again whose ready machine ${loss}`, async (t) => {
+  t.test(`a new leader soon reruns a row if its machine is ready but ${loss}`, async (t) => {
     const { cluster, machine, finish } = await startBlockedJob()
     await cause(cluster, machine)
     await cluster.runFor(5000)

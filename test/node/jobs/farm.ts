@@ -55,7 +55,7 @@ export class Farm {
   readonly #ended = new Set<string>()
   /** Keyed by unit. */
   readonly #runs = new Map<string, Run>()
-  /** Defined while the machines have no room: the units that wait for it. */
+  /** The units that wait for a machine. Defined only while the machines are full. */
   #unplaced: UnitRecord[] | undefined
   #leader: { readonly controller: JobController; readonly abort: AbortController }
 

@@ -98,7 +98,8 @@ async function startWithOneCopy() {
   const { cluster, other: second } = await startTwoMachines({ workers: 0 })
   await startJob(cluster, 'once', { file })
   await waitForJob(cluster, 'once')
-  // The second machine removes a damaged copy. Then it has what it would have if it had joined after the job.
+  // Corrupt the second machine's copy, so that the machine deletes it. It then has no copy, as if it had joined after
+  // the job.
   const [digest = ''] = blobsOn(second)
   second.disk.corrupt(`blobs/${digest}`, 0)
   await onLeader(cluster, () =>

@@ -122,7 +122,8 @@ t.test('only an instance that runs for a while has a state in the store', async 
     }
   })
   await startJob(cluster, 'short', { file: jobFile('true'), table: range(6) })
-  // The agent delays the first state report of a job instance. This row ends before that report is due, but its unit is deleted later.
+  // The agent delays the first state report of a job instance. This row ends within the delay, but its unit is deleted
+  // only after the delay.
   await startJob(cluster, 'medium', { file: jobFile('sleep 1.5') })
   await startJob(cluster, 'long', { file: jobFile('sleep 4') })
   await waitForJob(cluster, 'long')
@@ -141,7 +142,7 @@ t.test('a result that is not replicated yet survives a restart of every node', a
   t.equal(startCount(cluster), 1)
 })
 
-t.test('a container that exits with 0 because its machine shuts down is not done', async (t) => {
+t.test('a row is not done if its container exits with 0 in a machine shutdown', async (t) => {
   const cluster = await startCluster(3)
   await startJob(cluster, 'patient', { file: jobFile('sleep 5;echo yes > /results/complete') })
   await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
@@ -255,7 +256,7 @@ for (const [event, keepsContainers] of [
   )
 }
 
-t.test('time limits, stop, and the retention time', async (t) => {
+t.test('jobs end on a timeout, a deadline or a stop, and expire after retention', async (t) => {
   const cluster = await startCluster(3)
   const file = jobFile('sleep 1000')
   await startJob(cluster, 'slow', { file, timeoutMs: 3000, retentionMs: 10_000 })

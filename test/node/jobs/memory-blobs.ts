@@ -6,7 +6,7 @@ import type { JobBlobs } from '../../../src/node/jobs/context.ts'
 
 export interface MemoryBlobs extends JobBlobs, Pick<Blobs, 'findOnlyOn'> {
   readonly stored: Map<string, Uint8Array>
-  /** The number of members that take a blob. */
+  /** The number of members that store each new blob. */
   copies: number
 }
 

@@ -140,7 +140,7 @@ await t.test('the leader loses power: only its running rows run again', async (t
   t.ok(again.every(({ machineName }) => survivors.includes(machineName)))
 })
 
-await t.test('the next leader continues the schedule, and no time starts two jobs', async (t) => {
+await t.test('the next leader continues the schedule, and starts no run twice', async (t) => {
   const before = (await scheduledJobs()).length
   await waitFor(
     rack,

@@ -38,7 +38,7 @@ t.test(
   },
 )
 
-t.test('an image is forgotten after a while, and when its machine reports too many', async (t) => {
+t.test('an image is forgotten after a while, or if its machine reports too many', async (t) => {
   const holders = new ImageHolders()
   const others = Array.from({ length: imagesPerMachineMax - 1 }, (_, at) =>
     running(`other:${at}`, 'id'),

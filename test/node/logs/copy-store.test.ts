@@ -4,7 +4,7 @@ import { CopyStore, decodeCopy, encodeCopy } from '../../../src/node/logs/copy-s
 import { copiedLinesMax, copyBytesMax } from '../../../src/node/logs/messages.ts'
 import { linesOf } from '../../support/fixed-logs.ts'
 
-/** A copy that counts as 1,000 bytes. */
+/** A log copy that uses 1,000 bytes of the store's limit, including overhead. */
 const copy = (unit: string, run = 'c', lastUs = 1) => ({
   unit,
   run,
@@ -15,7 +15,7 @@ const copy = (unit: string, run = 'c', lastUs = 1) => ({
 const has = (store: CopyStore, machine: string, unit: string): boolean =>
   store.list([unit]).some((entry) => entry.machine === machine)
 
-t.test('without a placement, only the last lines of a known run are taken', async (t) => {
+t.test('after a placement ends, only final lines of a known run are accepted', async (t) => {
   const store = new CopyStore()
   store.put('n1', { ...copy('web'), generation: 7 })
   t.notOk(store.putAfterPlacement('n1', copy('web', 'invented'), 0))

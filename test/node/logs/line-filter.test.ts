@@ -13,11 +13,11 @@ t.test('lines are selected by a text or a regular expression', async (t) => {
   t.same(await grep('(?i)^error|warn$', 'an error', 'ERROR', 'Warn'), ['ERROR', 'Warn'])
 })
 
-t.test('an expression that a backtracking engine would never finish has a result', async (t) => {
+t.test('a search ends even if its expression causes catastrophic backtracking', async (t) => {
   t.same(await grep('^(a+)+$', `${'a'.repeat(5000)}b`, 'aaa'), ['aaa'])
 })
 
-t.test('the event loop turns during a long search', async (t) => {
+t.test('a long search does not block the event loop', async (t) => {
   let turns = 0
   const timer = setInterval(() => (turns += 1), 0)
   const random = (): string =>

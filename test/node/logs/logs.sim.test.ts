@@ -187,7 +187,7 @@ t.test('lines are merged by time, and each container keeps its order', async (t)
   t.equal(texts.length, 7)
 })
 
-t.test('a follower gets every line once, whatever restarts or moves', async (t) => {
+t.test('a client that follows logs gets every line once, across restarts and moves', async (t) => {
   const cluster = await startCluster(5)
   const viewer = cluster.leader!.machine
   const [first, second] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
@@ -296,7 +296,7 @@ t.test('a pattern matches units that appear later, from their first line on', as
   )
 })
 
-t.test('a slow follower loses nothing, unless the engine deletes lines', async (t) => {
+t.test('a slow client misses no lines, unless the engine deletes lines', async (t) => {
   const cluster = await startCluster(3)
   const [viewer, runner] = cluster.machines as [SimulatedMachine, SimulatedMachine]
   await startOn(cluster, runner, web)
@@ -372,7 +372,7 @@ for (const role of ['leader', 'follower'] as const) {
 }
 
 t.test(
-  'an idle container costs nothing, but a member that restarts gets its lines again',
+  'the logs of an idle container are not read again, but a restarted member still gets a copy',
   async (t) => {
     const cluster = await startCluster(3)
     const [runner, ...holders] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
@@ -408,7 +408,7 @@ t.test('output is reported as missing only for units that ran on the lost machin
   t.match(ofDb.notices.at(-1), /is lost: only a copy of the last lines of db.service/)
 })
 
-t.test('an engine that hangs delays nobody, and its copy is shown', async (t) => {
+t.test('a hanging engine delays no other logs, and the copy of its logs is shown', async (t) => {
   const cluster = await startCluster(3)
   const [n1, n2] = cluster.machines as [SimulatedMachine, SimulatedMachine]
   await startOn(cluster, n1, web)
@@ -562,7 +562,7 @@ t.test('the lines of a row survive its machine, and a finished row leaves no cop
   }
 })
 
-t.test('a limited token reads ended rows only of jobs that it may know', async (t) => {
+t.test('a limited token reads ended rows only if it may access the whole job', async (t) => {
   const cluster = await startCluster(3)
   const [victim, viewer] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
   const row = 'load@1.service'
@@ -594,7 +594,7 @@ t.test('a limited token reads ended rows only of jobs that it may know', async (
   t.same(await statusesWith({ machines }), [404, 404], "fewer machines than the job's owner")
 })
 
-t.test('a running row keeps its copy while its engine is down', async (t) => {
+t.test('the log copy of a running row is kept while its engine is down', async (t) => {
   const cluster = await startCluster(3)
   const row = 'load@1.service'
   await startJob(cluster, 'load', { file: jobFile('echo begins;sleep 60'), table: range(1) })
@@ -604,7 +604,7 @@ t.test('a running row keeps its copy while its engine is down', async (t) => {
   t.equal((await holdersOf(cluster, row)).length, 2)
 })
 
-t.test('a copy is kept in another failure domain, whichever member is there', async (t) => {
+t.test('a log copy is kept in another failure domain, even after domains change', async (t) => {
   const cluster = await startCluster(5, 5)
   const [runner, ...others] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
   await startOn(cluster, runner, web)

@@ -53,7 +53,7 @@ t.test('the disk holds the frames of the history, and few older ones', async (t)
   t.same(disk.names('metrics'), [])
 })
 
-t.test('damage costs the rest of one file, and later frames are kept', async (t) => {
+t.test('after damage, only the rest of that file is lost, and later frames are kept', async (t) => {
   const disk = newDisk()
   await (await startProcess(disk)).record(1, 40)
   disk.corrupt('metrics/units-10000-1.v1', 10 * (16 + rowBytes) + 20)
@@ -64,7 +64,7 @@ t.test('damage costs the rest of one file, and later frames are kept', async (t)
   ])
 })
 
-t.test('the history leaves the last free space to the log', async (t) => {
+t.test('the history is not written to a nearly full disk, to leave room for Raft', async (t) => {
   const disk = newDisk()
   disk.capacityBytes = 100 * 2 ** 20
   await (await startProcess(disk)).record(1, 3)

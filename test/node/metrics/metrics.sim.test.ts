@@ -114,7 +114,7 @@ t.test('a new cluster has graphs on every machine within half a minute', async (
   )
 })
 
-t.test('the history survives the loss of the leader, and follows its unit', async (t) => {
+t.test('the history survives the loss of the leader and the move of a unit', async (t) => {
   const cluster = await startCluster(5)
   const leader = cluster.leader!.machine
   const withoutMember = cluster.machines.find((each) => each.process?.core?.memberId === 0)!
@@ -156,7 +156,7 @@ t.test('the history survives the loss of the leader, and follows its unit', asyn
   t.equal(latest(await historyOn(cluster, withoutMember), 'machinesLost'), 1)
 })
 
-t.test('the history survives a restart of all nodes, even on one late member', async (t) => {
+t.test('the history survives a full restart, even if only a late member has it', async (t) => {
   const cluster = await startCluster()
   await cluster.runFor(25_000)
   const [late, ...emptied] = votersOf(cluster) as [SimulatedMachine, ...SimulatedMachine[]]
@@ -222,11 +222,11 @@ t.test('a restricted worker reads no history, and reports only its own units', a
   t.same(new Set(points.map(([, bytes]) => bytes)), new Set([mebibyte]))
 })
 
-t.test('series end with their container and with leadership, and follow the setting', async (t) => {
+t.test('series obey the status setting, and end with their container or leader term', async (t) => {
   const cluster = await startCluster()
   const leader = cluster.leader!.machine
   const scrape = async (machine = leader, path = '/metrics'): Promise<string> => {
-    // A node reuses its text for a second.
+    // A node caches its metrics text for a second.
     await cluster.runFor(1500)
     return get<string>(cluster, machine, path)
   }

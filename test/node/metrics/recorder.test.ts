@@ -21,7 +21,7 @@ function newLeader() {
       nowMs = atMs
       recorder.receive(machine, { usage: [1], containers: [], unitCounts: countUnits([]) })
     },
-    /** The cores of the cluster; undefined when no frame is recorded. */
+    /** The number of cores in use in the cluster; undefined when no frame is recorded. */
     coresAt(atMs: number): number | null | undefined {
       nowMs = atMs
       const facts = { machines, unplacedUnitCount: 0, storeUsedBytes: 0 }
@@ -45,7 +45,7 @@ t.test('a machine that sends no reports does not stop the history', async (t) =>
   t.equal(leader.coresAt(20_000), 1)
 })
 
-t.test('a report stands in for one that is lost, but not for more', async (t) => {
+t.test('the previous report is reused for one missing report, but not for two', async (t) => {
   const leader = newLeader()
   leader.reportAt(1000, 'b')
   leader.reportAt(11_000, 'a')

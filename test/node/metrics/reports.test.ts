@@ -1,7 +1,10 @@
 import t from 'tap'
 import { countUnits, reportOf } from '../../../src/node/metrics/reports.ts'
 
-/** The first rates of a container that was not measured ten seconds earlier, at 50,000 on the wall clock. */
+/**
+ * The usage in a container's first report, at wall time 60,000. The previous measurement, at 50,000, did not include
+ * the container.
+ */
 function firstRates(startedAtMs: number) {
   const usage = {
     cpuMs: 5000,

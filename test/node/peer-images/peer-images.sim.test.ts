@@ -28,7 +28,7 @@ async function start() {
   const [voters, workers] = [byRole.get(false) as Two, byRole.get(true) as Two]
   const submit = ({ id, name }: SimulatedMachine, flags = '') =>
     startUnit(cluster, `${name}.service`, unitFile(`MachineID=${id}`, { image, flags, service }))
-  /** Resolves with the origin of the machine's image. */
+  /** Waits for the machine's unit to run. Resolves with how it got the image: `copied`, `pulled` or `missing`. */
   const waitFor = async ({ name, engine }: SimulatedMachine, limitMs = timeoutMs) => {
     const isRunning = (): boolean => machinesRunning(cluster, `${name}.service`).length === 1
     if (!(await cluster.runUntil(isRunning, limitMs))) return 'missing'

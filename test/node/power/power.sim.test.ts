@@ -172,7 +172,7 @@ t.test('a machine is woken to replace a lost voter when no standby is left', asy
 })
 
 t.test(
-  'a machine wakes although some nodes only pretend to send its packet, and waking pauses after repeated failures',
+  'a machine wakes even if the wake packets of some nodes are dropped, and waking pauses after repeated failures',
   async (t) => {
     const { cluster, farm } = await startFarm(8, 6)
     for (const machine of farm) await powerOff(cluster, machine)

@@ -1,4 +1,7 @@
-/** Jangada relies on these answers of croner. Lisbon's clocks change on 28 March and 31 October 2027, at 01:00 UTC. */
+/**
+ * Jangada relies on these results of the library croner. Lisbon's clocks change on 28 March and 31 October 2027, at
+ * 01:00 UTC.
+ */
 import t from 'tap'
 import { utcText } from '../../../src/base/units/schedules.ts'
 import { parseCalendar } from '../../../src/node/schedules/calendar.ts'
@@ -86,7 +89,7 @@ for (const [title, cron, timeZone, times] of cases) {
   })
 }
 
-t.test('an impossible date never comes, and mistakes are refused', async (t) => {
+t.test('an impossible date never matches, and invalid input is refused', async (t) => {
   const never = await parseCalendar({ cron: '0 0 30 2 *', timeZone: 'UTC' })
   t.same([never.next(1.8e12), never.latest(1.8e12)], [undefined, undefined])
   for (const cron of [

@@ -1,4 +1,7 @@
-/** Schedules in whole clusters: each time starts one job, whatever happens to the leader and its clock. */
+/**
+ * Schedules in whole clusters: each scheduled time starts exactly one job, whatever happens to the leader and its
+ * clock.
+ */
 import t from 'tap'
 import { scheduledJobName } from '../../../src/base/units/schedules.ts'
 import { jobs, scheduleStatuses } from '../../../src/core/records/keyspace.ts'
@@ -26,7 +29,10 @@ await parseCalendar({ cron: '@daily', timeZone: 'UTC' })
 
 const yearMs = 365 * 86_400_000
 
-/** Creates a schedule. Resolves with its first time, and with a list that gets the name of each job that is created. */
+/**
+ * Creates a schedule. Resolves with the time of its first run, and with a list that gets the name of each job that is
+ * created.
+ */
 async function schedule(
   cluster: SimulatedCluster,
   name: string,
@@ -62,7 +68,7 @@ const runTo = (cluster: SimulatedCluster, wallMs: number) =>
 const rowsOf = async (cluster: SimulatedCluster) =>
   (await request<{ schedules: ScheduleRow[] }>(cluster, 'GET', '/v1/schedules')).schedules
 
-t.test('each time starts one job while leaders lose power around it', async (t) => {
+t.test('each run starts one job, even if the leader loses power around that time', async (t) => {
   const cluster = await startCluster(3)
   const { created, timeOf, namesOf } = await schedule(cluster, 'tick', 3, {
     overlap: 'allow',
@@ -134,7 +140,7 @@ t.test('wrong clocks neither repeat a run nor stop a schedule', async (t) => {
   t.equal((await eventMessages(cluster, 'schedule.clock-set-back')).length, 1)
 })
 
-t.test('an overlap skips the run or stops the old job, and a pause misses no run', async (t) => {
+t.test('an overlap skips the run or stops the old job; paused runs are not "missed"', async (t) => {
   const cluster = await startCluster(3)
   const job = { file: jobFile('sleep 1000') }
   const forbid = await schedule(cluster, 'forbid', 2, { job })
@@ -161,7 +167,7 @@ t.test('an overlap skips the run or stops the old job, and a pause misses no run
   )
 })
 
-t.test('only a run stops and removes earlier jobs', async (t) => {
+t.test('earlier jobs are stopped and removed only when the next run starts', async (t) => {
   const cluster = await startCluster(3)
   const job = { file: jobFile('sleep 1000') }
   const { created, timeOf } = await schedule(cluster, 'tick', 1, { job, overlap: 'replace' })

@@ -177,7 +177,7 @@ t.test('a machine that boots the other binary after its turn gets another turn',
   t.ok(cluster.machines.every(runs(nextSha256)))
 })
 
-t.test('a source without the binary does not hide why a machine cannot store it', async (t) => {
+t.test('an upgrade reports a full disk, even if some sources lack the binary', async (t) => {
   const cluster = await startCluster(26)
   await upgradeTo(cluster, next, cluster.leader!.machine)
   for (const machine of cluster.machines)

@@ -455,7 +455,7 @@ t.test('a file that changes only the initramfs is refused, and is not stored', a
 })
 
 t.test(
-  'an upgrade that is refused after its upload keeps the image of the running one',
+  'an upgrade that is refused after its upload does not replace the image of the upgrade in progress',
   async (t) => {
     const prepare = ({ machines: all }: SimulatedCluster): void => {
       all[1]!.bootBinary = filled(9)

@@ -108,7 +108,7 @@ t.test('a commit index alone costs no sync, and is written with the next entry',
   t.same((await open(sim.mount())).restored.hardState, newHardState(1, 7, 2))
 })
 
-t.test('an append that only waits for the previous one writes nothing itself', async (t) => {
+t.test('an empty append waits for the previous append, and writes nothing', async (t) => {
   const sim = newDisk()
   const gate = Promise.withResolvers<void>()
   const countingDisk = counting(sim.mount())

@@ -15,7 +15,7 @@ t.test('a host that needs 3 s for each handshake is reached at the third attempt
   t.end()
 })
 
-t.test('the limit grows to 8 s at most, and is short again after one fast handshake', (t) => {
+t.test('the timeout grows to 8 s at most, and is short again after one fast handshake', (t) => {
   const timeouts = new ConnectTimeouts()
   timeouts.recordHandshake(slow, 60_000)
   t.equal(timeouts.timeoutMs(slow), 8000)

@@ -23,7 +23,7 @@ async function filter(archive: AsyncIterable<Uint8Array>): Promise<Record<string
   return found
 }
 
-t.test('the engine gets the layers and the configuration of an image, but no name', async (t) => {
+t.test('the engine gets the layers and the configuration of an image, but no tags', async (t) => {
   const archive = tarOf(
     { name: `${a}.json`, text: '{}' },
     { name: `${a}/layer.tar`, text: 'one' },

@@ -48,7 +48,7 @@ class ScriptedEngine {
     this.#handleRequest(request, response),
   )
 
-  /** Resolves when the response to an inspection is delayed. */
+  /** Resolves when the engine starts to delay the response to an inspection. */
   readonly untilDelayed = (): Promise<void> => new Promise((resolve) => (this.#onDelayed = resolve))
 
   release(): void {
@@ -217,7 +217,7 @@ t.test('an exit is known from its event, while the engine still cleans up', asyn
   t.has(await afterEndOfEvents(), { state: 'running' }, 'the event of a start may be lost')
 })
 
-t.test('a container is inspected if the event of its exit does not tell its state', async (t) => {
+t.test('a container is inspected if its exit event does not determine its state', async (t) => {
   for (const hostConfig of [{ RestartPolicy: { Name: 'always' } }, { AutoRemove: true }]) {
     const { after } = await followEvents(t, hostConfig)
     t.has(await after('die'), { state: 'running' }, JSON.stringify(hostConfig))

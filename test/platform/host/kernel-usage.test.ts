@@ -71,7 +71,7 @@ t.test('a container is measured with cgroup v1, beside a unified hierarchy', asy
 })
 
 t.test(
-  'the processes supply the I/O that cgroup v1 does not count, and it never falls',
+  'if cgroup v1 counts no disk I/O, it is summed over the processes, and never decreases',
   async (t) => {
     const cgroup = `docker/${id}`
     const io = (read: number, written: number): string =>
@@ -94,7 +94,7 @@ t.test(
   },
 )
 
-t.test('a container cannot pass for another one with a cgroup below its own', async (t) => {
+t.test('a container cannot impersonate another by creating a nested cgroup', async (t) => {
   const files = { ...version2Container, 'proc/40/cgroup': `0::/${scope}/${otherId}\n` }
   const reader = new ContainerUsageReader(write(t.testdir(), files))
   t.strictSame(await reader.read([id, otherId]), new Map([[id, containerUsage]]))
@@ -135,7 +135,7 @@ const machineFiles = {
   'proc/self/net/dev': netDev({ lo: [1, 1], eth0: [70, 80], bond0: [70, 80], docker0: [5, 5] }),
 }
 
-t.test('a machine counts busy time, and each byte of its cards and disks once', async (t) => {
+t.test('machine usage has the busy CPU time, and counts physical devices only', async (t) => {
   const diskStat = '     11        0       20       30       40        0       60       70\n'
   const root = write(t.testdir(), {
     ...machineFiles,

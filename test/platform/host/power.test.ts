@@ -10,7 +10,7 @@ t.test('the letter g in the output of ethtool stands for the magic packet', asyn
   t.equal(parseWakeOnLan('Settings for lo:\n\tLink detected: yes\n'), 'unsupported')
 })
 
-t.test('the cards of a VLAN on a bond are found', async (t) => {
+t.test('the network cards of a VLAN on a bond are found', async (t) => {
   const directory = t.testdir({
     vlan7: { lower_bond0: '' },
     bond0: { lower_eth0: '', lower_eth1: '' },

@@ -271,7 +271,7 @@ t.test('a client that is still uploading can read why it was refused', async (t)
   t.notOk(writeError)
 })
 
-t.test('a request behind a refused upload is not executed', async (t) => {
+t.test('a request pipelined after a refused upload is not executed', async (t) => {
   const socketFile = socketPath(t)
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }))
   const socket = connect({ path: socketFile, allowHalfOpen: true }).resume()

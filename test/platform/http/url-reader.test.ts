@@ -36,7 +36,7 @@ t.test('a large body is refused before it ends', async (t) => {
   t.match(await reader.read(`http://${host}/`), { reason: /more than 65536 bytes/ })
 })
 
-t.test('a part of a body is never taken for the number', async (t) => {
+t.test('an incomplete body is a failure, even if it looks like a number', async (t) => {
   const host = await serve(t, ({ url, socket }) => {
     if (url === '/cut') socket.end('HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n1')
     else socket.write('HTTP/1.0 200 OK\r\n\r\n1')
@@ -47,7 +47,7 @@ t.test('a part of a body is never taken for the number', async (t) => {
   })
 })
 
-t.test('a server that switches the protocol cannot hold the request', async (t) => {
+t.test('a request fails instead of hanging if the server switches protocols', async (t) => {
   const upgrade = 'HTTP/1.1 101 Switching\r\nConnection: upgrade\r\nUpgrade: other\r\n\r\n'
   const host = await serve(t, ({ socket }) => socket.write(upgrade))
   t.match(await reader.read(`http://${host}/`), { kind: 'failed' })

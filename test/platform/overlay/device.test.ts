@@ -175,7 +175,7 @@ async function untilTracked(text: string, isTracked = true): Promise<void> {
   while (shell(first.namespace, 'conntrack -L 2>&1').includes(text) !== isTracked) await sleep(20)
 }
 
-await t.test('an open connection survives when its container leaves the port', async (t) => {
+await t.test('an open connection survives the removal of its service port', async (t) => {
   const server = `require('net').createServer((socket) => socket.unref().pipe(socket)).listen(5003, () => console.log('listening')).unref(); process.stdin.resume()`
   await startNode(second.containerNamespace, ['-e', server]).read()
   const receiver = await startUdp(second.containerNamespace, 5003)

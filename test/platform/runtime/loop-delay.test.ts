@@ -4,8 +4,8 @@ import { watchLoopDelay } from '../../../src/platform/runtime/loop-delay.ts'
 
 const blockMs = 200
 /**
- * `endWindow` returns the sixth-longest delay, so six blocks are enough. On a busy machine two blocks may
- * count as one, so each window has a few extra blocks.
+ * `endWindow` returns the sixth-longest delay, so the loop must be blocked six times in a window. On a busy machine two
+ * delays may merge into one, so the test blocks it a few more times.
  */
 const blocksInWindow = 9
 const windowsMax = 8

@@ -100,7 +100,7 @@ t.test('a client without a certificate, or with an older TLS, is refused', async
   t.match(server.refusals, [{ code: 'JGD_WRONG_CLUSTER', remoteAddress: '127.0.0.1' }])
 })
 
-t.test('a user is refused, even if the records list the key for a machine', async (t) => {
+t.test('a user certificate is refused, even if its key is listed for a machine', async (t) => {
   const server = await startListener(t, () => 'listed')
   const key = await crypto.generateKey()
   const cert = await crypto.issueUserCertificate(cluster.ca, {

@@ -27,7 +27,7 @@ t.test('a single change of state does not wait for other changes', async (t) => 
   t.ok(await cluster.runUntil(() => stateOf()?.active !== 'active', 45))
 })
 
-t.test('many changes of state share their log entries', async (t) => {
+t.test('frequent state changes are batched into few log entries', async (t) => {
   const cluster = await startCluster(3)
   await submitUnit(cluster, 'web.service', unitFile(''))
   const { machine, store } = cluster.leader!

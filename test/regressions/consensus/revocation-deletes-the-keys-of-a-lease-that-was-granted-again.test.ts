@@ -64,7 +64,7 @@ for (const role of ['leader', 'follower', 'worker'] as const) {
   })
 }
 
-t.test('a client that stalls while the leader finishes spares the new lease', async (t) => {
+t.test('a client that stalls during a revocation does not revoke the new lease', async (t) => {
   const { cluster, leader, clients, untilSettled } = await clusterWithLease(2)
   const { store } = leader.store.member
   const revoked = clients.worker.process!.core!.store.leaseRevoke(id)

@@ -11,19 +11,26 @@ for (const [syncDelayMs, slowDisks] of [
   [400, 2],
   [1000, 2],
 ] as const) {
-  t.test(`${slowDisks} of two remaining voters need ${syncDelayMs} ms for a sync`, async (t) => {
-    const cluster = await startCluster(3)
-    const { machine: oldLeader } = assertPresent(cluster.leader, 'a leader')
-    const others = cluster.machines.filter((machine) => machine !== oldLeader)
-    for (const { disk } of others.slice(0, slowDisks)) disk.syncDelayMs = syncDelayMs
-    oldLeader.losePower()
-    const isElected = await cluster.runUntil(() => cluster.leader !== undefined, timeoutMs)
-    if (!t.ok(isElected, 'they elect a leader')) return
+  t.test(
+    `a leader is elected if ${slowDisks} of 2 voters need ${syncDelayMs} ms per sync`,
+    async (t) => {
+      const cluster = await startCluster(3)
+      const { machine: oldLeader } = assertPresent(cluster.leader, 'a leader')
+      const others = cluster.machines.filter((machine) => machine !== oldLeader)
+      for (const { disk } of others.slice(0, slowDisks)) disk.syncDelayMs = syncDelayMs
+      oldLeader.losePower()
+      const isElected = await cluster.runUntil(() => cluster.leader !== undefined, timeoutMs)
+      if (!t.ok(isElected, 'they elect a leader')) return
 
-    const { machine, store } = assertPresent(cluster.leader, 'the new leader')
-    const { leadership } = store.member
-    await cluster.runFor(10_000)
-    t.equal(await writeThrough(cluster, machine, putKey('/key', 'value')), undefined, 'it commits')
-    t.same(store.member.leadership, leadership, 'and it stays the leader')
-  })
+      const { machine, store } = assertPresent(cluster.leader, 'the new leader')
+      const { leadership } = store.member
+      await cluster.runFor(10_000)
+      t.equal(
+        await writeThrough(cluster, machine, putKey('/key', 'value')),
+        undefined,
+        'it commits',
+      )
+      t.same(store.member.leadership, leadership, 'and it stays the leader')
+    },
+  )
 }

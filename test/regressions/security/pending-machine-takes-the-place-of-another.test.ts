@@ -52,7 +52,7 @@ async function nodeWith(other: AdmissionRecord) {
   return async (url: string) => (await node.ask('GET', url)).value
 }
 
-t.test('an admitted machine keeps its lease and its boot', async (t) => {
+t.test('an impostor does not take over the lease or boot of an admitted machine', async (t) => {
   const get = await nodeWith(impostor())
   t.match(await get('/v1/leases'), { leases: [{ machineName: 'db' }] })
   t.match(await get('/v1/boots'), {
@@ -60,7 +60,7 @@ t.test('an admitted machine keeps its lease and its boot', async (t) => {
   })
 })
 
-t.test('its MAC address, name and id still name the admitted machine', async (t) => {
+t.test('the MAC address, name and id still resolve to the admitted machine', async (t) => {
   for (const text of [encodeURIComponent(mac), 'db', ownerId, ownerId.slice(0, 8)]) {
     const get = await nodeWith(impostor(text))
     t.match(await get(`/v1/boots?machine=${text}`), { boots: [{ machine: ownerId }] }, text)
@@ -74,7 +74,7 @@ t.test('its MAC address, name and id still name the admitted machine', async (t)
   }
 })
 
-t.test('a key that waits for approval does not move a card to an earlier machine', async (t) => {
+t.test('a pending key does not reassign a MAC address to its former machine', async (t) => {
   const earlier = pendingRecord(admitted(idOf(), 0), applicant(idOf(), 'impostor'), 2)
   t.equal(admissionsByMac([owner, earlier]).get(mac), owner)
 })

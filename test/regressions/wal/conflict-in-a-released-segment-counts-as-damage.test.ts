@@ -41,8 +41,8 @@ async function logWithConflict(mount: Disk): Promise<{ readonly wal: Wal; readon
 /**
  * A partitioned leader had filled a segment with entries that no other member accepted. The entries of the
  * next leader replaced them in the following segment. When a snapshot covered all of them, the full segment
- * was released. At the next start the following segment replaced entries that no segment contained. The member
- * mistook this for damage and set a good log aside, so the cluster could tolerate one fewer failure.
+ * was released. At the next start, the following segment overwrote entries that were no longer in any segment. The
+ * member mistook this for damage and set a good log aside, so the cluster could tolerate one fewer failure.
  */
 t.test(
   'a log is not damaged after the segment with its replaced entries was released',

@@ -24,7 +24,8 @@ export function onePlacement({ records }: SimulatedCluster): Invariant {
       for (const unit of units) {
         if (unit.rules.global) continue
         const all = placed.filter((placement) => placement.unit === unit.name)
-        // A job instance may end while it moves. The snapshot then clears `isMoving`, before the next plan removes a placement.
+        // A job instance may end while it moves. The snapshot then shows `isMoving` as false, although the old
+        // placement exists until the next plan. So check the record itself.
         const wasMoving = (machine: string): boolean =>
           unit.isJobInstance === true &&
           unit.endedOnMachine !== undefined &&

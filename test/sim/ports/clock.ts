@@ -28,8 +28,8 @@ class Event implements Timer {
 }
 
 /**
- * The event queue of a simulated cluster. It keeps the true time. Nodes see only the time of their own
- * `SimulatedClock`. Times are whole microseconds, so that sums are exact.
+ * The event queue of a simulated cluster. It keeps the true time: the simulated time without clock errors. Nodes see
+ * only the time of their own `SimulatedClock`. Times are whole microseconds, so that sums are exact.
  */
 export class SimulatedTime {
   readonly #random: SeededRandom

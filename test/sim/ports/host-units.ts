@@ -159,7 +159,7 @@ export class SimulatedSystemd {
   }
 
   #run(name: string, unit: Unit): void {
-    // A stop has cancelled the job.
+    // A stop has cancelled the systemd start job.
     if (!unit.status.hasJob) return
     const { fence } = unit.owner
     if (fence !== undefined && !this.#permitFiles.has(fence.id)) {

@@ -3,7 +3,7 @@ import type { Clock } from '../../../src/ports/clock.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import type { Notifier, SendResult } from '../../../src/ports/network/notifier.ts'
 
-/** Each way. */
+/** The one-way network delay. */
 const travelMs = 20
 
 export interface Attempt {

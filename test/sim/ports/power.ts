@@ -10,7 +10,7 @@ const shutdownMs = 500
 export class SimulatedPower implements Power {
   /** The time from the magic packet until the node starts. */
   bootMs = 3000
-  /** The response of `enableWakeOnLan`. */
+  /** The problem that `enableWakeOnLan` reports; undefined if it succeeds. */
   problem: string | undefined
   /** If true, the card is enabled, but the firmware does not react. */
   ignoresPackets = false
@@ -49,7 +49,7 @@ export class SimulatedPower implements Power {
     this.#time.after(shutdownMs, () => void this.#shutDown())
   }
 
-  /** Magic packets for these cards pass on the link. */
+  /** Called when Wake-on-LAN packets for these MAC addresses are sent on the link. */
   receive(macs: readonly string[]): void {
     if (!this.links().some(({ mac }) => macs.includes(mac))) return
     this.packets += 1

@@ -1,4 +1,7 @@
-/** A simulated cluster socket. It serves only the most recent unit to listen. Tests send requests with `get`. */
+/**
+ * A simulated cluster socket. It serves only the unit for which `listen` was called last. Tests send requests with
+ * `get`.
+ */
 import type { DockerResponse } from '../../../src/base/protocols/docker-api.ts'
 import type { SocketHandler, SocketServer } from '../../../src/ports/engine/cluster-socket.ts'
 

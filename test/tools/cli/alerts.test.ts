@@ -137,7 +137,7 @@ t.test('receivers that fail at first get the alert and then its resolution', asy
   )
 })
 
-t.test('a test tells why it failed, and no output or record has a secret', async (t) => {
+t.test('"receivers test" says why it failed; no output or record has a secret', async (t) => {
   const { jangada, node, add } = await startLeader(t)
   const webhook = await startWebhook(t, [404])
   const smtp = await startMailServer(t, [], { disabledCommands: ['STARTTLS'] })

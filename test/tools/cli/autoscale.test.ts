@@ -1,4 +1,4 @@
-/** `jangada autoscale`, with the responses of a leader and a history of metrics as given values. */
+/** `jangada autoscale`, with stubs for the leader's responses and for the metrics history. */
 import t, { type Test } from 'tap'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { unitFile } from '../../node/api/fixture.ts'

@@ -195,7 +195,7 @@ t.test('"--force-recreate" follows the rules of an update', async (t) => {
   t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])
 })
 
-t.test('canaries cannot follow a paused update, whose version the others would get', async (t) => {
+t.test('"--canary" is refused while an earlier update is paused', async (t) => {
   const { up, healthyVersions } = await startShop(t, pauses)
   t.has(await up(web('unhealthy', pauses)), { code: 1 })
   t.match(await up(web('v3', pauses), '--canary 1'), { code: 2, text: /compose rollback/ })

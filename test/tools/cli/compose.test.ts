@@ -479,7 +479,7 @@ t.test('an interrupted restart still pauses between its attempts to start', asyn
   t.match(pauses, [{ ignoresInterrupt: true }])
 })
 
-t.test('"restart" starts the services again although the node is away for a moment', async (t) => {
+t.test('"restart" starts the services again even if the node is briefly down', async (t) => {
   const { node, write, compose, jangada } = await shop(t)
   write(web)
   await compose('up')

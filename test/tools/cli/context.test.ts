@@ -12,7 +12,7 @@ import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { ids, machine, silentLog, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
 
-/** A cluster whose machine n2 has the cluster's name. */
+/** A cluster whose second machine is named after the cluster, so that output shows which cluster answered. */
 async function remoteCluster(t: Test, name: string) {
   const cluster = await makeTestCluster(t, {}, name)
   const { api, init, store } = cluster.node
@@ -125,7 +125,7 @@ t.test('a command that changes something names its cluster first, and once', asy
   t.match((await jangada('context use prod', forgotten)).err, /warning: \$JANGADA_ENDPOINT is set/)
 })
 
-t.test('a restart stays with its cluster when the current context changes', async (t) => {
+t.test('"restart" keeps using its cluster if the current context changes midway', async (t) => {
   const { jangada, files, prod, home } = await setUp(t)
   simulateAgents(t, prod.node)
   files.set('web.service', unitFile())

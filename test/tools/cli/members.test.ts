@@ -273,7 +273,7 @@ async function withFourthMachine(
   return { ...cluster, isPlaced }
 }
 
-t.test('a machine that the cluster has switched off need not report its units', async (t) => {
+t.test('a switched-off machine can leave without reporting its units as stopped', async (t) => {
   const power = { state: 'off', cause: 'idle', sinceMs: 1, bootId: 'boot' } as const
   const { node, isPlaced } = await withFourthMachine(
     t,

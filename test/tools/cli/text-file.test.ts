@@ -57,7 +57,7 @@ t.test('a cloud-config or a transaction that is not UTF-8 is refused too', async
     t.match(await run(line), { code: 2, err: /:2: the line is not valid UTF-8/ }, line)
 })
 
-t.test('so are the files of a Compose project, except for their comments', async (t) => {
+t.test('the files of a Compose project must be UTF-8, except in comments', async (t) => {
   const { write, run } = await withFiles(t)
   const files = {
     'compose.yaml': 'name: shop\nservices: {web: {build: ., env_file: web.env, command: café}}',

@@ -27,7 +27,7 @@ t.test('the list has every command that takes unit names', async (t) => {
 })
 
 const all = ['web-1.service', 'web-2.service', 'web-3.service', 'other.service']
-/** These commands leave the units as they are, so one cluster is enough for all their words. */
+/** These commands leave the units as they are, so one cluster is enough for all their test cases. */
 const readOnlyCommands = new Set(['cat', 'exec', 'logs', 'plan', 'status', 'why'])
 
 async function clusterWithUnits(t: Test): Promise<TestCluster> {

@@ -137,7 +137,7 @@ t.test('`why` reports a required unit or machine that does not exist', async (t)
   )
 })
 
-t.test('a reason names a machine by its name', async (t) => {
+t.test('`why` refers to a machine by its name, not by its id', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   files.set('main.service', unitFile('busybox'))
   files.set('aide.service', unitFile('busybox', '[X-Fleet]\nMachineOf=main.service\n'))

@@ -107,7 +107,7 @@ t.test('the system image has no mount unit, which systemd would tie to the disk'
 })
 
 t.test(
-  'the system image skips the work for desktops and Kubernetes, but not that for servers',
+  'the system image disables sound and the CRI plugin, but keeps the udev rules that servers need',
   async (t) => {
     const entries = new Map(rootEntries(readAsset).map((entry) => [entry.path, entry]))
     t.match(entries.get('etc/containerd/config.toml'), {

@@ -2,7 +2,7 @@ import t from 'tap'
 import { reportedWords } from '../../../src/core/netboot/boots/step.ts'
 import { readAsset } from './initramfs-shell.ts'
 
-t.test('the initramfs reports only words that the boot node knows', async (t) => {
+t.test('the initramfs reports only progress keywords that the boot node knows', async (t) => {
   const scripts = ['initramfs-init', 'initramfs-functions'].map((name) =>
     readAsset(`systemd/image/${name}`),
   )

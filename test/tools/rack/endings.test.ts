@@ -19,8 +19,8 @@ t.teardown(() => rackDown(deps, { name }))
 
 /**
  * Runs `jangada rack up --hosts 2 --bare` (hosts and engines, no cluster) in a separate process, and resolves once
- * its first host runs. The clock of that process stops at the first SIGINT, so a second SIGINT is never late
- * enough to count as a separate signal.
+ * its first host runs. The clock of that process stops at the first SIGINT, so a second SIGINT always counts as a
+ * duplicate of the first, however late it arrives.
  */
 async function startBuilding() {
   const here = import.meta.dirname

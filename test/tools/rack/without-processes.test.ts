@@ -71,7 +71,7 @@ await t.test('both cgroup versions are read, and the hybrid layout is version 1'
 })
 
 await t.test(
-  'all faults are in one table, and healing a machine removes only its faults',
+  'all faults are in one nftables table, and healing a machine removes only its faults',
   async (t) => {
     const cut = withPartition(noFaults, ['n1'], ['n2', 'n3'], 'one-way')
     t.same(cut.partitions, [
@@ -146,7 +146,7 @@ await t.test('only items with the name of the rack count as left behind', async 
   t.notOk(inRackCgroup('4:memory:/outer/jgdx-n1\n0::/jgd\n', 'jgd'))
 })
 
-await t.test('hosts share the working directory, unless they need it for themselves', async (t) => {
+await t.test('hosts share the working directory, unless it is a system directory', async (t) => {
   const shared = ['/home/ann/jangada', '/root', '/tmp/clone', '/usr/src/jangada', '/var/lib/ci/job']
   const neededByHost = [
     '/',
@@ -164,7 +164,7 @@ await t.test('execQuote keeps systemd from expanding a word', async (t) => {
   t.equal(execQuote('say "$HOME" 100%\\\n'), String.raw`"say \"$$HOME\" 100%%\\\n"`)
 })
 
-await t.test('the table has a line for each machine', async (t) => {
+await t.test('the status table has a line for each machine', async (t) => {
   const lines = statusTable({
     name: 'jgd',
     stateDir: '/x',

@@ -79,7 +79,7 @@ t.test('no unit of a group is placed if the whole group fits nowhere', async (t)
   t.match(reasonOn(1, snapshot, big), /^its group shop does not fit: it needs 5120 MiB/)
 })
 
-t.test('no other unit takes the capacity between two units of a group', async (t) => {
+t.test('no other unit takes the capacity while a group is partly placed', async (t) => {
   const half = { memoryBytes: 2 * gib }
   const units = [member('app', half), unit('between.service', {}, true, half), member('db', half)]
   t.same(applyPlan({ machines: [machine(1)], units, placements: [] }).where, bothOn(1))

@@ -92,7 +92,7 @@ t.test('a space after a backslash is reported on its own line of a long command'
   t.match(parseUnit('a.service', text, { isNew: true }), { problems: [{ line: 4 }] })
 })
 
-t.test('unknown keys and habits of CoreOS cause warnings', async (t) => {
+t.test('unknown keys and CoreOS-specific settings cause warnings', async (t) => {
   t.match(warnings(service('ExecStart=/opt/bin/agent', 'Restrat=always')), 'did you mean Restart=')
   t.match(warnings(service('ExecStart=/opt/bin/agent', 'User=core')), 'only CoreOS has this user')
   t.match(warnings(service('ExecStart=/bin/sh -c "source /etc/a; /opt/bin/agent"')), 'needs bash')

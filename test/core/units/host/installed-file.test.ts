@@ -10,8 +10,10 @@ function install(text: string, facts: Partial<InstallFacts> = {}, name = 'a@1.se
   return installedFile(parsed.spec, { ...machine, knownToSystemd: new Set(), ...facts })
 }
 
-t.test('systemd gets the requirements that it knows, and the variables of CoreOS', async (t) => {
-  const text = `[Unit]
+t.test(
+  'the installed file requires only units that systemd knows, and has the variables of CoreOS',
+  async (t) => {
+    const text = `[Unit]
 Requires=docker.service etcd2.service web@%i.service data.mount network-online.target
 BindTo=web@%i.service
 After=docker.service
@@ -25,9 +27,9 @@ WantedBy=multi-user.target
 [X-Fleet]
 Global=true
 `
-  t.equal(
-    install(text, { knownToSystemd: new Set(['data.mount']) }),
-    `[Unit]
+    t.equal(
+      install(text, { knownToSystemd: new Set(['data.mount']) }),
+      `[Unit]
 Requires=data.mount network-online.target
 BindTo=
 After=docker.service
@@ -39,8 +41,9 @@ ExecStart=/opt/bin/agent ID %%m %i
 Environment="COREOS_PRIVATE_IPV4=10.0.0.7"
 Environment="DOCKER_HOST=unix:///run/proxy.sock"
 `,
-  )
-})
+    )
+  },
+)
 
 t.test(
   "a fenced unit's slice and permit come last, so that its own lines cannot undo them",

@@ -11,7 +11,7 @@ const read = (...lines: readonly string[]) => {
   return { fencing, fencingGraceMs }
 }
 
-t.test('a unit keeps running unless its file says otherwise', (t) => {
+t.test('Fencing= defaults to keep, and its last value applies', (t) => {
   t.same(read(), { fencing: 'keep', fencingGraceMs: 0 })
   t.same(read('Fencing=stop'), { fencing: 'stop', fencingGraceMs: 0 })
   t.same(read('Fencing=stop', 'FencingGrace=1min'), { fencing: 'stop', fencingGraceMs: 60_000 })

@@ -40,7 +40,7 @@ ExecStart=/usr/bin/docker run busybox echo \${A} \${B} \${C}`
   })
 })
 
-t.test('an unset variable is explained with the columns of the table', async (t) => {
+t.test('the warning for an unset variable lists the columns of the table', async (t) => {
   const warningOf = (name: string, values: Record<string, string>) => {
     const parsed = parse(
       `[Service]\nExecStart=/usr/bin/docker run busybox echo \${${name}}`,

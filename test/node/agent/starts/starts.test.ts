@@ -131,7 +131,7 @@ t.test('a pull fails after 90 seconds without a response from the registry', asy
   t.match(fixture.state('slow.service')?.message, /JGD_IMAGE_PULL/)
 })
 
-t.test('the default limit covers create and start, but not the pull', async (t) => {
+t.test('the default start timeout covers create and start, but not the pull', async (t) => {
   const fixture = new AgentFixture({ registry: ['model/huge:1'] })
   fixture.engine.imageStore.registryTimes = { firstProgressMs: 1_000, totalMs: 300_000 }
   fixture.containers = new Proxy(fixture.engine, {

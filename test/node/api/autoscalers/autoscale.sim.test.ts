@@ -133,7 +133,7 @@ t.test('a URL scales to zero and back, and its failure removes nothing', async (
   t.match(await lastRound(cluster), { state: 'no-data', reason: /no data \(ECONNREFUSED\)/ })
   t.equal((await eventMessages(cluster, 'autoscaler.stalled')).length, 1)
 
-  // A URL answers the first round of a new leader, so only the window can hold the instances.
+  // A new leader gets data from the URL in its first round, so only the scale-down window keeps the instances running.
   cluster.urls.bodies.set(address, '0')
   const lostMs = cluster.time.nowMs
   cluster.leader!.machine.losePower()
@@ -149,45 +149,49 @@ t.test('a URL scales to zero and back, and its failure removes nothing', async (
   t.match(await lastRound(cluster), { state: 'paused', reason: /worker@1.service is stopped/ })
 })
 
-t.test('a service scales within its revision, and deployments keep its number', async (t) => {
-  const cluster = await startCluster()
-  const fileOf = (version: string): string => unitFile('', { flags: `--label version=${version}` })
-  const versions = (): string[] =>
-    cluster.machines
-      .flatMap(({ engine }) => engine.running.map(({ labels }) => labels['version'] ?? ''))
-      .toSorted()
-  const deploy = (basedOn: number, version: string, more = {}) => {
-    const services = [{ name: 'web', file: fileOf(version), replicas: 1, ports: [], ...more }]
-    return request(cluster, 'PUT', '/v1/projects/my-shop', { services, start: ['web'], basedOn })
-  }
-  await deploy(0, 'v1')
-  cluster.urls.bodies.set(address, '4')
-  const settings = { min: 1, max: 8, downWindowMs: 0, url: { address, perInstance: 1 } }
-  await request(cluster, 'PUT', '/v1/autoscalers/my-shop-web@.service', settings)
-  await waitForCount(cluster, 4)
-  t.match(await request<RevisionResponse>(cluster, 'GET', '/v1/projects/my-shop/revision'), {
-    number: 1,
-    services: [{ replicas: 4 }],
-    autoscaled: ['web'],
-  })
-  t.match(await deploy(1, 'v1'), { number: 1 }, 'the same file makes no revision')
+t.test(
+  'a service scales within its revision, and deployments keep its replica count',
+  async (t) => {
+    const cluster = await startCluster()
+    const fileOf = (version: string): string =>
+      unitFile('', { flags: `--label version=${version}` })
+    const versions = (): string[] =>
+      cluster.machines
+        .flatMap(({ engine }) => engine.running.map(({ labels }) => labels['version'] ?? ''))
+        .toSorted()
+    const deploy = (basedOn: number, version: string, more = {}) => {
+      const services = [{ name: 'web', file: fileOf(version), replicas: 1, ports: [], ...more }]
+      return request(cluster, 'PUT', '/v1/projects/my-shop', { services, start: ['web'], basedOn })
+    }
+    await deploy(0, 'v1')
+    cluster.urls.bodies.set(address, '4')
+    const settings = { min: 1, max: 8, downWindowMs: 0, url: { address, perInstance: 1 } }
+    await request(cluster, 'PUT', '/v1/autoscalers/my-shop-web@.service', settings)
+    await waitForCount(cluster, 4)
+    t.match(await request<RevisionResponse>(cluster, 'GET', '/v1/projects/my-shop/revision'), {
+      number: 1,
+      services: [{ replicas: 4 }],
+      autoscaled: ['web'],
+    })
+    t.match(await deploy(1, 'v1'), { number: 1 }, 'the same file makes no revision')
 
-  await deploy(1, 'v2', { canary: { replicas: 1, otherFile: fileOf('v1') } })
-  cluster.urls.bodies.set(address, '5')
-  await waitForCount(cluster, 5)
-  t.same(versions(), ['v1', 'v1', 'v1', 'v1', 'v2'], 'a new instance is no canary')
-  cluster.urls.bodies.set(address, '1')
-  await waitForCount(cluster, 2)
-  await cluster.runFor(1000)
-  t.same(versions(), ['v1', 'v2'], 'the canary does not become the only version')
-  const { projects } = await request<ProjectsResponse>(cluster, 'GET', '/v1/projects')
-  t.equal(projects[0]?.history.length, 2)
+    await deploy(1, 'v2', { canary: { replicas: 1, otherFile: fileOf('v1') } })
+    cluster.urls.bodies.set(address, '5')
+    await waitForCount(cluster, 5)
+    t.same(versions(), ['v1', 'v1', 'v1', 'v1', 'v2'], 'a new instance is no canary')
+    cluster.urls.bodies.set(address, '1')
+    await waitForCount(cluster, 2)
+    await cluster.runFor(1000)
+    t.same(versions(), ['v1', 'v2'], 'the canary does not become the only version')
+    const { projects } = await request<ProjectsResponse>(cluster, 'GET', '/v1/projects')
+    t.equal(projects[0]?.history.length, 2)
 
-  await request(cluster, 'DELETE', '/v1/projects/my-shop')
-  await cluster.runFor(16_000)
-  t.same(running(cluster), [])
-  t.match(await lastRound(cluster), { state: 'blocked', reason: /no template or service/ })
-})
+    await request(cluster, 'DELETE', '/v1/projects/my-shop')
+    await cluster.runFor(16_000)
+    t.same(running(cluster), [])
+    t.match(await lastRound(cluster), { state: 'blocked', reason: /no template or service/ })
+  },
+)
 
 t.test('a stopped service without containers gets none until it is started', async (t) => {
   const cluster = await startCluster()

@@ -13,7 +13,10 @@ const example = route({
   handler: async () => 'a response',
 })
 
-/** Returns a function that asks a minute later than before, and resolves with whether the response is urgent. */
+/**
+ * Returns a function that advances the clock by a minute, reads from the cache, and resolves with whether the response
+ * is urgent.
+ */
 function asker(): (maxAgeMs: number, dependsOn?: number) => Promise<boolean> {
   let nowMs = 0
   let answered = Promise.withResolvers<boolean>()

@@ -33,7 +33,7 @@ function clientOn({ process }: SimulatedMachine, caller?: Caller): V2Client {
 }
 
 t.test(
-  "a sidekick's key outlives the leader, and expires after the sidekick's machine",
+  "a sidekick's key outlives the leader, and expires when the sidekick's machine fails",
   async (t) => {
     const { cluster, settle } = await start(1)
     const [home, other] = nonLeaders(cluster)

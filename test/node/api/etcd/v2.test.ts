@@ -97,7 +97,7 @@ t.test(
   },
 )
 
-t.test('a decision is made again when another node writes first', async (t) => {
+t.test('a request is evaluated again when another node writes first', async (t) => {
   const races = [
     ['PUT /d/k?value=b&prevValue=a', 'PUT /d/k?value=c', 101],
     ['DELETE /d/k?prevValue=a', 'PUT /d/k?value=c', 101],
@@ -150,7 +150,7 @@ t.test('a key has one lease, and keeps it while its TTL is the same', async (t) 
   }
 })
 
-t.test('a wait from before the history is refused, unless its key has not changed', async (t) => {
+t.test('a wait from a compacted index is refused, unless its key has not changed', async (t) => {
   const { store, v2 } = start(t)
   const { index } = await v2.send('PUT /d/quiet?value=1')
   for (const value of [1, 2, 3]) await v2.send(`PUT /d/busy?value=${value}`)

@@ -147,7 +147,10 @@ async function startWithWorker() {
   return { cluster, voter, worker, leave, hasKey }
 }
 
-/** Each pause ends with a round of housekeeping. The machines are paused, because an hour of heartbeats is slow to simulate. */
+/**
+ * Pauses all machines for each number of minutes, and then lets a round of housekeeping run. They are paused because an
+ * hour of heartbeats is slow to simulate.
+ */
 async function skipMinutes(cluster: SimulatedCluster, ...pauses: readonly number[]): Promise<void> {
   for (const minutes of pauses) {
     for (const machine of cluster.machines) machine.pause()

@@ -135,7 +135,7 @@ t.test('a machine that is ready keeps its address', async (t) => {
   t.match(await reserve(server), { status: 200 })
 })
 
-t.test('the old address of a card stays taken while its lease may still run', async (t) => {
+t.test('the old address of a network card stays taken until its lease expires', async (t) => {
   const node = await makeNodeWithLeases()
   const reserve = (mac: string, address: string) =>
     node.ask('PUT', `/v1/leases/${mac}`, { address })

@@ -134,7 +134,7 @@ t.test('a project does not touch a foreign unit that reuses one of its unit name
   t.equal((await readRecord(node.store, units, name))?.value.file, file)
 })
 
-t.test('the port of the replicas beside a canary belongs to their project too', async (t) => {
+t.test('a project with a canary also owns the port of its other replicas', async (t) => {
   const node = await makeNode()
   const withPort = (port: number): string =>
     unitFile('busybox', `[X-Fleet]\nOverlayNetwork=net\nServicePort=${port}:80\n`)

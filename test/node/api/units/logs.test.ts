@@ -80,7 +80,7 @@ t.test('a limited token reads only its units, and only from its machines', async
 })
 
 t.test(
-  'a limited token that follows a pattern does not get the later units of others',
+  'a limited token that follows a pattern gets no logs of new units outside its limits',
   async (t) => {
     const node = await startNode()
     const followed: string[] = []

@@ -66,7 +66,7 @@ t.test(
   },
 )
 
-t.test('an event loop that is only a little late has not stalled', async (t) => {
+t.test('a short event loop delay does not count as a stall', async (t) => {
   const { watch, stallProcess, stop } = watchWithStall(200)
   await stallProcess()
   t.equal(watch.unreliableForMs(5000), 0)

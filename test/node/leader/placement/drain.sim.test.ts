@@ -217,7 +217,7 @@ t.test(
     await cluster.runFor(30_000)
     const machine = cluster.machines.find((each) => runsOn(each, 'big.service'))!
     for (const other of cluster.machines) if (other !== machine) other.engine.stallPulls('big:1')
-    // The copy from this machine takes longer than the crash and the restart.
+    // Copying the image from this machine takes longer than the crash and the restart.
     machine.engine.imageStore.saveMs = 20_000
     await drain(cluster, machine)
     await cluster.runFor(5000)
@@ -249,7 +249,7 @@ async function drainWithFailingReplacement(files: Readonly<Record<string, string
   return { cluster, original, failure, isDrained }
 }
 
-t.test('a failed replacement with a follower is tried again by the next drain', async (t) => {
+t.test('the next drain retries the failed move of a unit that has a sidecar', async (t) => {
   const { cluster, original, failure, isDrained } = await drainWithFailingReplacement({
     'web.service': unitFile('', { service: 'Restart=no' }),
     'sidecar.service': unitFile('MachineOf=web.service'),

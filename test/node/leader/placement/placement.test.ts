@@ -34,7 +34,10 @@ interface Leader {
   onCommit: (then: readonly Operation[]) => void
 }
 
-/** Starts the controller. With `tinySlices`, each time slice ends after a few steps. With `mayMove`, no time limit passes. */
+/**
+ * Starts the controller. With `tinySlices`, each time slice ends after a few steps. With `mayMove`, the monotonic clock
+ * stands still, so no timeout expires.
+ */
 function startController(
   t: Test,
   store: LocalStore,
@@ -229,7 +232,7 @@ t.test('a large plan lists some decisions as events, and counts the others', asy
 const withRules = (name: string, rules: string): Operation =>
   unit(name, { file: unitFile('busybox true', `[X-Fleet]\n${rules}`), hash: name })
 
-/** A job instance runs on n2, and `web.service` needs its place. */
+/** A job instance runs on n2, and `web.service` can run only there, by displacing it (`Replaces=`). */
 function storeWithInstance(): LocalStore {
   const store = new LocalStore()
   const rows = [{ row: 1, values: {} }]
@@ -265,7 +268,7 @@ t.test('only the units that depend on a postponed move wait for it', async (t) =
   await until(async () => (await keysOf(store)).includes(placements.key(ids.n2, 'sidecar.service')))
 })
 
-t.test('a failover does not wait for the report of an instance whose place it needs', async (t) => {
+t.test('a failover does not wait for the report of an instance that it displaces', async (t) => {
   const store = storeWithInstance()
   store.put(placement('web.service', ids.n1, { hash: 'web.service' }))
   startController(t, store, { tinySlices: false, mayMove: (_, { awaitsReport }) => !awaitsReport })

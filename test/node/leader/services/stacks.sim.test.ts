@@ -72,7 +72,7 @@ t.test('a replacement that fails during a drain does not end the unit', async (t
 })
 
 t.test(
-  'a failed start-first update does not end the unit whose old container serves',
+  'a failed start-first update does not end a unit whose old container still serves requests',
   async (t) => {
     const stack = await Stack.start(3, { restart: 'no' })
     await stack.deploy('crashing', { rollsBack: false })
@@ -87,7 +87,7 @@ t.test(
 t.test('a cancelled drain keeps the old container of a paused update', async (t) => {
   const stack = await Stack.start(3)
   await stack.deploy('unhealthy', { rollsBack: false })
-  // If neither copy counted as running, the machine with the lower id would win.
+  // If neither copy counted as running, the scheduler would keep the copy on the machine with the lower id.
   const { machines } = stack.cluster
   const last = machines.findLast(({ engine }) => engine.running.length > 0)!
   for (const machine of machines.slice(machines.indexOf(last)).toReversed())

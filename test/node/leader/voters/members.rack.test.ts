@@ -94,7 +94,7 @@ await t.test('when the leader is stopped, another host leads in the next term', 
   const old = await waitForLeader(rack, 'n1')
   const others = hosts.filter((name) => name !== old)
   const [observer = ''] = others
-  // The node stays down for now: on a busy computer, it could win another election before the test looks.
+  // The node stays down for now: on a busy computer, it could win another election before the test checks the leader.
   await rack.stopService(old, nodeService)
   await waitForStatus(rack, observer, 'another host leads', (report) => {
     return report.leader !== null && report.leader.name !== old

@@ -76,7 +76,7 @@ t.test('when the leader stops, there is a new leader within 100 ms', async (t) =
   }
 })
 
-t.test('settled voters change within 300 ms of a demotion, whenever it comes', async (t) => {
+t.test('in an idle cluster, a demoted voter loses its vote within 300 ms', async (t) => {
   for (const idleMs of [10_000, 10_500]) {
     const cluster = await startCluster(5)
     await cluster.runFor(idleMs)
@@ -276,7 +276,7 @@ t.test('a cluster uses a new feature level only after all machines are upgraded'
   )
 })
 
-/** Drops the leader's requests to take over, until the returned function is called. */
+/** Makes the machine ignore leadership transfers (`timeoutNow`) until the returned function is called. */
 function ignoreTransfers(machine: SimulatedMachine): () => void {
   const { member } = assertPresent(machine.process?.core?.memberStore, 'the store of a voter')
   const receive = member.receive.bind(member)

@@ -31,7 +31,9 @@ t.test('a read without a leader waits until one is known', async (t) => {
   t.equal(rounds.length, 2)
 })
 
-/** The test confirms the rounds itself. `served` gets the name of each read that resolves. */
+/**
+ * A round is one ReadIndex request, which the test confirms itself. `served` gets the name of each read that resolves.
+ */
 function readsWithLeader() {
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random.fork())

@@ -16,7 +16,7 @@ t.test('a small state is written every ten thousand entries, not sooner', async 
   t.equal(entriesBetween(350, 500_000), 10_000)
 })
 
-t.test('writing the state costs at most a quarter of what the log costs', async (t) => {
+t.test('snapshots write at most a quarter as many bytes as the log', async (t) => {
   for (const stateBytes of [1, 2, 5, 9].map((n) => n * mib)) {
     const entries = entriesBetween(350, stateBytes)
     t.ok(stateBytes <= (entries * 350) / 4, `${stateBytes / mib} MiB every ${entries} entries`)

@@ -115,10 +115,13 @@ function sectorsOf(change: Change & { kind: 'write' }): Change[] {
   return pieces
 }
 
-/** Only `zeros` has views of this buffer. */
+/** The buffer behind all arrays that `zeros` returns. No other array shares it. */
 let zeroBuffer = new ArrayBuffer(0)
 
-/** Bytes for `FileNode.write` that are not copied if they extend a file. Most of a log segment is never written. */
+/**
+ * Returns zeros that `FileNode.write` does not copy when they extend a file. This saves memory, because most of a
+ * preallocated log segment is never written.
+ */
 export function zeros(length: number): Uint8Array {
   if (length > zeroBuffer.byteLength) zeroBuffer = new ArrayBuffer(length)
   return new Uint8Array(zeroBuffer, 0, length)

@@ -38,7 +38,7 @@ export interface SimulatedEngineOptions {
   readonly registry?: readonly string[]
 }
 
-/** `#update` changes the fields that `running` shows. */
+/** The fields that `running` exposes must be changed through `#update`. */
 interface SimulatedContainer {
   readonly id: string
   readonly name: string
@@ -105,9 +105,12 @@ export class SimulatedEngine implements Containers {
   #running: readonly ContainerFacts[] | undefined
   /** The number of container starts so far, for tests. */
   starts = 0
-  /** By how much the clock of the machine was set forward. It applies to the times of lines. */
+  /** The offset by which the machine's wall clock was stepped. It is added to the timestamps of output lines. */
   wallStepMs = 0
-  /** A list arrives up to this much later than it was made, as it does while Docker's inspections wait for a lock. */
+  /**
+   * The longest delay before a container list is returned, and so its maximum staleness. Docker has such delays while
+   * its inspections wait for a lock.
+   */
   listDelayMsMax = 0
 
   constructor(options: SimulatedEngineOptions) {

@@ -161,7 +161,7 @@ t.test('a cluster that does not answer gives no names, and no message', async (t
   files.set('token', node.init.adminToken)
   t.equal(await complete('start --endpoint unix:///nonexistent '), '<files>')
   t.equal(await complete('stop --context nope '), '')
-  // The time is up when the silent node has the first bytes of the TLS handshake.
+  // The test triggers the timeout as soon as the silent node receives the first bytes of the TLS handshake.
   const deadline = new AbortController()
   const silent = createServer((socket) => socket.on('data', () => deadline.abort()))
   await new Promise<void>((resolve) => silent.listen(0, '127.0.0.1', resolve))

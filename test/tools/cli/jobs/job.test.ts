@@ -204,29 +204,32 @@ t.test('a wait without a quorum warns once, and ends after five minutes', async 
   t.match(out + err, 'has had no quorum for 5')
 })
 
-t.test('the wait says why no instance has a machine, and Ctrl-C leaves the job', async (t) => {
-  const { jangada, node } = await makeJobsCluster(t)
-  const interrupt = new AbortController()
-  const file = unitFile('busybox', '[X-Fleet]\nMachineMetadata=disk=tape')
-  const steps = stepping(
-    async () => {
-      await node.ask('PUT', '/v1/units/load@1.service', { file, desired: 'launched' })
-      await changeStatus(node, 'load', { waiting: 1 })
-    },
-    () => undefined,
-    () => interrupt.abort(),
-  )
-  const { code, err } = await jangada('job start load', { ...steps, signal: interrupt.signal })
-  t.equal(code, 130)
-  t.match(err, /load@1.service has no machine: .*disk=tape[^]*jangada why load@1.service/)
-  t.notMatch(err, '\r', 'a log gets whole lines')
-  t.equal((await recordOf(node, 'load'))?.desired, 'running')
-  const end = stepping(() => changeStatus(node, 'load', { state: 'stopped' }))
-  t.match(await jangada('job stop load', end), { code: 0, out: 'load stopped' })
-  const succeed = stepping(() => changeStatus(node, 'load', { state: 'succeeded', done: 1 }))
-  const rerun = await jangada('job rerun load --json', succeed)
-  t.match([rerun.code, rerun.err, JSON.parse(rerun.out).job], [0, /^$/, { round: 2, done: 1 }])
-})
+t.test(
+  'the wait says why no instance has a machine, and Ctrl-C does not stop the job',
+  async (t) => {
+    const { jangada, node } = await makeJobsCluster(t)
+    const interrupt = new AbortController()
+    const file = unitFile('busybox', '[X-Fleet]\nMachineMetadata=disk=tape')
+    const steps = stepping(
+      async () => {
+        await node.ask('PUT', '/v1/units/load@1.service', { file, desired: 'launched' })
+        await changeStatus(node, 'load', { waiting: 1 })
+      },
+      () => undefined,
+      () => interrupt.abort(),
+    )
+    const { code, err } = await jangada('job start load', { ...steps, signal: interrupt.signal })
+    t.equal(code, 130)
+    t.match(err, /load@1.service has no machine: .*disk=tape[^]*jangada why load@1.service/)
+    t.notMatch(err, '\r', 'a log gets whole lines')
+    t.equal((await recordOf(node, 'load'))?.desired, 'running')
+    const end = stepping(() => changeStatus(node, 'load', { state: 'stopped' }))
+    t.match(await jangada('job stop load', end), { code: 0, out: 'load stopped' })
+    const succeed = stepping(() => changeStatus(node, 'load', { state: 'succeeded', done: 1 }))
+    const rerun = await jangada('job rerun load --json', succeed)
+    t.match([rerun.code, rerun.err, JSON.parse(rerun.out).job], [0, /^$/, { round: 2, done: 1 }])
+  },
+)
 
 t.test('the CSV has the table, the outcome, and a column for each small text', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)

@@ -55,7 +55,7 @@ async function withInstance(t: Test, ...starts: readonly Exec[]) {
   return { node, run, waitOn, end, desired }
 }
 
-/** A start that prints `text`, lets `after` act, and ends with `code`. Without a code, its connection breaks. */
+/** A container run that prints `text`, calls `after`, and exits with `code`. Without a code, its connection breaks. */
 const printing = (text: string, after: () => unknown, code?: number): Exec =>
   async function* () {
     yield { kind: 'stdout', bytes: utf8(text) }
@@ -186,7 +186,7 @@ for (const options of ['busybox', '--rm busybox']) {
   })
 }
 
-t.test('a container that no machine can run does not wait', async (t) => {
+t.test('"run" fails instead of waiting if no machine can run the container', async (t) => {
   const { run, desired } = await withInstance(t)
   t.match(await run('--machine-label disk=tape busybox', {}, false), {
     code: 3,
