@@ -179,7 +179,7 @@ async function forward(
  * that the unit created with `Fencing=stop` are in that slice.
  */
 async function requireInSlice(socketPath: string, container: string, slice: string): Promise<void> {
-  const { HostConfig } = await ask<Inspected>(socketPath, `/containers/${container}/json`)
+  const { HostConfig } = await getFromEngine<Inspected>(socketPath, `/containers/${container}/json`)
   // The engine itself reports a container that does not exist.
   if (HostConfig === undefined || HostConfig.CgroupParent === slice) return
   throw new Error(
@@ -194,7 +194,7 @@ async function requireInSlice(socketPath: string, container: string, slice: stri
 async function engineNameOf(socketPath: string, name: string): Promise<string> {
   if (!/^[\w.-]+$/.test(name) || /^(?:create|json|prune|[0-9a-f]{64})$/.test(name)) return name
   const filters = encodeURIComponent(JSON.stringify({ label: [`${givenNameLabel}=${name}`] }))
-  const listed = await ask<readonly Listed[]>(
+  const listed = await getFromEngine<readonly Listed[]>(
     socketPath,
     `/containers/json?all=1&filters=${filters}`,
   )
@@ -206,7 +206,7 @@ async function engineNameOf(socketPath: string, name: string): Promise<string> {
     )
     .find((each) => ownerOf(each) !== undefined)?.name
   if (engineName === undefined) return name
-  const { Name } = await ask<Inspected>(socketPath, `/containers/${name}/json`)
+  const { Name } = await getFromEngine<Inspected>(socketPath, `/containers/${name}/json`)
   return Name === `/${name}` ? name : engineName
 }
 
@@ -240,7 +240,7 @@ async function withEngineNames(
 }
 
 /** Resolves with the engine's response, which may be its error object. */
-async function ask<T>(socketPath: string, path: string): Promise<T> {
+async function getFromEngine<T>(socketPath: string, path: string): Promise<T> {
   const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
     http.get({ socketPath, agent: false, path }, resolve).on('error', reject)
   })

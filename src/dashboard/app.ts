@@ -2,7 +2,7 @@
 import { h } from 'preact'
 import { useContext, useMemo } from 'preact/hooks'
 import type { Frame, PageName, Screen, View } from '../node/api/dashboard/views.ts'
-import { type Browser, InBrowser, Now, Place } from './context.ts'
+import { type Browser, InBrowser, Now, CurrentPage } from './context.ts'
 import { durationText, numberText, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
 import { clusterPage } from './pages/cluster.ts'
@@ -43,7 +43,7 @@ export function App({ screen, browser }: { screen: Screen; browser?: Browser }):
   // The layout is memoized, so that a clock tick re-renders only the components that read the time.
   const content = useMemo(() => h(Layout, { view, viewer }), [view, viewer])
   return h(
-    Place.Provider,
+    CurrentPage.Provider,
     { value: place },
     h(InBrowser.Provider, { value: browser }, h(Now.Provider, { value: nowMs }, content)),
   )
@@ -103,7 +103,7 @@ function pageOf({ page, frame }: View): Markup {
 }
 
 function Tabs({ problems }: Frame): Markup {
-  const current = tabOf(useContext(Place).name)
+  const current = tabOf(useContext(CurrentPage).name)
   const tab = (name: Tab): Markup => {
     const count = problems[name] ?? 0
     return a(
@@ -122,7 +122,7 @@ function Tabs({ problems }: Frame): Markup {
 
 function Session({ scope, viewer }: Pick<Frame, 'scope'> & Pick<Screen, 'viewer'>): Markup {
   const browser = useContext(InBrowser)
-  const { name, query } = useContext(Place)
+  const { name, query } = useContext(CurrentPage)
   const signIn = browser && `https://${browser.hostname}:7381${urlOf(name, query)}`
   return div(
     { class: 'session' },

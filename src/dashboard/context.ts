@@ -2,7 +2,10 @@
 import { createContext } from 'preact'
 import type { Graph, Screen } from '../node/api/dashboard/views.ts'
 
-export const Place = createContext<Pick<Screen, 'name' | 'query'>>({ name: 'cluster', query: {} })
+export const CurrentPage = createContext<Pick<Screen, 'name' | 'query'>>({
+  name: 'cluster',
+  query: {},
+})
 
 /** The time of the node, in milliseconds since 1970. The browser's own clock may be wrong. */
 export const Now = createContext(0)
@@ -26,11 +29,11 @@ export interface Action {
 }
 
 /** Calls the node's API with the browser's credentials. */
-export type Api = <CachedResponse>(
+export type Api = <ResponseBody>(
   method: string,
   path: string,
   body?: unknown,
-) => Promise<CachedResponse>
+) => Promise<ResponseBody>
 
 /** The things that only a browser can do. */
 export interface Browser {

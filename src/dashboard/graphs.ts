@@ -2,7 +2,7 @@
 import { h } from 'preact'
 import { useContext, useEffect, useRef, useState } from 'preact/hooks'
 import { type Graph, type GraphRange, graphRangeSeconds } from '../node/api/dashboard/views.ts'
-import { type Browser, InBrowser, Place } from './context.ts'
+import { type Browser, InBrowser, CurrentPage } from './context.ts'
 import { urlOf, valueText } from './format.ts'
 import { type Markup, tags } from './html.ts'
 import { card } from './parts.ts'
@@ -16,7 +16,7 @@ export const figures = (graphs: readonly Graph[]): Markup =>
   div({ class: 'graphs' }, ...graphs.map((graph) => h(Figure, { key: graph.title, graph })))
 
 function Ranges(): Markup {
-  const { name, query } = useContext(Place)
+  const { name, query } = useContext(CurrentPage)
   const link = (range: GraphRange): Markup =>
     a(
       { href: urlOf(name, { ...query, range }), 'aria-current': range === (query.range ?? '15m') },

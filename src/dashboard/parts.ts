@@ -3,7 +3,7 @@ import { type ComponentChild, Fragment, h } from 'preact'
 import { useContext } from 'preact/hooks'
 import type { EventItem, Health, HealthCounts, Instance } from '../node/api/dashboard/views.ts'
 import type { MachineLink, Paged, ServiceItem } from '../node/api/dashboard/views.ts'
-import { type Action, InBrowser, Now, Place } from './context.ts'
+import { type Action, InBrowser, Now, CurrentPage } from './context.ts'
 import { countText, durationText, numberText, sentence, sumOf, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
 
@@ -118,7 +118,7 @@ export function listTable<Item>(
 }
 
 function Pager({ page, pages, total }: Omit<Paged<unknown>, 'items'>): Markup {
-  const { name, query } = useContext(Place)
+  const { name, query } = useContext(CurrentPage)
   const link = (to: number, text: string): Markup | false =>
     to >= 1 && to <= pages && a({ href: urlOf(name, { ...query, page: to }) }, text)
   return nav(
@@ -142,7 +142,7 @@ export function Filter({
   hint: string
   hasProblems?: boolean
 }): Markup {
-  const { name, query } = useContext(Place)
+  const { name, query } = useContext(CurrentPage)
   const checkbox = { type: 'checkbox', name: 'show', value: 'problems' } as const
   return form(
     { class: 'filter', role: 'search', action: urlOf(name) },

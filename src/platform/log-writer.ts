@@ -18,7 +18,7 @@ const flushRetryMs = 5
 
 const noBytes: Uint8Array = new Uint8Array(0)
 
-const isFull = (error: unknown): boolean =>
+const isPipeFull = (error: unknown): boolean =>
   (error as NodeJS.ErrnoException | null)?.code === 'EAGAIN'
 
 const blockFor = (ms: number): void =>
@@ -56,7 +56,7 @@ export class LogWriter {
         bytes = bytes.subarray(writeSync(this.#descriptor, bytes))
       } catch (error) {
         // There is no place left to report that the log cannot be written.
-        if (!isFull(error) || performance.now() > deadlineMs) return
+        if (!isPipeFull(error) || performance.now() > deadlineMs) return
         blockFor(flushRetryMs)
       }
     }
@@ -85,7 +85,7 @@ export class LogWriter {
   /** If the pipe is full, the write is retried later. After any other error, the bytes are dropped. */
   #writeAll(bytes: Uint8Array): void {
     write(this.#descriptor, bytes, (error, written) => {
-      if (isFull(error)) this.#retryLater(bytes)
+      if (isPipeFull(error)) this.#retryLater(bytes)
       else if (error === null && written < bytes.length) this.#writeAll(bytes.subarray(written))
       else {
         this.#isWriting = false

@@ -98,8 +98,8 @@ export async function prepareHost(rack: Rack, cases: readonly Case[]): Promise<v
     rack.sh(host, ['bash', '-c', `: >/dev/tcp/127.0.0.1/${registryPort}`]),
   )
   const install = [
-    writing('/opt/stub', stubProgram),
-    writing('/opt/runc', runcWrapper),
+    writeFileCommands('/opt/stub', stubProgram),
+    writeFileCommands('/opt/runc', runcWrapper),
     installStubs,
   ]
   await rack.sh(host, ['sh', '-ec', install.join('\n'), registry, ...stubbedPrograms.split(/\s+/)])
@@ -108,12 +108,12 @@ export async function prepareHost(rack: Rack, cases: readonly Case[]): Promise<v
     'registry-mirrors': [registry],
     'insecure-registries': [...new Set(cases.flatMap(({ registries }) => registries))],
   })
-  const restart = `${writing(engineSettingsFile, settings)}; systemctl restart docker`
+  const restart = `${writeFileCommands(engineSettingsFile, settings)}; systemctl restart docker`
   await rack.sh(host, ['sh', '-ec', restart])
 }
 
 /** Returns shell commands that write a file. */
-export const writing = (file: string, text: string): string =>
+export const writeFileCommands = (file: string, text: string): string =>
   `busybox mkdir -p '${path.dirname(file)}'; printf %s '${text.replaceAll("'", `'\\''`)}' >'${file}'`
 
 const mountUnit = (name: string): string =>
@@ -122,17 +122,19 @@ const mountUnit = (name: string): string =>
 /** Gives the host the programs, mounts and files of a case. `environment` is added to /etc/environment. */
 export async function prepareCase(rack: Rack, given: Case, environment: string): Promise<void> {
   const script = [
-    writing('/run/corpus/daemons', given.daemons.join('\n')),
+    writeFileCommands('/run/corpus/daemons', given.daemons.join('\n')),
     ': >/run/corpus/calls; busybox chmod 666 /run/corpus/calls',
     ...given.programs.map(
       (file) => `[ -e ${file} ] || { mkdir -p ${path.dirname(file)}; ln -s /opt/stub ${file}; }`,
     ),
-    ...given.environmentFiles.map((file) => writing(file, given.variables)),
-    writing('/etc/environment', given.variables + environment),
+    ...given.environmentFiles.map((file) => writeFileCommands(file, given.variables)),
+    writeFileCommands('/etc/environment', given.variables + environment),
     ...given.machineUnits
       .filter((name) => name.endsWith('.mount'))
-      .map((name) => writing(`/etc/systemd/system/${name}`, mountUnit(name))),
-    ...given.units.map(({ name }) => writing(`/etc/systemd/system/${name}.d/x.conf`, restrictions)),
+      .map((name) => writeFileCommands(`/etc/systemd/system/${name}`, mountUnit(name))),
+    ...given.units.map(({ name }) =>
+      writeFileCommands(`/etc/systemd/system/${name}.d/x.conf`, restrictions),
+    ),
   ]
   await rack.sh(host, ['sh', '-e'], { input: script.join('\n') })
 }

@@ -15,13 +15,20 @@ import type { Rack } from '../../src/tools/rack/rack.ts'
 import { requestSocket, requestTimeoutMs } from '../../src/tools/rack/host/socket.ts'
 import { deps, readHostFile, waitFor } from '../scenarios/rack-fixture.ts'
 import { type Case, caseOf } from './fleet-cases.ts'
-import { host, type HostView, prepareCase, prepareHost, viewHost, writing } from './fleet-host.ts'
+import {
+  host,
+  type HostView,
+  prepareCase,
+  prepareHost,
+  viewHost,
+  writeFileCommands,
+} from './fleet-host.ts'
 import { type CorpusFile, outcomeOf } from './fleet.ts'
 
 const binary = path.join(import.meta.dirname, '../../dist/jangada')
 const pollMs = 400
 /** A difference between the two idle hosts is final once neither has changed for this long. */
-const patienceMs = 6000
+const differenceTimeoutMs = 6000
 /** A unit that restarts forever is never idle. */
 const settleMsMax = 45_000
 
@@ -149,7 +156,8 @@ async function settle(
     const nowMs = clock.monotonicMs()
     const isSteady = text === last.text && views.every(({ isBusy }) => !isBusy)
     if (text !== last.text) last = { text, sinceMs: nowMs }
-    const isDecided = differencesOf(views).length === 0 || nowMs - last.sinceMs > patienceMs
+    const isDecided =
+      differencesOf(views).length === 0 || nowMs - last.sinceMs > differenceTimeoutMs
     if ((isSteady && isDecided) || nowMs - beganMs > settleMsMax) return views
     await sleep(clock, pollMs)
   }
@@ -194,10 +202,10 @@ async function systemdSide(rack: Rack): Promise<Side> {
         `COREOS_PRIVATE_IPV4=${address}\nCOREOS_PUBLIC_IPV4=${address}\n`,
       )
       await sh(
-        ...given.units.map(({ name, text }) => writing(`${unitDirectory}/${name}`, text)),
+        ...given.units.map(({ name, text }) => writeFileCommands(`${unitDirectory}/${name}`, text)),
         ...given.machineUnits
           .filter((name) => name.endsWith('.service'))
-          .map((name) => writing(`${unitDirectory}/${name}`, emptyService)),
+          .map((name) => writeFileCommands(`${unitDirectory}/${name}`, emptyService)),
         'systemctl daemon-reload',
       )
     },
@@ -246,7 +254,7 @@ async function clusterSide(rack: Rack): Promise<Side> {
       await prepareCase(rack, given, '')
       // A machine cannot take the id that a file names, so the file gets the id of the machine.
       const files = given.units.map(({ name, text }) =>
-        writing(fileOf(name), text.replaceAll(/(?<=MachineID=)\w+/g, machineId)),
+        writeFileCommands(fileOf(name), text.replaceAll(/(?<=MachineID=)\w+/g, machineId)),
       )
       await rack.sh(host, ['sh', '-e'], { input: files.join('\n') })
       if (given.labels.length > 0) await run('metadata', host, ...new Set(given.labels))

@@ -30,7 +30,7 @@ const commandMsMax = 900_000
 const shortCommandMsMax = 60_000
 const partMsMax = 3_600_000
 
-async function tellAll(
+async function runStories(
   t: Test,
   stories: readonly Story[],
   rack?: Rack,
@@ -50,7 +50,7 @@ function reserveDefaultRack(t: Test): void {
 
 async function onDefaultRack(t: Test, stories: readonly Story[]): Promise<void> {
   reserveDefaultRack(t)
-  await tellAll(t, stories)
+  await runStories(t, stories)
 }
 
 /** Removes Jangada from all hosts. */
@@ -63,7 +63,7 @@ async function uninstall(rack: Rack): Promise<void> {
 async function lifecycle(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 3 })
   await uninstall(rack)
-  await tellAll(t, longStories.lifecycle, rack, 180_000)
+  await runStories(t, longStories.lifecycle, rack, 180_000)
 }
 
 async function fleet(t: Test): Promise<void> {
@@ -72,14 +72,14 @@ async function fleet(t: Test): Promise<void> {
   symlinkSync(openssh, path.join(prepareDirectory('docs/fleet.md'), 'openssh'))
   const rack = await startRack(t, { hosts: 2, cluster: {} })
   for (const { name } of rack.spec.hosts) await rack.sh(name, ['cp', fleetctl, '/usr/local/bin'])
-  await tellAll(t, longStories.fleet, rack)
+  await runStories(t, longStories.fleet, rack)
 }
 
 async function machines(t: Test): Promise<void> {
   const blanks = [{ ...blank, memoryMb: 2048, diskBytes: 8 * 2 ** 30 }]
   const rack = await startRack(t, { hosts: 3, blanks })
   await uninstall(rack)
-  await tellAll(t, longStories.installation, rack)
+  await runStories(t, longStories.installation, rack)
 
   const kernelArguments = `kernel-arguments=${emulationArguments.join(' ')}`
   await rack.sh('n1', ['jangada', 'profiles', 'set', 'default', kernelArguments])
@@ -88,7 +88,7 @@ async function machines(t: Test): Promise<void> {
   mkdirSync(release, { recursive: true })
   const name = 'jangada-image.tar.zst'
   await deriveImage(path.join(repository, 'dist', name), path.join(release, name))
-  await tellAll(t, longStories.blankMachine, rack)
+  await runStories(t, longStories.blankMachine, rack)
 }
 
 async function postgresql(t: Test): Promise<void> {
@@ -100,52 +100,52 @@ async function postgresql(t: Test): Promise<void> {
   const options = { timeoutMs: commandMsMax }
   await rack.sh('n1', ['sh', '-ec', importDebian], options)
   await rack.sh('n2', ['sh', '-ec', `${importDebian}; ${build}`], options)
-  await tellAll(t, longStories.postgresql, rack)
+  await runStories(t, longStories.postgresql, rack)
 }
 
 async function jobs(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 2, cluster: {} })
   const tag = ['docker', 'tag', 'busybox:jangada', 'busybox']
   for (const { name } of rack.spec.hosts) await rack.sh(name, tag)
-  await tellAll(t, longStories.jobs, rack)
+  await runStories(t, longStories.jobs, rack)
 }
 
 async function loadTest(t: Test): Promise<void> {
   const base = await loadTestBase((what) => t.comment(what))
   const rack = await startRack(t, { hosts: 1, cluster: {} })
   await buildLoadTestImage(rack, base)
-  await tellAll(t, longStories.loadTest, rack)
+  await runStories(t, longStories.loadTest, rack)
 }
 
 async function inline(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 4, cluster: {} })
   const story = inlineStory(await runnableInlineCommands())
-  await tellAll(t, [story], rack, shortCommandMsMax)
+  await runStories(t, [story], rack, shortCommandMsMax)
 
   // A host lacks this unit and cannot reach the Debian mirrors, so the test provides the unit and the package.
   const directory = prepareDirectory('docs/operations.md')
   cpSync('/lib/systemd/system/nftables.service', path.join(directory, 'nftables.service'))
   run('sh', '-c', 'cd "$0" && apt-get download wireguard-tools', directory)
-  await tellAll(t, longStories.onHost, rack, shortCommandMsMax)
+  await runStories(t, longStories.onHost, rack, shortCommandMsMax)
 }
 
 async function autoscaling(t: Test): Promise<void> {
   const prometheus = await debianPrograms(['prometheus'], 'bookworm')
   symlinkSync(prometheus, path.join(prepareDirectory('docs/autoscaling.md'), 'prometheus'))
   const rack = await startRack(t, { hosts: 1, cluster: {} })
-  await tellAll(t, longStories.autoscaling, rack, shortCommandMsMax)
+  await runStories(t, longStories.autoscaling, rack, shortCommandMsMax)
 }
 
 async function power(t: Test): Promise<void> {
   reserveDefaultRack(t)
   const rack = await rackUp(deps, { hosts: ['n1', 'n4'], binary: `${repository}/dist/jangada` })
   await bringUpCluster(rack, { workers: ['n4'] })
-  await tellAll(t, longStories.power, rack, shortCommandMsMax)
+  await runStories(t, longStories.power, rack, shortCommandMsMax)
 }
 
 async function leave(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 4, cluster: {} })
-  await tellAll(t, longStories.leave, rack, shortCommandMsMax)
+  await runStories(t, longStories.leave, rack, shortCommandMsMax)
 }
 
 /** Writes the image of a disk that a machine of another cluster has prepared. */
@@ -165,29 +165,29 @@ async function disks(t: Test): Promise<void> {
     blanks: [{ ...blank, memoryMb: 2048, diskBytes: 8 * 2 ** 30 }],
     cluster: { bootLink: 'eth0', admission: 'sticky', kernelArguments: emulationArguments },
   })
-  await tellAll(t, longStories.systemImage, rack)
+  await runStories(t, longStories.systemImage, rack)
 
   const disk = diskFile(serialLog(rack.spec, 'b1'))
   await writeForeignDisk(t, disk)
   await rack.blankUp('b1')
-  await tellAll(t, longStories.foreignDisk, rack)
+  await runStories(t, longStories.foreignDisk, rack)
 
   await rack.powerOff('b1')
   rmSync(disk)
   await rack.blankUp('b1')
-  await tellAll(t, [...longStories.emptyDisk, ...longStories.kernelLimits], rack)
-  await tellAll(t, longStories.onBlank, rack, 300_000)
+  await runStories(t, [...longStories.emptyDisk, ...longStories.kernelLimits], rack)
+  await runStories(t, longStories.onBlank, rack, 300_000)
 }
 
 const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
   demo: (t) => onDefaultRack(t, longStories.demo),
   start: (t) => onDefaultRack(t, longStories.start),
   npm: (t) => onDefaultRack(t, longStories.npmScripts),
-  release: (t) => tellAll(t, longStories.release),
+  release: (t) => runStories(t, longStories.release),
   machines,
   disks,
   images: async (t) =>
-    tellAll(t, longStories.images, await startRack(t, { hosts: 1, cluster: {} })),
+    runStories(t, longStories.images, await startRack(t, { hosts: 1, cluster: {} })),
   postgresql,
   fleet,
   jobs,

@@ -3,7 +3,7 @@ import { templateOfJob } from '../../base/units/jobs.ts'
 import { scheduledJobName } from '../../base/units/schedules.ts'
 import type { JobFacts, Problem, AlertRule } from './rule.ts'
 
-const about = (job: string, state: string, details: string): Problem => ({
+const jobProblem = (job: string, state: string, details: string): Problem => ({
   subject: job,
   unit: templateOfJob(job),
   summary: `the job ${job} ${state}`,
@@ -28,7 +28,7 @@ export const jobFailed: AlertRule = {
       if (state !== 'failed' || wasAttached) continue
       const next = `see "jangada job status ${name}", then rerun or remove the job`
       yield {
-        ...about(name, 'has failed', `has failed, because ${message}. Next: ${next}`),
+        ...jobProblem(name, 'has failed', `has failed, because ${message}. Next: ${next}`),
         subject,
       }
     }
@@ -45,7 +45,7 @@ export const jobBlocked: AlertRule = {
     for (const { name, isBlocked, message } of jobs) {
       if (isBlocked === undefined) continue
       const next = message.includes('Next: ') ? '' : `. Next: jangada job status ${name}`
-      yield about(name, 'is blocked', `starts no more rows, because ${message}${next}`)
+      yield jobProblem(name, 'is blocked', `starts no more rows, because ${message}${next}`)
     }
   },
 }
@@ -66,7 +66,7 @@ export const jobNotPlaced: AlertRule = {
     )
     for (const { job, unit, reason } of unplacedInstances) {
       yield idle.delete(job)
-        ? about(
+        ? jobProblem(
             job,
             'finds no machine',
             `runs no row, because ${reason}. Next: jangada why ${unit}`,

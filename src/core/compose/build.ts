@@ -81,8 +81,8 @@ function readBuild(
     usesCache: build.get('no_cache').boolean() !== true,
     pullsAlways: build.get('pull').boolean() === true,
   }
-  for (const [key, why] of Object.entries(keysWithoutEffect)) build.get(key).hasNoEffect(why)
-  for (const key of unsupportedKeys) build.get(key).isUnsupported(registryAdvice)
+  for (const [key, why] of Object.entries(keysWithoutEffect)) build.get(key).warnIfSet(why)
+  for (const key of unsupportedKeys) build.get(key).rejectIfSet(registryAdvice)
   build.rejectOtherKeys()
   if (/^(?:\w+:\/\/|git@|github\.com\/)/.test(written))
     return build.error(

@@ -31,11 +31,11 @@ export function readDeploy(context: ServiceContext): void {
     plan.restart = { ...plan.restart, policy: 'on-failure' }
   // A service name always resolves to the addresses of its containers, as with `dnsrr`.
   deploy.get('endpoint_mode').choice(['vip', 'dnsrr'])
-  if (isJob) deploy.get('update_config').hasNoEffect('all containers of a job are replaced at once')
+  if (isJob) deploy.get('update_config').warnIfSet('all containers of a job are replaced at once')
   else readUpdate(context, deploy.get('update_config'))
   deploy
     .get('rollback_config')
-    .hasNoEffect('a rollback follows the update_config of the revision that it deploys')
+    .warnIfSet('a rollback follows the update_config of the revision that it deploys')
   deploy.rejectOtherKeys()
   const graceMs = durationMs(service.get('stop_grace_period'))
   if (graceMs !== undefined) plan.stopTimeoutSeconds = Math.ceil(graceMs / 1000)
@@ -58,13 +58,13 @@ function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
   const monitorMs = durationMs(update.get('monitor')) ?? defaultMonitorMs
   const [order, action] = [update.get('order'), update.get('failure_action')]
   const rollsBack = action.choice(['pause', 'rollback', 'continue']) === 'rollback'
-  if (action.text() === 'continue') action.hasNoEffect('an update pauses when a container fails')
+  if (action.text() === 'continue') action.warnIfSet('an update pauses when a container fails')
   const wantsStartFirst = order.choice(['stop-first', 'start-first']) === 'start-first'
   const obstacle = wantsStartFirst ? startFirstObstacle(plan) : undefined
   if (obstacle !== undefined)
-    order.hasNoEffect(`two containers cannot ${obstacle}, so the old container stops first`)
+    order.warnIfSet(`two containers cannot ${obstacle}, so the old container stops first`)
   const startsFirst = wantsStartFirst && obstacle === undefined
-  update.get('max_failure_ratio').hasNoEffect('one failed container fails the update')
+  update.get('max_failure_ratio').warnIfSet('one failed container fails the update')
   update.rejectOtherKeys()
   if (plan.replicas === 'global' && !isSpread)
     update.warn('all machines update a global service at once')
@@ -101,7 +101,7 @@ function readResources(context: ServiceContext, resources: Field): void {
   for (const device of reservations.get('devices').items()) addGpus(context, device)
   reservations
     .get('generic_resources')
-    .isUnsupported('label the machines that have them, and name the label in placement.constraints')
+    .rejectIfSet('label the machines that have them, and name the label in placement.constraints')
   for (const each of [resources, limits, reservations]) each.rejectOtherKeys()
 }
 
@@ -113,9 +113,9 @@ function readPlacement(context: ServiceContext, placement: Field): void {
     placement.get('max_replicas_per_node'),
   ]
   const perMachine = limit.count() || Infinity
-  if (!isSpread) preferences.hasNoEffect('the project runs on one machine')
+  if (!isSpread) preferences.warnIfSet('the project runs on one machine')
   else for (const preference of preferences.items()) readPreference(context, preference)
-  if (plan.replicas === 'global') limit.hasNoEffect('a global service runs once on each machine')
+  if (plan.replicas === 'global') limit.warnIfSet('a global service runs once on each machine')
   else if (isSpread && perMachine < Infinity) plan.replicasPerMachineMax = perMachine
   else if (plan.replicas > perMachine)
     limit.error(
@@ -128,10 +128,8 @@ function readPreference({ plan }: ServiceContext, preference: Field): void {
   const field = preference.get('spread')
   const label = /^(?:node|engine)\.labels\.([\w./-]+)$/.exec(field.text() ?? '')?.[1]
   if (label === undefined)
-    field.hasNoEffect(
-      'only node.labels.NAME is supported. Replicas are spread over machines anyway',
-    )
-  else if (plan.replicas === 'global') field.hasNoEffect('a global service runs on each machine')
+    field.warnIfSet('only node.labels.NAME is supported. Replicas are spread over machines anyway')
+  else if (plan.replicas === 'global') field.warnIfSet('a global service runs on each machine')
   else plan.spreadLabels.push(label)
   preference.rejectOtherKeys()
 }
@@ -142,7 +140,7 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
   const label = /^(?:node|engine)\.labels\.(.+)$/.exec(key)?.[1]
   if (operator === undefined) field.error('expected a constraint such as node.labels.disk == ssd')
   else if (key === 'node.role')
-    field.hasNoEffect('the cluster chooses its voters itself, and all machines run units')
+    field.warnIfSet('the cluster chooses its voters itself, and all machines run units')
   else if (key === 'node.platform.os' && (value === 'linux') === (operator === '==')) return
   else if (key === 'node.hostname' || key === 'node.id') {
     if (operator === '!=') plan.excluded.machines.push(value)
@@ -195,7 +193,7 @@ function readRestart({ service, plan }: ServiceContext, policy: Field): void {
   const delayMs = durationMs(policy.get('delay'))
   policy
     .get('window')
-    .hasNoEffect('a container that runs for at least one minute counts as successful')
+    .warnIfSet('a container that runs for at least one minute counts as successful')
   policy.rejectOtherKeys()
   plan.restart = {
     policy: ({ none: 'no', 'on-failure': 'on-failure', any: 'always' } as const)[condition],
@@ -211,7 +209,7 @@ function readDependencies(context: ServiceContext): void {
       .get('condition')
       .choice(Object.keys(conditions) as (keyof typeof conditions)[])
     if (field.get('restart').boolean() === true) {
-      field.get('restart').hasNoEffect(`the service keeps running when ${name} is updated`)
+      field.get('restart').warnIfSet(`the service keeps running when ${name} is updated`)
     }
     if (
       field.get('required').boolean() === false &&
@@ -233,10 +231,10 @@ export function readPullPolicy(context: ServiceContext): void {
   const isBuilt = typeof context.plan.image !== 'string'
   if ((text === 'always' || text === 'never') && !isBuilt) addFlag(context, policy, 'pull', text)
   else if (!/^(?:always|never|missing|if_not_present|build)$/.test(text)) {
-    policy.hasNoEffect('an image is pulled if missing, or at each start if the policy is "always"')
+    policy.warnIfSet('an image is pulled if missing, or at each start if the policy is "always"')
   }
   const platform = context.service.get('platform')
   if (!/^linux\/(?:amd64|x86_64)$/.test(platform.text() ?? 'linux/amd64')) {
-    platform.hasNoEffect('a container runs on the platform of its machine')
+    platform.warnIfSet('a container runs on the platform of its machine')
   }
 }

@@ -142,7 +142,7 @@ function longMount(field: Field): Mount | undefined {
   // Accept and ignore these two keys. They change nothing on Linux, where a missing path is created anyway.
   field.get('consistency')
   bind.get('create_host_path')
-  volume.get('subpath').isUnsupported('mount the whole volume, or declare another one')
+  volume.get('subpath').rejectIfSet('mount the whole volume, or declare another one')
   const [source = '', target = ''] = [field.get('source').text(), field.get('target').text()]
   const isReadOnly = field.get('read_only').boolean() === true
   for (const each of [field, bind, volume, tmpfs]) each.rejectOtherKeys()
@@ -366,9 +366,9 @@ function contentOf(
   const [file, variable, text] = ['file', 'environment', 'content'].map((key) =>
     declared.get(key).text(),
   )
-  declared.get('labels').hasNoEffect('configs and secrets have no labels')
+  declared.get('labels').warnIfSet('configs and secrets have no labels')
   for (const key of ['driver', 'driver_opts', 'template_driver'])
-    declared.get(key).isUnsupported('use file, environment or content')
+    declared.get(key).rejectIfSet('use file, environment or content')
   declared.rejectOtherKeys()
   if (isExternal) return undefined
   if (text !== undefined) return { kind: 'text', text }

@@ -42,7 +42,7 @@ export function readNetworks(context: ServiceContext): void {
     const entry = (item.text() ?? '').replace('=', ':').replace(/:\[(.*)\]$/, ':$1')
     addFlag(context, item, 'add-host', entry)
   }
-  service.get('external_links').hasNoEffect('put both services on a network with the same "name"')
+  service.get('external_links').warnIfSet('put both services on a network with the same "name"')
   readPorts(context)
 }
 
@@ -103,7 +103,7 @@ function joinNetwork(
       .map((pair) => `driver-opt=${pair}`),
   ]
   for (const each of ['gw_priority', 'interface_name', 'link_local_ips', 'mac_address']) {
-    use.get(each).hasNoEffect('engines before Docker 25 cannot set it for a network')
+    use.get(each).warnIfSet('engines before Docker 25 cannot set it for a network')
   }
   use.rejectOtherKeys()
   if (declared === undefined) return
@@ -142,8 +142,8 @@ function joinOverlay(
       'all spread containers can reach this network by address, although it has no route out of the cluster. For full isolation, use --no-spread',
     )
   for (const field of [use.get('driver_opts'), declared.get('driver_opts'), declared.get('labels')])
-    field.hasNoEffect('all spread projects use one overlay network, which has no options')
-  declared.get('ipam').hasNoEffect('containers get addresses from the setting overlay-range')
+    field.warnIfSet('all spread projects use one overlay network, which has no options')
+  declared.get('ipam').warnIfSet('containers get addresses from the setting overlay-range')
   // Mark these keys as known. `decideSpread` has already checked the first two.
   for (const key of ['driver', 'enable_ipv6', 'enable_ipv4', 'attachable']) declared.get(key)
   declared.rejectOtherKeys()
@@ -159,7 +159,7 @@ function readDeclaration(declared: Field, name: string, isShared: boolean): Netw
   const driver = declared.get('driver').text() ?? 'bridge'
   // The project is not spread, so a bridge on its machine can replace an overlay network.
   const isOverlay = driver === 'overlay'
-  if (isOverlay) declared.get('driver_opts').hasNoEffect('the network is a bridge on one machine')
+  if (isOverlay) declared.get('driver_opts').warnIfSet('the network is a bridge on one machine')
   const ipam = declared.get('ipam')
   const words = [
     ...(driver === 'bridge' || isOverlay ? [] : [`--driver=${driver}`]),
@@ -181,9 +181,9 @@ function readDeclaration(declared: Field, name: string, isShared: boolean): Netw
   // Accept and ignore this key: any container can attach to a bridge.
   declared.get('attachable')
   if (declared.get('enable_ipv4').boolean() === false)
-    declared.get('enable_ipv4').isUnsupported('remove it')
+    declared.get('enable_ipv4').rejectIfSet('remove it')
   ipam.get('driver').choice(['default'])
-  ipam.get('options').hasNoEffect("Docker's own address management has no options")
+  ipam.get('options').warnIfSet("Docker's own address management has no options")
   for (const each of [declared, ipam]) each.rejectOtherKeys()
   const refusal = parseNetworkCreate(words)
   if (typeof refusal === 'string') declared.error(refusal)
@@ -206,7 +206,7 @@ function readPorts(context: ServiceContext): void {
   const { service, plan } = context
   const mode = plan.flags.find(({ name }) => name === 'network')?.value
   if (mode === 'host' || mode === 'none')
-    return service.get('ports').hasNoEffect(`Docker publishes no ports on the network ${mode}`)
+    return service.get('ports').warnIfSet(`Docker publishes no ports on the network ${mode}`)
   // Two files may write the same port in different forms, and the engine cannot bind it twice.
   const seen = new Set<string | undefined>()
   for (const item of service.get('ports').items()) {

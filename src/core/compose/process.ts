@@ -92,9 +92,9 @@ export function readProcess(context: ServiceContext): void {
     if (service.get(key).boolean() === true) addFlag(context, service.get(key), flag)
   }
   for (const [key, flag] of Object.entries(mappingFlags)) addPairs(context, service.get(key), flag)
-  for (const [key, why] of Object.entries(keysWithoutEffect)) service.get(key).hasNoEffect(why)
+  for (const [key, why] of Object.entries(keysWithoutEffect)) service.get(key).warnIfSet(why)
   for (const [key, instead] of Object.entries(unsupportedKeys))
-    service.get(key).isUnsupported(instead)
+    service.get(key).rejectIfSet(instead)
   readCommand(context)
   readEnvironment(context)
   readHealthCheck(context)
@@ -251,7 +251,7 @@ function readHealthCheck(context: ServiceContext): void {
   const settings = ['interval', 'timeout', 'retries', 'start_period'].map(
     (key) => [key, check.get(key)] as const,
   )
-  check.get('start_interval').hasNoEffect('the check runs at its usual interval from the start')
+  check.get('start_interval').warnIfSet('the check runs at its usual interval from the start')
   check.rejectOtherKeys()
   if (isDisabled) return addFlag(context, check, 'no-healthcheck')
   if (words[0] === 'CMD' || words[0] === 'CMD-SHELL')

@@ -42,7 +42,7 @@ export function planProject(
   const services = names.map((name) => readService(shared, name))
   // `version` has had no meaning since Compose 2.
   for (const key of ['version', 'name', 'networks', 'volumes', 'configs', 'secrets']) root.get(key)
-  root.get('models').isUnsupported('run the model as a service')
+  root.get('models').rejectIfSet('run the model as a service')
   if (root.get('services').isSet) root.rejectOtherKeys()
   else root.error('the file has no "services"')
   const fieldOf = ({ name }: ServicePlan): Field => root.get('services').get(name)
@@ -185,7 +185,7 @@ function assignGroups(shared: ProjectContext, services: readonly ServicePlan[]):
   const { project, root, isSpread } = shared
   const grouped = services.filter(({ replicas }) => replicas !== 'global')
   if (!isSpread) {
-    const group = groupOf(project.name, services, root)
+    const group = singleMachineGroupOf(project.name, services, root)
     for (const service of grouped) service.group = group
     return
   }
@@ -290,7 +290,11 @@ function checkNestedPaths(
 }
 
 /** Projects that share a network can reach each other only on one machine, so they are one group. */
-function groupOf(project: string, services: readonly ServicePlan[], root: Field): string {
+function singleMachineGroupOf(
+  project: string,
+  services: readonly ServicePlan[],
+  root: Field,
+): string {
   const grouped = services.filter(({ replicas }) => replicas !== 'global')
   const shared = grouped.flatMap(({ networks }) =>
     networks.flatMap(({ name, isShared }) => (isShared ? name : [])),

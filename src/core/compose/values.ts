@@ -117,12 +117,12 @@ export class Field {
   }
 
   /** Warns if the field is set. */
-  hasNoEffect(why: string): void {
+  warnIfSet(why: string): void {
     if (this.isSet) this.warn(`this has no effect: ${why}`)
   }
 
   /** Refuses the project if the field is set. */
-  isUnsupported(instead: string): void {
+  rejectIfSet(instead: string): void {
     if (this.isSet) this.error(`this is not supported: ${instead}`)
   }
 

@@ -57,7 +57,7 @@ export function hasSameImage(config: string, version: SlotVersion): boolean {
  * The arguments of the running kernel that are reused when booting from the disk, such as the console. The `jangada.`
  * arguments are dropped, because they apply to one boot only.
  */
-export const repeatedArguments = (commandLine: string): string[] =>
+export const reusedKernelArguments = (commandLine: string): string[] =>
   commandLine
     .split(/\s+/)
     .filter((word) => isPlainArgument(word) && !/^(jangada\.|initrd=|BOOT_IMAGE=)/.test(word))

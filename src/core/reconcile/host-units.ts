@@ -350,7 +350,7 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
     return { unitState: states.endedPermanently(status, desired.ended) }
   const start = startOf(installed, desired)
   const didRun = hasRun(status, start)
-  const gaveUp = didRun && hasGivenUp(view)
+  const gaveUp = didRun && hasHitStartLimit(view)
   const wasInterrupted = wasEndedByEngine(view) || wasStoppedWithDependency(view, input)
   if (didRun && !rules.staysActive && !gaveUp && !wasInterrupted) {
     return decideAfterCompletion(view, input)
@@ -388,7 +388,7 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
  * Whether systemd has stopped restarting the unit because of its start limit. systemd's `Result` property is not enough
  * to detect this, because it may still show the cause of the last failure.
  */
-const hasGivenUp = ({ status, rules }: View): boolean =>
+const hasHitStartLimit = ({ status, rules }: View): boolean =>
   status.active === 'failed' &&
   (status.result === 'start-limit-hit' || (rules.restartsOnFailure && status.restarts > 0))
 

@@ -358,9 +358,10 @@ function startBesideOldContainer(
   if (earlier === undefined || takeOverAtMs <= nowMs) return undefined
   const alone = { ...view, containers: view.containers.filter((each) => each !== earlier) }
   const surplus = alone.containers.filter((each) => isRunning(each) && each !== view.current)
-  if (surplus.length > 0) return removeContainers(view, surplus, unitStates.startingBeside(view))
+  if (surplus.length > 0)
+    return removeContainers(view, surplus, unitStates.startingBesideOldContainer(view))
   if (view.current !== undefined) {
-    const unitState = unitStates.startingBeside(view)
+    const unitState = unitStates.startingBesideOldContainer(view)
     return takeOverAtMs === Infinity ? { unitState } : { unitState, reconcileAtMs: takeOverAtMs }
   }
   const { unitState, ...decision } = decideWhileNotRunning(alone, desired, localUnits, nowMs)
@@ -419,7 +420,7 @@ function stateDuringWork(view: UnitView, rules: UnitRules | undefined): UnitStat
   if (desired?.desiredState === 'launched' && awaitsTurn({ ...view, work: undefined }))
     return unitStates.waitingForTurn(view, 'waits until the previous change is complete')
   const isBesideEarlier = current !== undefined && earlierContainer(view, rules) !== undefined
-  return isBesideEarlier ? unitStates.startingBeside(view) : unitStates.duringWork(view)
+  return isBesideEarlier ? unitStates.startingBesideOldContainer(view) : unitStates.duringWork(view)
 }
 
 function decideWhileRunning(

@@ -18,7 +18,7 @@ export interface UpdateWait {
 }
 
 /** The launched instances of the unit's template, including the unit itself. */
-const instancesBeside = ({ name }: UnitView, localUnits: LocalUnits): readonly UnitView[] =>
+const instancesOfSameTemplate = ({ name }: UnitView, localUnits: LocalUnits): readonly UnitView[] =>
   launchedUnitsMatching(name.replace(/@.*/s, '@.service'), localUnits)
 
 /**
@@ -28,7 +28,7 @@ const instancesBeside = ({ name }: UnitView, localUnits: LocalUnits): readonly U
 export function pausesUpdate(view: UnitView, localUnits: LocalUnits): boolean {
   const { update, orderScope } = localUnits.rules.get(view.name) ?? {}
   if (update === undefined || orderScope === 'cluster') return false
-  return instancesBeside(view, localUnits).some(awaitsTurn)
+  return instancesOfSameTemplate(view, localUnits).some(awaitsTurn)
 }
 
 /** Call only if `awaitsTurn` is true for the unit. Returns undefined when its update may begin now. */
@@ -38,7 +38,7 @@ export function waitForTurn(
   localUnits: LocalUnits,
   nowMs: number,
 ): UpdateWait | undefined {
-  const instances = instancesBeside(view, localUnits)
+  const instances = instancesOfSameTemplate(view, localUnits)
   const earlier = instances.filter(awaitsTurn)
   const unavailable = instances
     .filter((each) => !earlier.includes(each))

@@ -165,7 +165,7 @@ export const waitingForTurn = (view: UnitView, reason: string): UnitState => ({
 })
 
 /** The new container of a start-first update runs, but has not taken over yet. */
-export function startingBeside(view: UnitView): UnitState {
+export function startingBesideOldContainer(view: UnitView): UnitState {
   const running = ofCurrentContainer(view) ?? preparing(view)
   const message = running.message || 'its old container keeps running until the new one is ready'
   return { ...running, active: 'activating', sub: 'waiting', message }

@@ -166,7 +166,7 @@ function mayPut(
   const event = read<EventRecord>(keyspace.events)
   if (event !== undefined) {
     const isKeyCorrect = keyspace.isRefusalKey(key) === (event.after.kind === keyspace.refusalKind)
-    return current === undefined && isKeyCorrect && mayReport(machine, event.after, records)
+    return current === undefined && isKeyCorrect && mayWriteEvent(machine, event.after, records)
   }
   if (!isGuarded(key, current, compare)) return false
   if (key === keyspace.machines.key(machine)) {
@@ -197,7 +197,7 @@ interface Changed<T> {
  * refused request, where it is the machine that sent the request. A worker cannot write an event in the name of a user,
  * the leader or another machine, nor about alerts or access.
  */
-const mayReport = (machine: MachineId, event: EventRecord, records: CurrentRecords): boolean =>
+const mayWriteEvent = (machine: MachineId, event: EventRecord, records: CurrentRecords): boolean =>
   (event.machine === machine || event.kind === keyspace.refusalKind) &&
   (event.author === undefined ||
     (event.author.kind === 'node' && isOwnName(machine, event.author.name, records))) &&

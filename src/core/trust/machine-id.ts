@@ -47,14 +47,14 @@ export function usableUuid(text: string | undefined): string | undefined {
 
 /** The lowest MAC address that can identify a machine; undefined when there is none. */
 export function lowestMac(macs: readonly string[]): string | undefined {
-  return macs.filter(isOwnMac).toSorted()[0]
+  return macs.filter(isUsableMac).toSorted()[0]
 }
 
 /**
  * Whether this is a unicast address other than zero. Locally administered addresses are accepted, because virtual
  * machines use them.
  */
-function isOwnMac(mac: string): boolean {
+function isUsableMac(mac: string): boolean {
   if (!/^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(mac)) return false
   const isMulticast = (parseInt(mac.slice(0, 2), 16) & 1) === 1
   return !isMulticast && mac !== '00:00:00:00:00:00'

@@ -22,7 +22,7 @@ export const limitsOf = ({ units, machines }: TokenLimits): TokenLimits | undefi
 
 /**
  * Returns the pattern in the form that token records store: `web` means `web.service`. Undefined when it is not
- * valid. `*` is the only wildcard, because `namesOwnUnits` relies on that.
+ * valid. `*` is the only wildcard, because `coversUnitPattern` relies on that.
  */
 export function parseUnitPattern(text: string): string | undefined {
   if (!/^[A-Za-z0-9:_.@*-]{1,256}$/.test(text)) return undefined
@@ -85,7 +85,7 @@ export function findLimitProblem(
     ...rules.replaces.map((value) => ['Replaces', value] as const),
     ...before.map((value) => ['Before', value] as const),
   ]
-  const other = names.find(([, value]) => !namesOwnUnits(limits, value))
+  const other = names.find(([, value]) => !coversUnitPattern(limits, value))
   if (other !== undefined) {
     const setting = `${other[0]}=${other[1]}`
     return { message: `${name}: ${setting} affects other units`, hint: ownNamesHint(limits) }
@@ -137,7 +137,7 @@ export const noAccessProblem = (limits: TokenLimits, name: string): LimitProblem
  * matches. This is true because `*` is the only wildcard in the token's patterns, and `pattern` has no
  * brackets or backslashes.
  */
-const namesOwnUnits = (limits: TokenLimits, pattern: string): boolean =>
+const coversUnitPattern = (limits: TokenLimits, pattern: string): boolean =>
   limits.units !== undefined && !/[[\]\\]/.test(pattern) && allowsUnit(limits, pattern)
 
 /**

@@ -275,8 +275,8 @@ function checkFor(unit: Omit<PlannedUnit, 'steps'>, specifier: Specifiers): Subm
     budget,
     variable: (name) => {
       // An environment file may set or replace any variable, and the machine sets `machineVariables`.
-      const isLater = hasFiles || (machineVariables.includes(name) && !fromUnit.has(name))
-      return isLater ? undefined : (fromUnit.get(name) ?? '')
+      const isUnknown = hasFiles || (machineVariables.includes(name) && !fromUnit.has(name))
+      return isUnknown ? undefined : (fromUnit.get(name) ?? '')
     },
   }
   const result = parseDockerRun(expandRunWords(unit.container.words, resolver), {

@@ -97,7 +97,7 @@ const confinement = effectOf('changes how the container is confined')
 const mountOptions = effectOf('mounts with options of its own')
 const enginePlugin = effectOf('lets a plugin of the engine decide what the container reaches')
 const remoteLogs = effectOf('lets the engine send output elsewhere', 'let the container send it')
-const aboveOthers = effectOf('takes precedence over the processes of the machine')
+const hostPriority = effectOf('takes precedence over the processes of the machine')
 const otherEnvironment = effectOf(
   'gives the container the environment of another one',
   'put both on a network with a name',
@@ -223,14 +223,14 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
   // Docker accepts only settings of the container's own namespaces.
   Sysctls: none,
   ShmSize: none,
-  OomScoreAdj: (score) => useIf(score < 0, 'oom-score-adj', String(score), aboveOthers),
+  OomScoreAdj: (score) => useIf(score < 0, 'oom-score-adj', String(score), hostPriority),
 
   CpuShares: none,
   NanoCpus: none,
   CpuPeriod: none,
   CpuQuota: none,
-  CpuRealtimePeriod: (us) => useIf(us > 0, 'cpu-rt-period', String(us), aboveOthers),
-  CpuRealtimeRuntime: (us) => useIf(us > 0, 'cpu-rt-runtime', String(us), aboveOthers),
+  CpuRealtimePeriod: (us) => useIf(us > 0, 'cpu-rt-period', String(us), hostPriority),
+  CpuRealtimeRuntime: (us) => useIf(us > 0, 'cpu-rt-runtime', String(us), hostPriority),
   CpusetCpus: none,
   CpusetMems: none,
   Memory: none,
@@ -238,11 +238,11 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
   MemorySwap: none,
   KernelMemory: none,
   MemorySwappiness: none,
-  OomKillDisable: (on) => useIf(on, 'oom-kill-disable', '', aboveOthers),
+  OomKillDisable: (on) => useIf(on, 'oom-kill-disable', '', hostPriority),
   PidsLimit: none,
   Ulimits: (limits) =>
     limits.flatMap(({ Name }) =>
-      useIf(Name === 'rtprio' || Name === 'nice', 'ulimit', Name, aboveOthers),
+      useIf(Name === 'rtprio' || Name === 'nice', 'ulimit', Name, hostPriority),
     ),
   Devices: (devices) => devices.map(({ PathOnHost }) => use('device', PathOnHost, device)),
   DeviceCgroupRules: (given) => given.map((rule) => use('device-cgroup-rule', rule, device)),

@@ -53,15 +53,15 @@ export function hasTargetBinary(
 }
 
 /** The leader is the last voter, so that the leadership moves only once. */
-const roles = ['voter', 'leader', 'standby', 'worker'] as const
-const rollbackRoles = ['worker', 'standby', 'voter', 'leader'] as const
+const upgradeRoleOrder = ['voter', 'leader', 'standby', 'worker'] as const
+const rollbackRoleOrder = ['worker', 'standby', 'voter', 'leader'] as const
 
 /** The order in which the machines restart their nodes. */
 export function sortForUpgrade<T extends Pick<UpgradeMachine, 'name' | 'role'>>(
   machines: readonly T[],
   { isBack = false }: { readonly isBack?: boolean },
 ): readonly T[] {
-  const order: readonly UpgradeMachine['role'][] = isBack ? rollbackRoles : roles
+  const order: readonly UpgradeMachine['role'][] = isBack ? rollbackRoleOrder : upgradeRoleOrder
   return machines.toSorted(
     (a, b) =>
       order.indexOf(a.role) - order.indexOf(b.role) ||

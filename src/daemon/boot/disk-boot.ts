@@ -9,7 +9,7 @@ import { formatIpv4 } from '../../base/network/ipv4.ts'
 import type { NodeNetwork } from '../../core/netboot/subnet-settings.ts'
 import { toSlotName } from '../../core/disk-boot/boot-state.ts'
 import { machineArguments } from '../../core/disk-boot/machine-arguments.ts'
-import { repeatedArguments } from '../../core/disk-boot/slot.ts'
+import { reusedKernelArguments } from '../../core/disk-boot/slot.ts'
 import type { NodeBinary } from '../../node/assets/image-copies.ts'
 import { BootSlots } from '../../node/disk-boot/boot-slots.ts'
 import type { SlotImages } from '../../node/disk-boot/slot-images.ts'
@@ -27,9 +27,9 @@ import { bootCardMac, kernelArgument } from '../machine/machine.ts'
 
 /** Where `jangada-disk.service` mounts the disk with the state of this machine. */
 const diskDirectory = '/var/lib/jangada-disk'
-const settleUnit = 'jangada-boot-disk.service'
+const flushUnit = 'jangada-boot-disk.service'
 /** Generous because GRUB's files take 64 MiB, and a busy disk may be slow to flush its other writes. */
-const settleMsMax = 10 * 60_000
+const flushMsMax = 10 * 60_000
 /**
  * A boot counts as successful once the node has run for this long. At the same interval, the node checks whether it has
  * to store a system image, which it first has to copy from other nodes.
@@ -65,7 +65,7 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
     newSha256,
     grubConfig: fromUtf8(embeddedAsset('grub/disk.cfg')),
     flushForGrub: async () => {
-      await runCommand('systemctl', ['start', settleUnit], { timeoutMs: settleMsMax })
+      await runCommand('systemctl', ['start', flushUnit], { timeoutMs: flushMsMax })
     },
   })
   const mac = await bootCardMac()
@@ -75,7 +75,7 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
     slots,
     rootImage,
     isFromDisk: runningSlot !== undefined,
-    kernelArguments: repeatedArguments((await readTextIfExists('/proc/cmdline')) ?? ''),
+    kernelArguments: reusedKernelArguments((await readTextIfExists('/proc/cmdline')) ?? ''),
     machineArguments: () => ownArguments(mac, options),
     binary: async () => (binary ??= await ownBinary(options)),
   })

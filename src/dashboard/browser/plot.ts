@@ -22,7 +22,7 @@ const timeSteps = [
 /**
  * For each unit, the y axis extends at least to this value. Otherwise the noise of an idle unit would fill the graph.
  */
-const floors = { cores: 0.01, bytes: 1_048_576, 'bytes/s': 1024, rows: 1, 'rows/s': 1e-4 }
+const axisTopMin = { cores: 0.01, bytes: 1_048_576, 'bytes/s': 1024, rows: 1, 'rows/s': 1e-4 }
 
 const colour = (name: string) => (): string =>
   getComputedStyle(document.documentElement).getPropertyValue(`--${name}`)
@@ -67,7 +67,7 @@ export const drawGraph: Browser['drawGraph'] = (element, graph, onCursor) => {
     padding: [8, 26, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false } },
-    scales: { y: { range: (_, _min, max) => [0, 1.1 * Math.max(max, floors[graph.unit])] } },
+    scales: { y: { range: (_, _min, max) => [0, 1.1 * Math.max(max, axisTopMin[graph.unit])] } },
     series: [{}, ...lines],
     axes: axesOf(graph),
     hooks: { setCursor: [({ cursor }) => onCursor(cursor.idx ?? undefined)] },

@@ -13,7 +13,7 @@ import { jobTable } from './jobs.ts'
 const { a, b, code, div, h1, h3, header, i, li, p, section, span, ul } = tags
 
 /** Up to this many machines are drawn with their names and meters. More become small tiles. */
-const slabsMax = 60
+const machineCardsMax = 60
 const machineWords = {
   good: 'ready',
   waiting: 'with a problem',
@@ -85,7 +85,7 @@ function detailsOf(
   machines: number,
   { isCounting }: Frame,
 ): Markup {
-  const isDense = machines > slabsMax
+  const isDense = machines > machineCardsMax
   return join(
     alerts.total > 0 && alertList(alerts),
     jobs.total > 0 &&
@@ -159,12 +159,12 @@ function Rack({ rack, isDense }: { rack: Details['racks'][number]; isDense: bool
     return div(
       { class: isWide ? 'rack wide' : 'rack' },
       name !== '' && h3(a({ href: urlOf('machines', { filter: `failure-domain=${name}` }) }, name)),
-      div({ class: 'slots' }, slots.map(isDense ? tile : slab)),
+      div({ class: 'slots' }, slots.map(isDense ? tile : machineCard)),
     )
   }, [rack, isDense])
 }
 
-const slab = ({
+const machineCard = ({
   id,
   name,
   health,

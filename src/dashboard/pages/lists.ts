@@ -3,7 +3,7 @@ import { h } from 'preact'
 import { useContext } from 'preact/hooks'
 import type { EventsPage, KeysPage, NoticePage } from '../../node/api/dashboard/views.ts'
 import type { SettingsPage, VolumesPage } from '../../node/api/dashboard/views.ts'
-import { Place } from '../context.ts'
+import { CurrentPage } from '../context.ts'
 import { countText, sentence, urlOf } from '../format.ts'
 import { type Markup, tags } from '../html.ts'
 import { age, card, empty, eventList, Filter, heading, join, listTable } from '../parts.ts'
@@ -49,7 +49,7 @@ export const volumesPage = ({ volumes }: VolumesPage): Markup =>
   )
 
 export function KeysList({ keys, hasMore, selected }: KeysPage): Markup {
-  const { query } = useContext(Place)
+  const { query } = useContext(CurrentPage)
   const next = urlOf('keys', { filter: query.filter, after: keys.at(-1)?.key })
   const notes = [
     selected?.isBase64 && 'in base64',

@@ -160,7 +160,7 @@ export class HostUnitRunner {
         .filter(({ desiredState, ended }) => desiredState === 'launched' && ended === undefined)
         .flatMap((unit) =>
           this.#options.placedUnits
-            .mayStart(unit.name, unit.hash)
+            .requiredUnitsToStart(unit.name, unit.hash)
             .filter((other) => !wasLaunchedBefore(unit, stopRevisions.get(other))),
         ),
     )
@@ -216,8 +216,9 @@ export class HostUnitRunner {
     } catch (error) {
       if (signal.aborted) return
       const cause = describeError(error)
-      const isNews = this.#failures.get(unit) !== cause && !(error instanceof StartNotAllowed)
-      if (isNews) log.warn('an action for a host unit has failed', { unit, action: kind, cause })
+      const isNewFailure = this.#failures.get(unit) !== cause && !(error instanceof StartNotAllowed)
+      if (isNewFailure)
+        log.warn('an action for a host unit has failed', { unit, action: kind, cause })
       this.#failures.set(unit, cause)
       await sleep(clock, pauseAfterFailureMs, signal)
     }

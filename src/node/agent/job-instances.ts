@@ -164,7 +164,7 @@ export class JobInstances {
         this.#restarted.set(unit, hash)
       }
       if (spec?.job === undefined) continue
-      if (this.#follow({ unit, hash, spec }, history, containers)) active.add(hash)
+      if (this.#ensureActivity({ unit, hash, spec }, history, containers)) active.add(hash)
     }
     for (const [unit, hash] of this.#restarted) {
       if (histories.get(unit)?.hash !== hash) this.#restarted.delete(unit)
@@ -174,7 +174,7 @@ export class JobInstances {
   }
 
   /** Starts the instance's current activity. Returns false if the instance is neither running nor finished. */
-  #follow(
+  #ensureActivity(
     instance: Instance,
     { running, lastRun, shortRuns }: UnitHistory,
     containers: readonly ContainerFacts[],

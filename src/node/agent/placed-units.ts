@@ -114,7 +114,7 @@ export class PlacedUnits implements RangeCopy {
   }
 
   /** The units that a container unit requires. Empty unless its submitter had the permission `host-units`. */
-  mayStart(unit: UnitName, hash: string): readonly string[] {
+  requiredUnitsToStart(unit: UnitName, hash: string): readonly string[] {
     const spec = this.specOf(unit, hash)
     return spec?.mayRunOnHost ? [...spec.dependencies.requires, ...spec.dependencies.bindsTo] : []
   }

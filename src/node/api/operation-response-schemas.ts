@@ -275,7 +275,8 @@ export const upgradeResponseSchema = namedSchema('UpgradeResponse', 'The progres
         state: '`failed`: no other machine is touched until an operator continues.',
         reason: 'Why the upgrade waits or has failed; empty while it makes progress.',
         startedMs: 'When the upgrade began. In Unix milliseconds.',
-        backUntilMs: 'Until then, the machines can return to `from`. In Unix milliseconds.',
+        backUntilMs:
+          'The time until which the machines can return to `from`. In Unix milliseconds.',
       }),
     }),
     { description: 'The last upgrade; null if there was none.' },

@@ -51,7 +51,7 @@ export const healthResponseSchema = namedSchema(
 export type HealthResponse = Shape<typeof healthResponseSchema>
 
 export const stalenessSchema = Type.Union(
-  [Type.Literal(false), Type.Object({ forMs: number('The least age of the data.') })],
+  [Type.Literal(false), Type.Object({ forMs: number('The data is at least this old.') })],
   { title: 'Staleness', description: 'False when the response is current; otherwise its age.' },
 )
 export type Staleness = Shape<typeof stalenessSchema>
@@ -133,7 +133,7 @@ export type PublicUnitRow = Shape<typeof publicUnitRowSchema>
 export const unitRowSchema = namedSchema(
   'UnitRow',
   'The state of a unit on one machine. A unit without a machine has one row with `machine: null`. ' +
-    'The state that a machine last reported counts only while the machine is alive, and only for ' +
+    'The state that a machine last reported is used only while the machine is alive, and only for ' +
     'the current placement.',
   {
     ...publicUnitRowSchema.properties,
@@ -306,7 +306,7 @@ const diskSchema = namedSchema(
 export const drainSchema = nullable(
   namedSchema('Drain', 'The units of a draining machine move to other machines.', {
     sinceMs: time('When the drain began.'),
-    deadlineMs: Type.Optional(time('Until then, units wait for their replacements.')),
+    deadlineMs: Type.Optional(time('Units wait for their replacements until this time.')),
     jobsDeadlineMs: Type.Optional(time('After this time, unfinished job instances move too.')),
     byUpgrade: flag('An upgrade has begun the drain, and will end it.'),
   }),

@@ -332,7 +332,7 @@ function stoppingMachinesOf(records: ClusterRecords): ReadonlyMap<string, readon
 
 function stoppingRow(records: ClusterRecords, unit: UnitRecord, machine: string): UnitRow {
   const { name, desired, hash } = unit
-  const common = { name, desired, hash, ...placeOf(records, machine), restarts: 0 }
+  const common = { name, desired, hash, ...machineFieldsOf(records, machine), restarts: 0 }
   if (!isReady(records, machine)) {
     return { ...common, active: 'unknown', sub: 'lost', message: lostMessage }
   }
@@ -368,7 +368,7 @@ function placedRow(
   placement: Stored<PlacementRecord>,
 ): UnitRow {
   const { machine } = placement.value
-  const place = placeOf(records, machine)
+  const place = machineFieldsOf(records, machine)
   const common = { name: unit.name, desired: unit.desired, hash: unit.hash, ...place }
   const state = records.states.get(`${machine}/${unit.name}`)
   const isReported = state !== undefined && state.generation === generationOf(placement)
@@ -426,7 +426,7 @@ function stateRow(records: ClusterRecords, unit: UnitRecord, state: UnitStateRec
   return {
     name: unit.name,
     desired: unit.desired,
-    ...placeOf(records, machine),
+    ...machineFieldsOf(records, machine),
     load,
     active,
     sub,
@@ -473,7 +473,7 @@ function unplacedRow(
   return { ...common, active: 'activating', sub: 'crash-pause', message }
 }
 
-function placeOf(
+function machineFieldsOf(
   records: ClusterRecords,
   machine: string,
 ): Pick<UnitRow, 'machine' | 'machineName' | 'machineAddress'> {

@@ -55,9 +55,9 @@ const attemptsMax = 8
 const probesMax = 4
 
 /** An address that another host was found to use is not tried again for this time. */
-const usedMs = 60_000
+const usedByOtherHostMs = 60_000
 /** Maximum number of addresses remembered as used by other hosts. */
-const usedMax = 1024
+const usedByOtherHostsMax = 1024
 
 /** One write removes at most this many old quarantine records of a machine. Normally there is one. */
 const declinedMax = 16
@@ -181,7 +181,7 @@ export class StoreBindings implements Bindings {
       } else {
         const binding = this.#toBinding(existing, subnet)
         if (!binding.isExpired) return binding
-        if (!this.#mayStay(existing, subnet)) await this.#bindFreeAddress(request, existing)
+        if (!this.#mayKeepAddress(existing, subnet)) await this.#bindFreeAddress(request, existing)
         // Other nodes may have given the address to another machine, and this node may lag behind.
         else if (this.#stateOf(existing.value, subnet.settings().leaseSeconds) === 'free') {
           await this.#startRenewal(existing, request)
@@ -249,7 +249,7 @@ export class StoreBindings implements Bindings {
   }
 
   /** Whether the client of an expired binding may keep its address. An operator may have changed the range. */
-  #mayStay({ value }: StoredBinding, subnet: ServedSubnet): boolean {
+  #mayKeepAddress({ value }: StoredBinding, subnet: ServedSubnet): boolean {
     const address = parseIpv4(value.address)
     return (
       address !== undefined &&
@@ -390,8 +390,8 @@ export class StoreBindings implements Bindings {
       const user = await probe.userOf(formatIpv4(address), link.name)
       if (user === undefined || user === request.mac) return claim
       this.#claims.delete(address)
-      if (this.#usedUntilMs.size >= usedMax) this.#usedUntilMs.clear()
-      this.#usedUntilMs.set(address, clock.monotonicMs() + usedMs)
+      if (this.#usedUntilMs.size >= usedByOtherHostsMax) this.#usedUntilMs.clear()
+      this.#usedUntilMs.set(address, clock.monotonicMs() + usedByOtherHostMs)
       log.warn('another host uses an address of the DHCP range', {
         address: formatIpv4(address),
         host: user,

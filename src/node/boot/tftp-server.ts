@@ -137,7 +137,7 @@ class Server implements TftpServer {
     const client = `${from.address}:${from.port}`
     // The first response was lost or is late. The running transfer repeats it by itself.
     const running = this.#transfers.get(client)
-    if (running?.isBegunBy(request) === true) return this.#countDropped('repeated-request')
+    if (running?.isRepeatedBy(request) === true) return this.#countDropped('repeated-request')
     // The client was reset, or wants another file. Close the old transfer, or the client would mistake its blocks for
     // those of the new one.
     running?.close()
@@ -233,7 +233,7 @@ class RunningTransfer {
   }
 
   /** Whether `request` only repeats the one that began this transfer. */
-  isBegunBy(request: ReadRequest): boolean {
+  isRepeatedBy(request: ReadRequest): boolean {
     const fieldsOf = ({ fileName, options }: ReadRequest): unknown => [fileName, ...options]
     return !this.isAnswered && sameJson(fieldsOf(request), fieldsOf(this.#request))
   }

@@ -60,7 +60,7 @@ export async function findUnmovableUnits(
       machines.has(value.machine) &&
       isMovedByDrain(unit) &&
       !isJobInstance(unit) &&
-      isRestricted(unit)
+      hasPlacementConstraints(unit)
     )
   })
   const found = new Map<string, readonly string[]>()
@@ -79,7 +79,7 @@ const isJobInstance = (unit: UnitRecord | undefined): boolean =>
   unit !== undefined && unitFileOf(unit).job !== undefined
 
 /** Whether the unit's file keeps it away from some machines. */
-function isRestricted(unit: UnitRecord): boolean {
+function hasPlacementConstraints(unit: UnitRecord): boolean {
   const { rules, needs } = unitFileOf(unit)
   if (rules === undefined || rules.machineOf.length > 0) return false
   const lists = [rules.conflicts, Object.keys(rules.metadata), needs.ports, needs.volumes ?? []]

@@ -361,12 +361,12 @@ export class SchedulerInput {
       for (const name of unitsOnMachine) {
         unitNames.add(name)
         const record = this.#records.placement(id, name)
-        pushPresent(placements, record && this.#toPlacement(record, wallMs))
-        pushPresent(leaving, this.#leavingAt(id, name, record))
+        pushIfDefined(placements, record && this.#toPlacement(record, wallMs))
+        pushIfDefined(leaving, this.#leavingAt(id, name, record))
       }
     }
     const units: SchedulerUnit[] = []
-    yield* forEachYielding(unitNames, (name) => pushPresent(units, this.#units.get(name)))
+    yield* forEachYielding(unitNames, (name) => pushIfDefined(units, this.#units.get(name)))
     return {
       machines: [...machineIds].flatMap((id) => this.#machines.get(id) ?? []),
       units,
@@ -379,7 +379,7 @@ export class SchedulerInput {
   }
 }
 
-function pushPresent<T>(items: T[], item: T | undefined): void {
+function pushIfDefined<T>(items: T[], item: T | undefined): void {
   if (item !== undefined) items.push(item)
 }
 
@@ -409,7 +409,7 @@ export interface PlacementRecords {
 }
 
 /** The number of changes that are converted before the caller may do other work. */
-const partMax = 64
+const changesPerYieldMax = 64
 
 /**
  * The whole cluster as the scheduler sees it. Yields where the caller may do other work; the records must not
@@ -428,7 +428,7 @@ export function* snapshotYielding(
     volumes: [] as SchedulerVolume[],
   }
   for (;;) {
-    const changes = input.takeChanges(partMax, wallMs)
+    const changes = input.takeChanges(changesPerYieldMax, wallMs)
     if (changes === undefined) return all
     all.machines.push(...changes.machines)
     all.units.push(...changes.units)

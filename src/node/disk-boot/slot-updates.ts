@@ -24,7 +24,7 @@ export interface SlotUpdatesOptions {
   /** The digest of the running root image. */
   readonly rootImage: string
   readonly isFromDisk: boolean
-  /** The result of `repeatedArguments`. */
+  /** The result of `reusedKernelArguments`. */
   readonly kernelArguments: readonly string[]
   /** See `BootSlots.markBootSuccessful`. */
   readonly machineArguments: () => readonly string[] | undefined

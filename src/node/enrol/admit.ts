@@ -82,7 +82,7 @@ export function admit(
     // `diskPermission` already includes whatever is kept from the previous permission.
     const { diskPermission: _, ...withoutDisk } = found.value
     const value = approve(withoutDisk, policy, ceiling, nowMs, diskPermission)
-    const approved = decision(context, found, value, {
+    const approved = toAdmissionUpdate(context, found, value, {
       kind: 'machine.approved',
       message: `${value.name} was approved`,
     })
@@ -179,7 +179,7 @@ export function refuseMachine(
     const decidedMs = context.clock.wallMs()
     const value: AdmissionRecord =
       newKeyRequest === undefined ? { ...rest, state: 'refused', decidedMs } : rest
-    return decision(context, found, value, {
+    return toAdmissionUpdate(context, found, value, {
       kind: 'machine.refused',
       message: `${found.value.name} was refused`,
     })
@@ -213,7 +213,7 @@ async function requireAdmission(store: RecordStore, machineId: MachineId) {
   })
 }
 
-function decision(
+function toAdmissionUpdate(
   context: OperatorContext,
   found: FoundAdmission,
   value: AdmissionRecord,

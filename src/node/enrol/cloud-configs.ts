@@ -14,7 +14,7 @@ import { readCa } from './ca.ts'
 import type { EnrolContext } from './context.ts'
 
 /** The encrypted text includes the name of its profile, so that a record cannot be reused for a different profile. */
-const checkOpened = checker(Type.Object({ profile: Type.String(), text: Type.String() }))
+const checkDecrypted = checker(Type.Object({ profile: Type.String(), text: Type.String() }))
 
 /** The parts of a transaction that stores the cloud-config of a profile. */
 export async function putCloudConfig(
@@ -45,7 +45,7 @@ export async function openCloudConfig(
   const sealed = owner && (await readLocalRecord(store, cloudConfigs, owner.name))
   const box = fromBase64(sealed?.value.sealed ?? '')
   const plain = box && (await clusterKeys.decrypt(box))
-  const opened = plain && checkOpened(JSON.parse(fromUtf8(plain)))
+  const opened = plain && checkDecrypted(JSON.parse(fromUtf8(plain)))
   if (owner === undefined || opened?.profile === owner.name) return opened?.text
   // The machine joins without its cloud-config, so that an operator can repair the profile.
   const message = `the cloud-config of the profile ${owner.name} cannot be decrypted. Store it again: jangada profiles set ${owner.name} --cloud-config FILE`

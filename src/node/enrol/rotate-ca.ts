@@ -109,7 +109,7 @@ export const rotateCa = (
 const outdatedSecretsError = (): JangadaError =>
   new JangadaError(
     'JGD_CONFLICT',
-    'the leader still encrypts secrets for the key of the last rotation',
+    'the leader is still re-encrypting secrets after the last rotation',
     { hint: 'try again in a moment' },
   )
 

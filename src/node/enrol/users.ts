@@ -56,7 +56,7 @@ export async function addUser(
 ): Promise<{ readonly record: UserRecord; readonly certificatePem: string }> {
   if (!isUserName(name)) throw invalidNameError(name)
   checkLifetime(lifetimeMs)
-  const { keyHash } = await readRequest(context, csrPem)
+  const { keyHash } = await requireValidCsr(context, csrPem)
   const createdMs = context.clock.wallMs()
   // Certificates have dates in whole seconds.
   const expiresMs = Math.floor((createdMs + lifetimeMs) / 1000) * 1000
@@ -141,7 +141,7 @@ export async function issueUserCertificate(
   { name, csrPem, expiresMs }: UserCertificateRequest,
 ): Promise<{ readonly certificatePem: string }> {
   if (!isUserName(name)) throw invalidNameError(name)
-  const { publicKeySpki } = await readRequest(context, csrPem)
+  const { publicKeySpki } = await requireValidCsr(context, csrPem)
   const ca = await context.clusterKeys.requireCa()
   const certificatePem = await context.crypto.issueUserCertificate(ca, {
     clusterId: context.clusterId,
@@ -153,7 +153,7 @@ export async function issueUserCertificate(
   return { certificatePem }
 }
 
-async function readRequest(
+async function requireValidCsr(
   { crypto }: Pick<EnrolContext, 'crypto'>,
   csrPem: string,
 ): Promise<{ readonly keyHash: string; readonly publicKeySpki: Uint8Array }> {
@@ -162,16 +162,16 @@ async function readRequest(
   throw new JangadaError(
     'JGD_BAD_REQUEST',
     'the certificate request is damaged, or its key is not an ECDSA P-256 key',
-    { hint: `create one: ${createRequest}` },
+    { hint: `create one: ${createCsrCommand}` },
   )
 }
 
-const createRequest =
+const createCsrCommand =
   'openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -subj /CN=NAME -out request.pem'
 
 const invalidNameError = (name: string): JangadaError =>
   new JangadaError('JGD_BAD_REQUEST', `"${name}" is not a name for a user`, {
-    hint: `use up to ${userNameLengthMax} letters, digits, "_", ".", "@" and "-", and begin with a letter or a digit; ids of tokens and machines are no names`,
+    hint: `use up to ${userNameLengthMax} letters, digits, "_", ".", "@" and "-", and begin with a letter or a digit; the id of a token or machine cannot be a user name`,
   })
 
 const userExistsError = (name: string): JangadaError =>
@@ -184,6 +184,6 @@ const sameKeyError = (name: string): JangadaError =>
     'JGD_CONFLICT',
     `this certificate request has the current key of ${name}, so the old certificate would stay valid`,
     {
-      hint: `create a request with a new key: ${createRequest}; or, if you never got the certificate for this key, remove the user and add it again`,
+      hint: `create a request with a new key: ${createCsrCommand}; or, if you never got the certificate for this key, remove the user and add it again`,
     },
   )

@@ -64,13 +64,13 @@ export class JobController {
 
   needsReport(machine: string, key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
     const round = this.#roundOf(key.unit)
-    return round?.needsReport(key) === true && this.#admitsReport(round, machine, key)
+    return round?.needsReport(key) === true && this.#hasRoomForReport(round, machine, key)
   }
 
   /** Takes the report into memory. Throws JGD_OVERLOADED when there is no room, or the job is not loaded yet. */
   receive(machine: string, report: InstanceReport): void {
     const round = this.#roundOf(report.unit)
-    if (round === undefined || !this.#admitsReport(round, machine, report)) {
+    if (round === undefined || !this.#hasRoomForReport(round, machine, report)) {
       throw new JangadaError('JGD_OVERLOADED', 'the leader cannot take the result now')
     }
     round.receive(machine, report)
@@ -94,7 +94,7 @@ export class JobController {
   }
 
   /** Whether the leader has room for another report. If not, notifies the round that the report was refused. */
-  #admitsReport(
+  #hasRoomForReport(
     round: JobRound,
     machine: string,
     key: Pick<InstanceReport, 'unit' | 'hash'>,

@@ -154,7 +154,7 @@ export class JobRound {
   #reportsRepeatedMs = -Infinity
   #reportRefusedMs = -Infinity
   #windDownSinceMs = Infinity
-  #blockedMs = -Infinity
+  #lastBlockedMs = -Infinity
   #resumeAtMs = Infinity
   #nextStepMs = Infinity
 
@@ -178,7 +178,7 @@ export class JobRound {
     }
     if (round.#instances.size > 0)
       round.#reportsRepeatedMs = clock.monotonicMs() + repeatedReportsMs
-    await round.#recallPlacements(status.modRevision)
+    await round.#restoreEarlierPlacements(status.modRevision)
     return round
   }
 
@@ -186,7 +186,7 @@ export class JobRound {
    * Restores, in memory, the earlier placement of each instance that has moved since the job's last commit. The first
    * step then records these interruptions, which the previous leader has missed.
    */
-  async #recallPlacements(lastCommit: Revision): Promise<void> {
+  async #restoreEarlierPlacements(lastCommit: Revision): Promise<void> {
     const mayHaveMoved = [...this.#instances.inPhase('unplaced')].filter(
       (instance) => (this.#options.placements.of(instance)[0]?.generation ?? Infinity) > lastCommit,
     )
@@ -363,7 +363,7 @@ export class JobRound {
     this.#isHeldBack = false
     await this.#verifyInstances()
     const batch = this.#writer.take()
-    if (batch !== undefined) this.#record(batch, transaction)
+    if (batch !== undefined) this.#recordBatch(batch, transaction)
     this.#followPlacements(transaction)
     const ending = endingOf(job, this.#status, wallMs)
     if (ending === undefined) {
@@ -434,7 +434,7 @@ export class JobRound {
   }
 
   /** Makes the rows of a stored batch done or failed. Deletes their units, or replaces them for another attempt. */
-  #record({ ended, pack, replaced }: StoredBatch, transaction: Transaction): void {
+  #recordBatch({ ended, pack, replaced }: StoredBatch, transaction: Transaction): void {
     const { name, spec } = this.#job
     if (pack !== undefined) {
       transaction.add(keyspace.jobPacks.put(pack, name, pack.digest))
@@ -620,7 +620,7 @@ export class JobRound {
         continue
       }
       // The end or the placement of an instance causes the next step.
-      if (!mayResume(parallel, this.#instances.counts) || this.#holdsBack()) return
+      if (!mayResume(parallel, this.#instances.counts) || this.#mustWaitForUnplaced()) return
       if (!this.#rate.take(nowMs)) return this.#stepAt(this.#rate.nextMs)
       transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
       this.#instances.setPhase(instance, 'unplaced', nowMs)
@@ -647,7 +647,7 @@ export class JobRound {
       if (!hasRoomForUnit({ job: this.unitBytes, all: bytesOfOthers + this.unitBytes })) return
       const counts = { ...this.#instances.counts, ended: this.#writer.length }
       if (newInstancesAllowed(parallel, counts) === 0 || this.#nextRow === undefined) return
-      if (this.#holdsBack()) return
+      if (this.#mustWaitForUnplaced()) return
       if (!this.#rate.take(clock.monotonicMs())) return this.#stepAt(this.#rate.nextMs)
       const rows = await this.#readNextRows()
       if (rows === undefined) return this.#stepAt(this.#tableProblem?.retryAtMs ?? 0)
@@ -657,7 +657,7 @@ export class JobRound {
   }
 
   /** Whether the next start must wait until unplaced instances are placed. Saves the result for the status message. */
-  #holdsBack(): boolean {
+  #mustWaitForUnplaced(): boolean {
     this.#isHeldBack = !this.#rate.allowsMore(this.#instances.counts)
     return this.#isHeldBack
   }
@@ -724,7 +724,7 @@ export class JobRound {
     const slices = new TimeSlices(clock)
     const phases: Phase[] = ['paused', 'unplaced']
     this.#windDownSinceMs = Math.min(this.#windDownSinceMs, clock.monotonicMs())
-    if (this.#writer.problem !== undefined) this.#blockedMs = clock.monotonicMs()
+    if (this.#writer.problem !== undefined) this.#lastBlockedMs = clock.monotonicMs()
     const awaitsEnded = keepsResults && clock.monotonicMs() < this.#reportsOverdueMs
     const awaitsReports = keepsResults && clock.monotonicMs() < this.#reportsCompleteMs
     if (awaitsReports) this.#stepAt(this.#reportsCompleteMs)
@@ -759,7 +759,9 @@ export class JobRound {
    * cannot store results.
    */
   get #reportsOverdueMs(): number {
-    return Math.max(this.#windDownSinceMs, this.#blockedMs, this.#reportRefusedMs) + missingReportMs
+    return (
+      Math.max(this.#windDownSinceMs, this.#lastBlockedMs, this.#reportRefusedMs) + missingReportMs
+    )
   }
 
   /** A result waits on its machine while the leader has no room for it, or while the machine's node restarts. */

@@ -23,7 +23,7 @@ import { PlacementController } from './placement/placement.ts'
 import type { QuorumReport } from './voters/quorum-report.ts'
 import { Reachability } from './liveness/reachability.ts'
 import { QuotaAlarm } from './quota.ts'
-import { keepSecretsEncrypted } from './secrets-encryption.ts'
+import { reencryptAfterCaRotations } from './secrets-encryption.ts'
 import { OverlayAndPermitController } from './services/services.ts'
 import { EndedUnits } from './units/ended-units.ts'
 import { UnitStates } from './units/states.ts'
@@ -211,7 +211,7 @@ export class LeaderControllers {
     this.#options.startSchedules(context, leaderTerm, clocks)
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
-    void keepSecretsEncrypted(context, leaderTerm, this.#options.encryptSecretsAgain)
+    void reencryptAfterCaRotations(context, leaderTerm, this.#options.encryptSecretsAgain)
     void new Reachability({ context, leaderTerm, connections, peerPort }).start()
     context.log.info('leading', { term })
   }

@@ -13,7 +13,7 @@ import { assertStillLeading, type ControllerContext, type LeaderTerm } from './c
 const longestSleepMs = 500
 const revocationsMax = 64
 /** About one millisecond of work. */
-const leasesPerPart = 1000
+const leasesPerBatch = 1000
 
 export class LeaseController {
   readonly #context: ControllerContext
@@ -91,13 +91,13 @@ export class LeaseController {
     const { signal } = this.#leaderTerm
     for (let lastId: LeaseId | undefined = ''; lastId !== undefined && !signal.aborted;) {
       const state: Store = store.member.store
-      const part = state.leasesAfter(lastId, leasesPerPart)
+      const part = state.leasesAfter(lastId, leasesPerBatch)
       for (const lease of part) {
         if (this.#deadlines.has(lease.id)) continue
         if (state.isRevoking(lease.id)) this.#continueRevocation(lease.id)
         else this.#startDeadline(lease)
       }
-      lastId = part.length < leasesPerPart ? undefined : part.at(-1)?.id
+      lastId = part.length < leasesPerBatch ? undefined : part.at(-1)?.id
       if (lastId !== undefined) await sleep(clock, 0, signal)
     }
   }

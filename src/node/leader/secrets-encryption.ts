@@ -7,7 +7,7 @@ import type { ControllerContext, LeaderTerm } from './context.ts'
 const checkEveryMs = 1000
 
 /** Runs until the term ends. The next leader resumes any unfinished work. Never rejects. */
-export async function keepSecretsEncrypted(
+export async function reencryptAfterCaRotations(
   { store, clock, log }: ControllerContext,
   { signal }: LeaderTerm,
   encryptSecretsAgain: () => Promise<void>,

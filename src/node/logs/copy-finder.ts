@@ -33,7 +33,7 @@ export class CopyFinder {
     this.#logs = logs
     this.#clock = clock
     const ask = async (holder: string): Promise<void> => {
-      const entries = (await logs.listCopies(holder, units).catch(unlessCoded)) ?? []
+      const entries = (await logs.listCopies(holder, units).catch(ignoreJangadaError)) ?? []
       for (const entry of entries) {
         const { copies, first } = this.#foundFor(entry.machine, entry.unit)
         copies.push({ ...entry, holder })
@@ -58,7 +58,9 @@ export class CopyFinder {
     const runs = new Map<string, CopiedRun>()
     for (const { holder, run } of copies.filter(isWanted).toSorted((a, b) => b.lastUs - a.lastUs)) {
       if (runs.has(run)) continue
-      const lines = await this.#logs.readCopy(holder, { machine, unit, run }).catch(unlessCoded)
+      const lines = await this.#logs
+        .readCopy(holder, { machine, unit, run })
+        .catch(ignoreJangadaError)
       if (lines !== undefined) runs.set(run, { run, lines })
     }
     // Each holder lists its runs oldest first, so `copies` gives the order of the result.
@@ -74,7 +76,7 @@ export class CopyFinder {
 }
 
 /** A member that fails is treated like one without copies. An error without a code is a bug. */
-function unlessCoded(error: unknown): undefined {
+function ignoreJangadaError(error: unknown): undefined {
   if (!isJangadaError(error)) throw error
   return undefined
 }

@@ -331,7 +331,7 @@ class LogReader {
   async #updateSources(): Promise<void> {
     const selection = this.#selection
     for (const name of selection.names) {
-      const message = await selection.readEnd(name)
+      const message = await selection.readEndReason(name)
       if (message === undefined) this.#ended.delete(name)
       else this.#ended.set(name, message)
     }

@@ -163,7 +163,7 @@ export class UnitSelection {
   }
 
   /** Says why a unit will not run again by itself. Undefined if it may. It must be called regularly. */
-  async readEnd(name: string): Promise<string | undefined> {
+  async readEndReason(name: string): Promise<string | undefined> {
     const unit = (await this.readUnit(name))?.record
     if (unit === undefined) return `${name} was destroyed`
     // A global unit ends on each machine separately.

@@ -63,8 +63,9 @@ export class NodeMetrics {
     const { clock, render } = options
     this.#options = options
     this.history = new HistoryKeeper(options)
-    this.#measure = reusing(clock, () => this.#measureNow())
-    const text = (detail: Detail) => reusing(clock, async () => render(await this.#samples(detail)))
+    this.#measure = withShortCache(clock, () => this.#measureNow())
+    const text = (detail: Detail) =>
+      withShortCache(clock, async () => render(await this.#samples(detail)))
     this.#texts = { full: text('full'), counts: text('counts'), off: text('off') }
   }
 
@@ -174,7 +175,7 @@ export class NodeMetrics {
 }
 
 /** Callers share the result of `work` while it runs, and for `cacheTtlMs` after that. */
-function reusing<T>(clock: Clock, work: () => Promise<T>): () => Promise<T> {
+function withShortCache<T>(clock: Clock, work: () => Promise<T>): () => Promise<T> {
   let result: Promise<T> | undefined
   let staleAtMs = Infinity
   return () => {

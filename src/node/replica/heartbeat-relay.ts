@@ -135,7 +135,7 @@ export class HeartbeatRelay {
     this.#rememberLast(machine, { heartbeat, atMs: receivedAtMs, peer })
     this.bootIdentities.check(machine, toBootIdentity(heartbeat, receivedAtMs, from))
     const waitsFromMs = hasReports(heartbeat) ? this.#reportsRelayedMs : receivedAtMs
-    this.#relayBy(waitsFromMs + relayIntervalMs)
+    this.#scheduleRelay(waitsFromMs + relayIntervalMs)
     return new Promise((resolve, reject) => {
       this.#waiting.push({ machine, receivedAtMs, from, heartbeat, resolve, reject })
     })
@@ -192,7 +192,7 @@ export class HeartbeatRelay {
   }
 
   /** Schedules the next frame for `dueMs`, unless it is already scheduled earlier. */
-  #relayBy(dueMs: number): void {
+  #scheduleRelay(dueMs: number): void {
     if (this.#next !== undefined && this.#next.dueMs <= dueMs) return
     const { clock } = this.#options
     this.#next?.timer.cancel()

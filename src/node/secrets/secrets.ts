@@ -172,13 +172,13 @@ async function seal(
   name: string,
   value: Uint8Array,
 ): Promise<string> {
-  const plain = concat([headOf(name), value])
+  const plain = concat([namePrefixOf(name), value])
   return toBase64(await crypto.seal(crypto.publicKeyOf(certificatePem), plain))
 }
 
-const headOf = (name: string): Uint8Array => utf8(`${name}\0`)
+const namePrefixOf = (name: string): Uint8Array => utf8(`${name}\0`)
 
 function valueFor(name: string, plain: Uint8Array): Uint8Array | undefined {
-  const { length } = headOf(name)
+  const { length } = namePrefixOf(name)
   return fromUtf8(plain.subarray(0, length)) === `${name}\0` ? plain.subarray(length) : undefined
 }

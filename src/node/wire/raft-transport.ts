@@ -22,7 +22,7 @@ const maxBufferedBytes = 8 * 1024 * 1024
  * A control stream without a response for this long is closed. After a network cut, a new stream opens
  * immediately, but the kernel's retransmission on the old stream may pause for many seconds.
  */
-const unansweredMs = 1200
+const responseTimeoutMs = 1200
 const redialMinMs = 20
 const redialMaxMs = 500
 
@@ -120,7 +120,7 @@ export class RaftTransport {
   #closeSilentStreams(id: MemberId): void {
     const { stream, unansweredSinceMs } = this.#streamOf(id, 'control')
     if (stream === undefined || unansweredSinceMs === undefined) return
-    if (this.#options.clock.monotonicMs() - unansweredSinceMs < unansweredMs) return
+    if (this.#options.clock.monotonicMs() - unansweredSinceMs < responseTimeoutMs) return
     stream.close()
     this.#streamOf(id, 'bulk').stream?.close()
   }

@@ -103,7 +103,7 @@ class DockerEngine implements Containers {
    * dockerd accepts no new connections, but it still answers on open connections while it stops its
    * containers (Docker 20.10).
    */
-  readonly #newConnections: DockerConnection
+  readonly #unpooledConnection: DockerConnection
   readonly #images: DockerImages
   readonly #logs: DockerLogs
   #liveRestore = false
@@ -128,14 +128,14 @@ class DockerEngine implements Containers {
     root: string,
   ) {
     this.#connection = connection
-    this.#newConnections = newConnections
+    this.#unpooledConnection = newConnections
     this.#images = images
     this.#logs = new DockerLogs(connection, root)
     this.#root = root
   }
 
   async info(): Promise<EngineInfo> {
-    const info = await this.#newConnections.info()
+    const info = await this.#unpooledConnection.info()
     this.#images.setDataDirectories(info)
     this.#liveRestore = info.LiveRestoreEnabled === true
     return {
@@ -163,7 +163,7 @@ class DockerEngine implements Containers {
     try {
       const inspect = (docker: Docker): Promise<{ Id: string }> =>
         docker.getNetwork('bridge').inspect()
-      return (await this.#newConnections.read(inspect)).Id
+      return (await this.#unpooledConnection.read(inspect)).Id
     } catch (error) {
       if (!isAbsent(error)) throw error
       return undefined
@@ -193,7 +193,7 @@ class DockerEngine implements Containers {
     // A copy, because an event may remove facts from `#inspected` during the inspections below. The caller
     // lists the containers again after each event, and then the removed facts are read again.
     const known = new Map(this.#inspected)
-    const unknown = rows.filter((row) => !agreesWith(row, known.get(row.Id)))
+    const unknown = rows.filter((row) => !matchesListEntry(row, known.get(row.Id)))
     for (let at = 0; at < unknown.length; at += parallelRequestsMax) {
       const batch = unknown.slice(at, at + parallelRequestsMax)
       await Promise.all(
@@ -594,7 +594,10 @@ const healthStates: ReadonlySet<string> = new Set<ContainerHealth['status']>([
  * Events are lost while the agent reconnects to a busy engine, so outdated facts must be detected from the container
  * list. The list reports health only as human-readable text, such as `Up 2 seconds (health: starting)`.
  */
-function agreesWith({ State, Status }: Docker.ContainerInfo, facts?: ContainerFacts): boolean {
+function matchesListEntry(
+  { State, Status }: Docker.ContainerInfo,
+  facts?: ContainerFacts,
+): boolean {
   const health = /(starting|healthy|unhealthy)\)$/.exec(Status)?.[1]
   return facts?.state === State && (health === undefined || facts.health?.status === health)
 }

@@ -61,7 +61,7 @@ export class DockerImages {
       const { reason } = timeouts
       if (isJangadaError(error, 'JGD_ENGINE_DOWN') && reason === undefined) throw error
       const message = reason ?? reasonOf(error)
-      const login = isRefusal(message)
+      const login = mayNeedLogin(message)
         ? `; if the registry needs a login: jangada registry login ${registryOfImage(reference)}`
         : ''
       throw new JangadaError('JGD_IMAGE_PULL', `cannot pull ${reference}: ${message}${login}`, {
@@ -212,7 +212,7 @@ const reasonOf = (error: unknown): string =>
  * True when the message may mean that a login is missing. Registries report an image as absent to clients
  * that are not allowed to see it.
  */
-const isRefusal = (message: string): boolean =>
+const mayNeedLogin = (message: string): boolean =>
   /no basic auth credentials|unauthorized|authentication required|access .*denied|forbidden/i.test(
     message,
   )

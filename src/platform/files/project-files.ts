@@ -83,7 +83,7 @@ async function entriesOf(source: BlobSource): Promise<readonly Entry[]> {
     const found: Entry[] = []
     await addDirectory(found, source.path, '', {
       isIgnored,
-      hasException: exceptionTest(source.ignore),
+      hasException: createExceptionMatcher(source.ignore),
     })
     // As in Docker, root owns the files of a build.
     const files = found.map((each) => ({ ...each, header: { ...each.header, uid: 0, gid: 0 } }))
@@ -106,7 +106,7 @@ async function entriesOf(source: BlobSource): Promise<readonly Entry[]> {
  * With an exception such as `!dist/app`, an ignored directory may have files that are needed. Other ignored directories
  * are not read: they may be huge, or belong to another user.
  */
-function exceptionTest(ignore: string): (directory: string) => boolean {
+function createExceptionMatcher(ignore: string): (directory: string) => boolean {
   const exceptions = [...ignore.matchAll(/^\s*!(.*)$/gm)].map(([, pattern = '']) =>
     path.posix.normalize(pattern.trim()).split('/').filter(Boolean),
   )

@@ -23,7 +23,7 @@ const unitDirectory = '/run/systemd/system'
  * systemd forgets how an inactive unit has ended, unless an active unit refers to it. This target refers to all host
  * units.
  */
-const anchor = 'jangada-host-units.target'
+const anchorTarget = 'jangada-host-units.target'
 const proxySocket = 'jangada-docker-proxy.socket'
 const proxyService = 'jangada-docker-proxy.service'
 /** The proxy's `CacheDirectory=`. It loads native code from there, which `/run` may forbid. */
@@ -214,7 +214,7 @@ export class SystemdHostUnits implements HostUnits {
     for (const [name, text] of await this.#supportUnits()) await writeUnitFile(name, text)
     await writeMachineVariablesFile()
     await this.#manager.call('Reload')
-    await this.#manager.call('StartUnit', anchor, 'replace')
+    await this.#manager.call('StartUnit', anchorTarget, 'replace')
     this.#statuses.forget(undefined)
   }
 
@@ -241,7 +241,7 @@ export class SystemdHostUnits implements HostUnits {
       `[Unit]\nDescription=${description}\nDefaultDependencies=no\n`
     return new Map([
       [
-        anchor,
+        anchorTarget,
         `${unitSection('Host units of Jangada')}Wants=${proxySocket}\n${references.join('')}`,
       ],
       [

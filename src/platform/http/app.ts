@@ -104,13 +104,13 @@ export async function registerApi(
     const routes = group.routes.filter((route) => isServedOn(listener, route))
     if (routes.length === 0) continue
     const register = async (scope: FastifyInstance): Promise<void> => {
-      answerErrors(scope, group)
+      registerErrorHandlers(scope, group)
       for (const [bodyFormat, sameFormat] of Map.groupBy(
         routes,
         (route) => route.bodyFormat ?? 'json',
       )) {
         const addRoutes = async (inner: FastifyInstance): Promise<void> => {
-          readBodies(inner, bodyFormat, bodyDeadlineMs)
+          registerBodyParsers(inner, bodyFormat, bodyDeadlineMs)
           for (const route of sameFormat) addRoute(inner, api, group, route)
         }
         await scope.register(namePlugin(bodyFormat, addRoutes))
@@ -128,7 +128,7 @@ const namePlugin = <Plugin extends object>(name: string, plugin: Plugin): Plugin
 const isServedOn = (listener: ApiListener, { listeners }: Route): boolean =>
   listeners?.includes(listener) ?? listener !== 'plain'
 
-function answerErrors(scope: FastifyInstance, group: RouteGroup): void {
+function registerErrorHandlers(scope: FastifyInstance, group: RouteGroup): void {
   scope.setErrorHandler((error, request, reply) => {
     // If a stream failed before its first byte, its handler has already set another type.
     reply.type('application/json; charset=utf-8')
@@ -173,7 +173,7 @@ function addRoute(
  * A body without a content type is read as JSON. An empty JSON body counts as no body; fastify's own parser
  * would refuse it.
  */
-function readBodies(
+function registerBodyParsers(
   scope: FastifyInstance,
   bodyFormat: NonNullable<Route['bodyFormat']>,
   deadlineMs: number,
@@ -345,8 +345,8 @@ function codedError(error: unknown, { url, routeOptions }: FastifyRequest): unkn
         hint: 'send JSON, with the header "content-type: application/json"',
       })
     default: {
-      const isMistake = code?.startsWith('FST_') === true && (statusCode ?? 500) < 500
-      return isMistake ? new JangadaError('JGD_BAD_REQUEST', message ?? code) : error
+      const isClientError = code?.startsWith('FST_') === true && (statusCode ?? 500) < 500
+      return isClientError ? new JangadaError('JGD_BAD_REQUEST', message ?? code) : error
     }
   }
 }

@@ -258,7 +258,7 @@ async function listen(app: FastifyInstance, address: ListenerAddress): Promise<v
       }
       // Without systemd the directory may be missing, and libuv would report that as a missing permission.
       await makeDirectories(dirname(address.path))
-      await removeStale(address.path)
+      await removeStaleSocket(address.path)
       await listenPrivately(app, address.path)
       return
     default:
@@ -280,7 +280,7 @@ async function listenPrivately(app: FastifyInstance, path: string): Promise<void
 }
 
 /** Removes a socket that a killed process left behind. Throws if a process still listens there, or if it is another kind of file. */
-async function removeStale(path: string): Promise<void> {
+async function removeStaleSocket(path: string): Promise<void> {
   const file = await lstat(path).catch(() => undefined)
   if (file === undefined) return
   if (!file.isSocket()) {

@@ -83,7 +83,7 @@ export class KernelOverlay implements OverlayDevice {
       await setUpDevice(own)
       await connectPeers(tables)
       if (publicKey !== undefined) {
-        await loosenPathFilter(wireguardDevice)
+        await loosenReversePathFilter(wireguardDevice)
         await connectWireguardPeers(tables)
       }
     }
@@ -138,8 +138,8 @@ async function matchesKernel(tables: OverlayTables): Promise<boolean> {
     routes.length === peers.length &&
     marks.length === peers.length &&
     (await run('nft', `list chain ${nftTable} guard`)).includes('drop') &&
-    !(await hasStrictPathFilter(vxlanDevice)) &&
-    (publicKey === undefined || !(await hasStrictPathFilter(wireguardDevice))) &&
+    !(await hasStrictReversePathFilter(vxlanDevice)) &&
+    (publicKey === undefined || !(await hasStrictReversePathFilter(wireguardDevice))) &&
     (await isWireguardIntact(tables))
   )
 }
@@ -169,7 +169,7 @@ async function setUpDevice(own: OverlayMachine): Promise<void> {
   ])
   // A client on this machine may reach a service port from 127.0.0.1.
   await setInterfaceOption(vxlanDevice, 'route_localnet', '1')
-  await loosenPathFilter(vxlanDevice)
+  await loosenReversePathFilter(vxlanDevice)
 }
 
 /**
@@ -177,13 +177,13 @@ async function setUpDevice(own: OverlayMachine): Promise<void> {
  * WireGuard device: the routes to their senders use other devices. The kernel applies the higher of the device's
  * `rp_filter` and the value for `all`, and 2 means loose mode.
  */
-async function loosenPathFilter(device: string): Promise<void> {
+async function loosenReversePathFilter(device: string): Promise<void> {
   const isFiltered = (await readInterfaceOption('all', 'rp_filter')) !== '0'
   await setInterfaceOption(device, 'rp_filter', isFiltered ? '2' : '0')
 }
 
 /** Needed because `sysctl --system` may reset `rp_filter` on all devices at any time. */
-async function hasStrictPathFilter(device: string): Promise<boolean> {
+async function hasStrictReversePathFilter(device: string): Promise<boolean> {
   const modes = await Promise.all(
     ['all', device].map((each) => readInterfaceOption(each, 'rp_filter')),
   )

@@ -10,7 +10,7 @@ const attempts = 3
 /**
  * These errors mean that no host responded. Any other error, such as a refused connection, counts as a response.
  */
-const silentCodes: ReadonlySet<string> = new Set(['EHOSTUNREACH', 'EHOSTDOWN', 'ETIMEDOUT'])
+const noResponseCodes: ReadonlySet<string> = new Set(['EHOSTUNREACH', 'EHOSTDOWN', 'ETIMEDOUT'])
 
 export function probeKernel(to: StreamAddress, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {
@@ -26,7 +26,7 @@ export function probeKernel(to: StreamAddress, timeoutMs: number): Promise<boole
       const socket = connect({ host: to.host, port: to.port }).unref()
       socket.once('connect', () => finish(true))
       socket.on('error', (error: NodeJS.ErrnoException) => {
-        if (!silentCodes.has(error.code ?? '')) finish(true)
+        if (!noResponseCodes.has(error.code ?? '')) finish(true)
       })
       sockets.push(socket)
     }

@@ -26,7 +26,9 @@ export function debianSources(files: readonly AptFile[], codename: string): read
   const suites = new Set([codename, `${codename}-updates`, `${codename}-security`])
   const found = new Map<string, AptSource>()
   for (const file of files) {
-    const entries = file.name.endsWith('.sources') ? deb822(file.text) : oneLine(file.text)
+    const entries = file.name.endsWith('.sources')
+      ? parseDeb822Sources(file.text)
+      : parseOneLineSources(file.text)
     for (const entry of entries) {
       if (!suites.has(entry.suite) || !entry.components.includes('main')) continue
       if (entry.signedBy !== undefined && !entry.signedBy.includes('debian-archive')) continue
@@ -61,7 +63,7 @@ interface Entry {
 const isOff = (value: string | undefined): boolean => /^(no|false|0|off)$/i.test(value ?? 'yes')
 
 /** sources.list(5), one-line style: `deb [option=value …] uri suite component…`. */
-function oneLine(text: string): readonly Entry[] {
+function parseOneLineSources(text: string): readonly Entry[] {
   const entries: Entry[] = []
   for (const line of text.split('\n')) {
     const match = /^\s*deb\s+(?:\[([^\]]*)\]\s+)?(\S+)\s+(\S+)\s+([^#]*)/.exec(line)
@@ -78,7 +80,7 @@ function oneLine(text: string): readonly Entry[] {
  * sources.list(5), deb822 style: stanzas of fields; a line that starts with whitespace continues the field above
  * it.
  */
-function deb822(text: string): readonly Entry[] {
+function parseDeb822Sources(text: string): readonly Entry[] {
   const entries: Entry[] = []
   for (const stanza of text.split(/\n\s*\n/)) {
     const fields = stanzaFields(stanza)

@@ -31,7 +31,7 @@ export function applyOperations(store: Store, operations: readonly Operation[]):
 }
 
 /** Compacts the store: the history before its last change is no longer available to readers. */
-export function forgetHistory(store: Store): void {
+export function compactHistory(store: Store): void {
   const position = { index: store.appliedIndex, term: store.appliedTerm }
   const { result } = store.apply({ kind: 'compact', revision: store.revision }, position)
   assert(result.kind === 'compacted', 'the current revision can be compacted to')

@@ -22,7 +22,7 @@ import { systemClock } from '../../platform/clock.ts'
 import { directoryDisk } from '../../platform/files/disk.ts'
 import { kernelEntropy } from '../../platform/crypto/entropy.ts'
 import type { Disk } from '../../ports/files/disk.ts'
-import { applyOperations, forgetHistory, createLog } from './create-log.ts'
+import { applyOperations, compactHistory, createLog } from './create-log.ts'
 import { keysUnder, reportOf, type StateReport } from './snapshot-file.ts'
 import { copyOnWriteDisk } from './copy-on-write-disk.ts'
 
@@ -114,7 +114,7 @@ export async function recover(
       machine: identity.machineId,
     }),
   ])
-  forgetHistory(store)
+  compactHistory(store)
   // Skip the indexes and terms that the lost majority may have used after the last entry of this log.
   const lastTerm = store.appliedTerm + termsSkipped
   store.advance({ index: index(plan.newMember), term: term(lastTerm) })

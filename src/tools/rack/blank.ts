@@ -6,7 +6,7 @@
 import { mkdir, open } from 'node:fs/promises'
 import path from 'node:path'
 import { type CgroupLayout, cgroupDirs, createCgroups } from './processes/cgroups.ts'
-import { enableControllers, preferCgroup, withCgroups } from './processes/cgroups.ts'
+import { enableControllers, raiseCpuWeight, withCgroups } from './processes/cgroups.ts'
 import { firmwareArguments, prepareFirmware } from './firmware.ts'
 import { cgroupName, portName, rackPaths } from './names.ts'
 import { addTap, inNetwork, removePort } from './network/network.ts'
@@ -108,7 +108,7 @@ export async function startBlank(
   await mkdir(directory, { recursive: true })
   await enableControllers(layout)
   await createCgroups(layout, cgroup)
-  await preferCgroup(layout, cgroup, processorShare)
+  await raiseCpuWeight(layout, cgroup, processorShare)
   await removePort(rack.switch.pid, blank.name)
   await addTap(rack.switch.pid, blank.name)
   const serialFile = serialLog(rack, blank.name)

@@ -7,7 +7,7 @@ import path from 'node:path'
 import {
   cgroupDirs,
   type CgroupLayout,
-  preferCgroup,
+  raiseCpuWeight,
   readCgroupLayout,
   withCgroups,
 } from '../../../src/tools/rack/processes/cgroups.ts'
@@ -121,7 +121,7 @@ export async function measureServers(
     machines.map((machine) => cgroupName(rack.spec.name, machine)),
   ) as [string[], string[]]
   const setShare = (share: number): Promise<unknown> =>
-    Promise.all(all.map((group) => preferCgroup(layout, group, share)))
+    Promise.all(all.map((group) => raiseCpuWeight(layout, group, share)))
   const clients = await besideSwitch(rack, [...inNetwork(clientsPid), ...argv])
   await setShare(processorShare)
   try {

@@ -12,7 +12,7 @@ import {
 import { machineArguments } from '../../../src/core/disk-boot/machine-arguments.ts'
 import {
   archiveFrame,
-  repeatedArguments,
+  reusedKernelArguments,
   slotConfig,
   type SlotVersion,
 } from '../../../src/core/disk-boot/slot.ts'
@@ -139,6 +139,6 @@ t.test('a boot from disk keeps the console argument, but no secret from the netw
     'initrd=initrd.img quiet console=ttyS0 jangada.root=http://10.0.0.1/r jangada.sha256=33 ' +
     'jangada.nonce=N1.secret jangada.join=10.0.0.1:7381 jangada.pin=55 jangada.time=1 jangada.slot=a ' +
     'jangada.hostname=old BOOTIF=01-52-54-00-00-00-01 "two words"\n'
-  t.same(repeatedArguments(line), ['quiet', 'console=ttyS0', 'BOOTIF=01-52-54-00-00-00-01'])
+  t.same(reusedKernelArguments(line), ['quiet', 'console=ttyS0', 'BOOTIF=01-52-54-00-00-00-01'])
   t.end()
 })

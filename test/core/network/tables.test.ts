@@ -55,11 +55,11 @@ t.test(
 t.test(
   'a subnet is detected if it overlaps this machine’s address or another network',
   async (t) => {
-    const hiding = (route: string, address: string) =>
+    const overlappingMachines = (route: string, address: string) =>
       findOverlaps(input.subnets, [parseSubnet(route)!], address).map(({ machine }) => machine)
-    t.same(hiding('10.1.0.0/16', '192.168.0.1'), [])
-    t.same(hiding('10.1.0.0/16', '10.192.5.1'), ['b'])
-    t.same(hiding('10.0.0.0/8', '192.168.0.1'), ['a', 'b'])
+    t.same(overlappingMachines('10.1.0.0/16', '192.168.0.1'), [])
+    t.same(overlappingMachines('10.1.0.0/16', '10.192.5.1'), ['b'])
+    t.same(overlappingMachines('10.0.0.0/8', '192.168.0.1'), ['a', 'b'])
   },
 )
 

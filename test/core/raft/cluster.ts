@@ -133,7 +133,8 @@ export class Cluster implements Watcher {
     const to = this.members.get(message.to)
     const arrives = to !== undefined && !this.cutLinks.has(`${message.from}>${message.to}`)
     if (arrives) {
-      if (message.kind === 'snapshot') to.arrived.set(message.snapshot.index, appliedTexts ?? [])
+      if (message.kind === 'snapshot')
+        to.receivedSnapshots.set(message.snapshot.index, appliedTexts ?? [])
       to.step({ kind: 'receive', message, nowMs: this.nowMs })
     }
     if (message.kind !== 'snapshot') return

@@ -80,7 +80,7 @@ t.test('a snapshot must be durable before it is acknowledged', async (t) => {
   const { config } = subject.status
   const snapshot = { index: logIndex(9), term: term(2), config }
   const leader = { from: id(2), to: id(1), term: term(2), session: session(7) }
-  subject.member.arrived.set(
+  subject.member.receivedSnapshots.set(
     logIndex(9),
     Array.from({ length: 9 }, () => ''),
   )

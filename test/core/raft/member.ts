@@ -53,7 +53,7 @@ export class TestMember {
   /** Pending writes, oldest first. */
   unwritten: AppendEffect[] = []
   /** The state machines of snapshots that arrived, by index. */
-  arrived = new Map<Index, readonly string[]>()
+  receivedSnapshots = new Map<Index, readonly string[]>()
   readonly #options: RaftConfig
   readonly #random: RandomIntegers
   readonly #watcher: Watcher
@@ -154,7 +154,7 @@ export class TestMember {
     if (effect.snapshot !== undefined) {
       disk.snapshot = effect.snapshot
       disk.appliedTexts = assertPresent(
-        this.arrived.get(effect.snapshot.index),
+        this.receivedSnapshots.get(effect.snapshot.index),
         'the state of a received snapshot',
       )
       if (effect.snapshot.index > this.appliedTexts.length)

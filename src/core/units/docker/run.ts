@@ -245,13 +245,13 @@ class FlagReader {
     // The value of a variable may be a password.
     const text = flag.name === 'env' ? value.replace(/=.*$/s, '=…') : value
     if (flag.name !== 'health-cmd') this.values.push({ value, text: `${written}: ${text}` })
-    const isLater = value.includes(unknownValue)
-    if (isLater) this.isIncomplete = true
-    if (isLater && flag.name === 'secret') this.hasUnknownSecret = true
+    const isUnknown = value.includes(unknownValue)
+    if (isUnknown) this.isIncomplete = true
+    if (isUnknown && flag.name === 'secret') this.hasUnknownSecret = true
     // A name with a placeholder is still kept: the unit's kill, rm and stop lines are compared with it, and they
     // contain the same placeholder.
-    if (isLater && flag.name === 'name') this.draft.name = value
-    if (isLater) return true
+    if (isUnknown && flag.name === 'name') this.draft.name = value
+    if (isUnknown) return true
     const refusal = flag.handling.apply(this.draft, value, this.#context)
     if (refusal !== undefined) this.reasons.push(`${written}: ${refusal}`)
     return true

@@ -60,10 +60,10 @@ export const ignoredKeys: Readonly<Record<string, readonly string[]>> = Object.f
   Object.entries(reasonsByKey).map(([section, keys]) => [section, Object.keys(keys)]),
 )
 
-type Place = readonly [section: string, key: string]
+type SectionAndKey = readonly [section: string, key: string]
 
 /** Older spellings, each with its current keys. */
-export const oldKeyNames: Readonly<Record<string, readonly Place[]>> = {
+export const oldKeyNames: Readonly<Record<string, readonly SectionAndKey[]>> = {
   'Unit.BindTo': [['Unit', 'BindsTo']],
   'Unit.StartLimitInterval': [['Unit', 'StartLimitIntervalSec']],
   'Service.StartLimitInterval': [['Unit', 'StartLimitIntervalSec']],

@@ -42,7 +42,7 @@ interface Attachment {
 
 export class UnitAddresses {
   readonly #options: UnitAddressesOptions
-  readonly #machine: MachineOverlay
+  readonly #machineOverlay: MachineOverlay
   /** The address of each unit's latest start. The engine lists a container only after it has begun to run. */
   readonly #reserved = new Map<UnitName, Attachment>()
   /** The containers that the engine last listed, by address. The map is kept while the engine does not answer. */
@@ -59,7 +59,7 @@ export class UnitAddresses {
 
   constructor(options: UnitAddressesOptions) {
     this.#options = options
-    this.#machine = new MachineOverlay({
+    this.#machineOverlay = new MachineOverlay({
       ...options,
       networksOf: (address) => this.#attachmentAt(address)?.networks ?? [],
       prepareBridges: () => this.#prepareTask.request(),
@@ -68,12 +68,12 @@ export class UnitAddresses {
 
   /** Runs until the signal aborts. Never rejects. */
   run(): Promise<void> {
-    return this.#machine.run()
+    return this.#machineOverlay.run()
   }
 
   /** For the machine's record. Undefined while the machine is not in the overlay. */
   get encryption(): EncryptionRecord | undefined {
-    return this.#machine.encryption
+    return this.#machineOverlay.encryption
   }
 
   /**
@@ -107,7 +107,7 @@ export class UnitAddresses {
         'JGD_UNIT_UNSUPPORTED',
         '--network cannot be used with OverlayNetwork=',
       )
-    const { status } = this.#machine
+    const { status } = this.#machineOverlay
     if (status.kind === 'waiting')
       throw new StartNotAllowed(`it waits for the overlay network: ${status.reason}`)
     const { isInternal = false } = overlay
@@ -143,7 +143,7 @@ export class UnitAddresses {
     const { clock } = this.#options
     const deadlineMs = clock.monotonicMs() + withdrawalMsMax
     while (
-      this.#machine.hasEndpointAt(address) &&
+      this.#machineOverlay.hasEndpointAt(address) &&
       clock.monotonicMs() < deadlineMs &&
       !signal.aborted
     )
@@ -162,7 +162,7 @@ export class UnitAddresses {
   ): NonNullable<ReturnType<typeof chooseAddress>> {
     this.#sequence = (this.#sequence ?? this.#options.entropy.integer(0, 1000)) + 1
     const isUsed = (address: string): boolean =>
-      this.#attachmentAt(address) !== undefined || this.#machine.hasEndpointAt(address)
+      this.#attachmentAt(address) !== undefined || this.#machineOverlay.hasEndpointAt(address)
     const chosen = chooseAddress({ ...request, isUsed, sequence: this.#sequence })
     if (chosen !== undefined) return chosen
     throw new StartNotAllowed(

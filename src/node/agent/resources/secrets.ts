@@ -83,7 +83,7 @@ export class UnitSecrets {
     }
     for (let pauseMs = firstRetryMs; ; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
       try {
-        const values = await this.#open(unit, uses)
+        const values = await this.#fetchAll(unit, uses)
         const directory = await this.#write(unit, uses, values)
         return withSecrets(container, uses, values, directory)
       } catch (error) {
@@ -100,7 +100,7 @@ export class UnitSecrets {
   /** Resolves with the reason when a secret cannot be read now. */
   async findProblem(unit: UnitName, uses: readonly SecretUse[]): Promise<string | undefined> {
     try {
-      await this.#open(unit, uses)
+      await this.#fetchAll(unit, uses)
       return undefined
     } catch (error) {
       return reasonOf(error)
@@ -125,13 +125,13 @@ export class UnitSecrets {
     return redactSecrets(text, [...secrets, ...variables])
   }
 
-  async #open(unit: UnitName, uses: readonly SecretUse[]): Promise<Values> {
+  async #fetchAll(unit: UnitName, uses: readonly SecretUse[]): Promise<Values> {
     const names = [...new Set(uses.map(({ name }) => name))]
-    const values = await Promise.all(names.map((name) => this.#openOne({ unit, name })))
+    const values = await Promise.all(names.map((name) => this.#fetchOne({ unit, name })))
     return new Map(names.map((name, at) => [name, values[at] as Uint8Array]))
   }
 
-  async #openOne(request: SecretRequest): Promise<Uint8Array> {
+  async #fetchOne(request: SecretRequest): Promise<Uint8Array> {
     const { fetchSecret, log } = this.#options
     const lastValue = this.#lastValues.get(request.unit)?.get(request.name)
     if (lastValue === undefined) return fetchSecret(request)

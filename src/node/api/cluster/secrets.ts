@@ -53,7 +53,7 @@ export const secretRoutes = (context: ApiContext): Route[] => [
     },
     handler: async () => {
       const found = await listRecords(context.store, secrets, 'linearizable')
-      const usersOf = await readUsers(context)
+      const usersOf = await readSecretConsumers(context)
       return { secrets: found.map(({ value }) => rowOf(value, usersOf)) }
     },
   }),
@@ -72,7 +72,7 @@ export const secretRoutes = (context: ApiContext): Route[] => [
       await readAndRequireFeature(context.store, 'secrets')
       const change = { value: valueOf(body), units: body.allowed?.map(patternOf) }
       const record = await saveSecret(context, name, change)
-      return rowOf(record, await readUsers(context))
+      return rowOf(record, await readSecretConsumers(context))
     },
   }),
   route({
@@ -124,7 +124,7 @@ function valueOf({ value, encoding }: SecretBody): Uint8Array | undefined {
 }
 
 async function requireUnused(context: ApiContext, name: string): Promise<void> {
-  const { units, keptFor } = (await readUsers(context))(name)
+  const { units, keptFor } = (await readSecretConsumers(context))(name)
   if ((await readRecord(context.store, secrets, name)) === undefined) return
   if (units[0] !== undefined) {
     throw new JangadaError('JGD_CONFLICT', `${units[0]} uses the secret ${name}`, {
@@ -140,7 +140,7 @@ async function requireUnused(context: ApiContext, name: string): Promise<void> {
 
 type UsersOf = (secret: string) => Pick<SecretRow, 'units' | 'keptFor'>
 
-async function readUsers(context: ApiContext): Promise<UsersOf> {
+async function readSecretConsumers(context: ApiContext): Promise<UsersOf> {
   const { store } = context
   const { units } = await readClusterWithFiles(context, 'linearizable')
   const unitsOf = usersBySecret(

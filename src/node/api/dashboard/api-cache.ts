@@ -23,7 +23,7 @@ const requestsBurst = 64
 /** The delay before a retry after a transient error (status 5xx), such as an unreachable machine. */
 const retryMs = 1000
 /** Limits the cost of slow requests: with a factor of 10, a request that takes 1 s runs at most every 10 s. */
-const restFactor = 10
+const refreshIntervalFactor = 10
 /** If `maxAgeMs` is at least this long, the result of a routine refresh reaches the browsers only with the next tick. */
 const slowMaxAgeMs = 5000
 
@@ -51,7 +51,7 @@ interface Entry {
   dependsOn: unknown
   /** On the monotonic clock. */
   staleAtMs: number
-  restsUntilMs: number
+  noRefreshBeforeMs: number
 }
 
 export class ApiCache {
@@ -89,7 +89,7 @@ export class ApiCache {
     const entry = this.#entryOf(JSON.stringify([permissions, url, params, query]))
     const nowMs = this.#context.clock.monotonicMs()
     const isStale = nowMs >= entry.staleAtMs || dependsOn !== entry.dependsOn
-    const isDue = isStale && nowMs >= entry.restsUntilMs && !entry.isRunning
+    const isDue = isStale && nowMs >= entry.noRefreshBeforeMs && !entry.isRunning
     if (isDue && this.#running < runningMax && this.#starts.take(nowMs)) {
       void this.#refresh(entry, request, () => call(route, permissions, request))
     }
@@ -99,7 +99,7 @@ export class ApiCache {
   #entryOf(key: string): Entry {
     const entry = this.#entries.get(key) ?? {
       ...{ response: {}, isRunning: false, dependsOn: undefined },
-      ...{ staleAtMs: -Infinity, restsUntilMs: -Infinity },
+      ...{ staleAtMs: -Infinity, noRefreshBeforeMs: -Infinity },
     }
     this.#entries.delete(key)
     this.#entries.set(key, entry)
@@ -128,12 +128,12 @@ export class ApiCache {
     entry.isRunning = false
     if ((response.error?.status ?? 200) >= 500) {
       if (entry.response.value === undefined) entry.response = response
-      entry.restsUntilMs = endMs + retryMs
+      entry.noRefreshBeforeMs = endMs + retryMs
     } else {
       entry.response = response
       entry.dependsOn = request.dependsOn
       entry.staleAtMs = startMs + request.maxAgeMs
-      entry.restsUntilMs = startMs + restFactor * (endMs - startMs)
+      entry.noRefreshBeforeMs = startMs + refreshIntervalFactor * (endMs - startMs)
     }
     this.#onResponse(!isRenewal || request.maxAgeMs < slowMaxAgeMs)
   }

@@ -17,7 +17,7 @@ export interface Overview {
   /** True if the viewers may see only some units or machines. */
   readonly isLimited: boolean
   unit(name: string): ListedUnit | undefined
-  mayKnowJob(job: JobRecord): boolean
+  maySeeJob(job: JobRecord): boolean
   /** Newest first. */
   events(): readonly PublicEvent[]
 }
@@ -26,10 +26,10 @@ export interface Overview {
 export function overviewOf(live: LiveCluster, permissions: Permissions): Overview {
   const isLimited = permissions.limits !== undefined
   // Without a unit's record, there is no way to check on which machines it may run.
-  const mayKnow = ({ name, record }: ListedUnit): boolean =>
+  const maySee = ({ name, record }: ListedUnit): boolean =>
     hasAccess(permissions, name, record) &&
     (record !== undefined || permissions.limits?.machines === undefined)
-  const units = isLimited ? live.units.sorted.filter(mayKnow) : live.units.sorted
+  const units = isLimited ? live.units.sorted.filter(maySee) : live.units.sorted
   const ownUnits = isLimited ? units.flatMap(({ record }) => record ?? []) : []
   const { visible, visibleEvents } = visibleTo(permissions, {
     ...live.shared,
@@ -41,8 +41,8 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
     ...{ records: visible, isLimited },
     machines: [...visible.machines.values()].filter(({ status }) => status !== 'left'),
     groups: isLimited ? groupsOf(units) : live.units.groups,
-    unit: (name) => [live.units.get(name)].find((unit) => unit !== undefined && mayKnow(unit)),
-    mayKnowJob: (job) => job.desired !== 'removed' && hasJobAccess(permissions, job.name, job),
+    unit: (name) => [live.units.get(name)].find((unit) => unit !== undefined && maySee(unit)),
+    maySeeJob: (job) => job.desired !== 'removed' && hasJobAccess(permissions, job.name, job),
     events: () => (events ??= visibleEvents(live.newestEvents)),
   }
 }

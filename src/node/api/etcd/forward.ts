@@ -94,7 +94,7 @@ export interface EtcdForwarderOptions {
 }
 
 /** A forwarded request, as the member answers it. */
-interface Answering {
+interface ForwardedRequestContext {
   readonly api: EtcdApi
   readonly signal: AbortSignal
   readonly callsToPeer: CallContext['callsToPeer']
@@ -215,7 +215,7 @@ export class EtcdForwarder {
   }
 
   async *#respond(
-    respond: (body: unknown, answering: Answering) => AsyncIterable<unknown>,
+    respond: (body: unknown, answering: ForwardedRequestContext) => AsyncIterable<unknown>,
     body: unknown,
     { peer, callsToPeer }: CallContext,
     signal: AbortSignal,
@@ -235,7 +235,7 @@ export class EtcdForwarder {
       heldBytes = bytes
       if (bytes > pieceBytes && usage.bytes > heldBytesMax) throw overloadedError()
     }
-    const clientOf: Answering['clientOf'] = ({ mode, address, url, bearer }) => {
+    const clientOf: ForwardedRequestContext['clientOf'] = ({ mode, address, url, bearer }) => {
       // While the setting changes, a remote client on the worker's TLS port must not be treated as a local process.
       if (mode !== served.mode) throw settingChangedError()
       return {
@@ -264,7 +264,7 @@ export class EtcdForwarder {
 }
 
 /** Yields the status and the headers, and then the body in pieces. */
-async function* answerHttp(sent: unknown, answering: Answering): AsyncGenerator {
+async function* answerHttp(sent: unknown, answering: ForwardedRequestContext): AsyncGenerator {
   const { method, path, query, contentType, ...request } = checkHttp(sent)
   const body = requireBytes(request.body, httpBodyBytesMax)
   answering.hold(body.length)
@@ -287,7 +287,7 @@ async function* answerHttp(sent: unknown, answering: Answering): AsyncGenerator 
 }
 
 /** Yields the frames of the responses in pieces, and then the status if the call fails. */
-async function* answerGrpc(sent: unknown, answering: Answering): AsyncGenerator {
+async function* answerGrpc(sent: unknown, answering: ForwardedRequestContext): AsyncGenerator {
   const { path, requiresLeader, client, input } = checkGrpc(sent)
   const { api, signal, callsToPeer } = answering
   const call = { path, requiresLeader, client: answering.clientOf(client) }

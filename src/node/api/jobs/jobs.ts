@@ -110,7 +110,7 @@ const changeRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/jobs/:name/rerun',
     operationId: 'rerunJob',
-    summary: 'Runs the rows of an ended job again that have failed or have not run',
+    summary: 'Reruns an ended job, only for the rows that have failed or have not run',
     decide: (found, permissions) => {
       requireMayRerun(permissions, 'job', found.job.value)
       return decideRerun(context, found)

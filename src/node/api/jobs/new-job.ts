@@ -24,7 +24,7 @@ import {
 } from '../permissions.ts'
 import {
   findUnit,
-  refusalOf,
+  unitFileError,
   requireFeaturesOf,
   requireName,
   requireSecretAccess,
@@ -73,7 +73,7 @@ export async function checkNewJob(
   for (const digest of blobs) await requireBlobStore(context).replicate(digest)
   return {
     spec: { ...given, ...(blobs.length > 0 && { blobs: [...blobs] }) },
-    permissions: ownerOf(callerPermissions, submitter, secrets),
+    permissions: jobPermissionsOf(callerPermissions, submitter, secrets),
     warnings: [...parsed.warnings, ...restartWarnings(parsed, fileName)],
   }
 }
@@ -128,7 +128,7 @@ async function readSubmitter(
 }
 
 /** The limits of the caller decide who sees the job. For a caller without limits, those of the submitter do. */
-function ownerOf(
+function jobPermissionsOf(
   callerPermissions: Permissions,
   submitter: CallerPermissions | undefined,
   secrets: readonly string[],
@@ -154,7 +154,7 @@ async function requireBlocks(context: ApiContext, { table }: JobSpec): Promise<v
 /** Parses the unit of an instance of `file`. Throws an error that lists the problems of `file`. */
 function parseSample(sample: { name: string; file: string }, file: string, fileName: string) {
   const refusal = (line: number, reason: string): JangadaError =>
-    refusalOf(fileName, [{ file: fileName, line, reason, code: 'JGD_UNIT_UNSUPPORTED' }])
+    unitFileError(fileName, [{ file: fileName, line, reason, code: 'JGD_UNIT_UNSUPPORTED' }])
   if (utf8(file).length > jobLimits.fileBytes) {
     const limit = `${jobLimits.fileBytes / 1024} KiB`
     throw new JangadaError('JGD_TOO_LARGE', `${fileName}: the file of a job can have ${limit}`)
@@ -165,7 +165,7 @@ function parseSample(sample: { name: string; file: string }, file: string, fileN
   const runAs = valuesOfKey(options, 'X-Fleet', 'RunAs').at(-1)
   if (runAs?.value === 'host') throw refusal(runAs.line, 'a job runs containers: remove RunAs=host')
   const parsed = parseContainerUnit(sample.name, sample.file, { file: fileName, isNew: true })
-  if (!parsed.ok) throw refusalOf(fileName, parsed.problems)
+  if (!parsed.ok) throw unitFileError(fileName, parsed.problems)
   if (mountTargets(parsed).some((target) => /^\/+results\/*$/.test(target))) {
     const reason = `the job mounts its own directory at ${resultsPath}: choose another path`
     throw refusal(parsed.spec.container.line, reason)

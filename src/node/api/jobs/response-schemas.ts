@@ -129,7 +129,7 @@ export const jobChangeSchema = namedSchema('JobChange', 'The job after a change.
 
 export const jobWarningsSchema = list(
   Type.Object({ file: string(), line: integer('0: no single line.'), reason: string() }),
-  'The settings of the file that have no effect, or an unexpected one.',
+  'The settings of the file that have no effect, or an unexpected effect.',
 )
 
 export const startedJobSchema = namedSchema('StartedJob', 'A new job.', {

@@ -41,13 +41,13 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
       return readUpload(chunks, jobLimits.blocks * blockBytesMax, async (upload) => {
         const lines = parseLines(upload)
         const { value: columns } = await lines.next()
-        if (!isTexts(columns)) throw badRequest('line 1 must name the columns', formatHint)
+        if (!isStringArray(columns)) throw badRequest('line 1 must name the columns', formatHint)
         return storeTable(requireBlobStore(context), columns, lines, requireRoom)
       })
     },
   })
 
-const isTexts = (value: unknown): value is readonly string[] =>
+const isStringArray = (value: unknown): value is readonly string[] =>
   Array.isArray(value) && value.every((each) => typeof each === 'string')
 
 async function* parseLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<unknown, undefined> {

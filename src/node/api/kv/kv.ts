@@ -40,7 +40,7 @@ import {
 import {
   isInSystemRange,
   itemOf,
-  keyOf,
+  itemWithoutValue,
   rejectSystemKeys,
   type Selection,
   selectionOf,
@@ -229,7 +229,7 @@ async function read(
     consistency,
     staleForMs: Math.round(staleForMs),
   }
-  const row = (item: KeyValue) => (keysOnly ? keyOf(item) : itemOf(item, encoding))
+  const row = (item: KeyValue) => (keysOnly ? itemWithoutValue(item) : itemOf(item, encoding))
   if (selection.rangeEnd !== undefined) {
     const { items, more } = result
     const bytes = items.reduce((sum, { value }) => sum + value.length, 0)

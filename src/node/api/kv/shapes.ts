@@ -104,11 +104,11 @@ const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** The value is written as text if it is valid UTF-8 and the caller did not ask for base64. */
 export function itemOf(item: KeyValue, requestedEncoding: KvEncoding | undefined): KvItem {
-  return { ...keyOf(item), ...textOf(item.value, requestedEncoding) }
+  return { ...itemWithoutValue(item), ...textOf(item.value, requestedEncoding) }
 }
 
 /** The item without its value. */
-export const keyOf = (item: KeyValue): KvItem => ({
+export const itemWithoutValue = (item: KeyValue): KvItem => ({
   key: item.key,
   createRevision: item.createRevision,
   modRevision: item.modRevision,
@@ -142,7 +142,9 @@ export function resultOf(
       return { op: 'delete', deleted: result.deleted }
     default: {
       const { items, more } = result.result
-      const rows = items.map((item) => (keysOnly ? keyOf(item) : itemOf(item, requestedEncoding)))
+      const rows = items.map((item) =>
+        keysOnly ? itemWithoutValue(item) : itemOf(item, requestedEncoding),
+      )
       return { op: 'get', items: rows, more }
     }
   }

@@ -81,7 +81,7 @@ async function decideLeave(
   const records = await readClusterWithFiles(context, 'linearizable')
   const rows = memberRows(records, await context.store.view())
   const machine = findLeavingMachine(records, machineText)
-  if (machine.status === 'left') return finish(context, records, machine, rows, request)
+  if (machine.status === 'left') return decideRevocation(context, records, machine, rows, request)
   const { force = false } = request
   await requireMayLeave(context, records, machine, rows, { force })
   if (!force) {
@@ -213,7 +213,7 @@ const mayStillRunError = (name: string): JangadaError =>
  * With `force`, this does not wait for reports from a machine that is silent or has no key. That machine's units with
  * `Fencing=stop` then keep their placements until a request has `isOff`.
  */
-async function finish(
+async function decideRevocation(
   context: ApiContext,
   records: ClusterRecords,
   machine: MachineRecord,

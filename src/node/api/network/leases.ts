@@ -160,7 +160,7 @@ async function decideReservation(
       : badRequest(`"${requested}" is not an IP address`)
   }
   const text = formatIpv4(address)
-  const subnet = await requireFreeAddress(context, text)
+  const subnet = await requireAssignableAddress(context, text)
   const holder = all.find(({ value }) => value.address === text)
   const own = holder?.value.mac === mac ? holder.value : undefined
   if (own === undefined || own.declinedMs !== undefined) {
@@ -214,7 +214,7 @@ async function requireNoOtherUser(
 }
 
 /** Resolves with the subnet of the address. Rejects when DHCP can never give the address to a machine. */
-async function requireFreeAddress(context: ApiContext, text: string): Promise<string> {
+async function requireAssignableAddress(context: ApiContext, text: string): Promise<string> {
   const address = parseIpv4(text)
   const found = (await readSubnets(context)).find(
     ({ subnet }) => address !== undefined && isHostIn(subnet, address),

@@ -65,7 +65,7 @@ const deploymentSchema = Type.Object({
           Type.Array(Type.String({ maxLength: 256 }), {
             maxItems: projectUnitsMax,
             description:
-              'The units that run before the deployment. For these, even exit code 0 is a failure.',
+              'The units that were running before the deployment. For these, even exit code 0 is a failure.',
           }),
         ),
       },

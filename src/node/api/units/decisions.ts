@@ -154,11 +154,11 @@ export function parseNewFile(
   { text, fileName }: UnitFileSource,
 ): Extract<ParseResult, { ok: true }> {
   const parsed = parseUnit(name, text, { file: fileName, isNew: true })
-  if (!parsed.ok) throw refusalOf(name, parsed.problems)
+  if (!parsed.ok) throw unitFileError(name, parsed.problems)
   const line = parsed.options.find(({ section }) => section === jobSection)?.line
   if (line === undefined) return parsed
   const problem = { file: fileName, line, reason: jobSectionRefusal }
-  throw refusalOf(name, [{ ...problem, code: 'JGD_UNIT_UNSUPPORTED' }])
+  throw unitFileError(name, [{ ...problem, code: 'JGD_UNIT_UNSUPPORTED' }])
 }
 
 /**
@@ -171,7 +171,7 @@ export function hasContent({ hash, file }: UnitRecord, otherHash: string): boole
   return parsed.ok && unitHash(parsed.options) === otherHash
 }
 
-export function refusalOf(name: string, problems: readonly UnitProblem[]): JangadaError {
+export function unitFileError(name: string, problems: readonly UnitProblem[]): JangadaError {
   const [first] = problems
   const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : ''
   const lineSuffix = first === undefined || first.line === 0 ? '' : `:${first.line}`

@@ -69,7 +69,7 @@ const logsQuery = Type.Object({
   follow: Type.Boolean({
     default: false,
     description:
-      'Goes on with new lines, also of later runs and of later units that match a pattern.',
+      'Keeps sending new lines, including those of later runs and of new units that match a pattern.',
   }),
   previous: Type.Boolean({ default: false, description: 'Only the run before the current one.' }),
   packed: Type.Optional(

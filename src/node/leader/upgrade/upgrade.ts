@@ -129,14 +129,17 @@ export class UpgradeController {
         await this.#wait(upgrade, step.why)
         return false
       case 'upgrade':
-        if (step.machine.id !== upgrade.value.machine && this.#isTooEarly(upgrade.value))
+        if (
+          step.machine.id !== upgrade.value.machine &&
+          this.#isInPauseBetweenMachines(upgrade.value)
+        )
           return true
         if (upgrade.value.image !== undefined)
           return this.#upgradeImage(upgrade, upgrade.value.image, step.machine)
         await this.#upgrade(upgrade, step.machine, all)
         return true
       case 'finish':
-        if (this.#isTooEarly(upgrade.value)) return true
+        if (this.#isInPauseBetweenMachines(upgrade.value)) return true
         await this.#finish(upgrade, all)
         return true
       default:
@@ -145,7 +148,7 @@ export class UpgradeController {
   }
 
   /** True during the pause after each upgraded machine. The pause gives problems time to appear. */
-  #isTooEarly({ machine, intervalMs }: UpgradeRecord): boolean {
+  #isInPauseBetweenMachines({ machine, intervalMs }: UpgradeRecord): boolean {
     const { clock } = this.#options.context
     return machine !== undefined && clock.monotonicMs() - this.#upgradedMs < intervalMs
   }
@@ -365,7 +368,7 @@ export class UpgradeController {
     }
     const { id } = machine
     if (missed.machine !== id) {
-      const isTooEarly = this.#isTooEarly({ ...record, machine: id })
+      const isTooEarly = this.#isInPauseBetweenMachines({ ...record, machine: id })
       return isTooEarly || write({ ...missed, machine: id })
     }
     const { state, reason } = await this.#requestBinary(missed, machine, all)

@@ -104,7 +104,7 @@ export class VotersController {
     this.#options = options
     const { context, leaderTerm } = options
     this.#sleeper = new Sleeper(context.clock, leaderTerm.signal)
-    const onChange = (): void => this.#unsettle()
+    const onChange = (): void => this.#markUnsettled()
     this.#machines = watchRecords(context, machines, leaderTerm, onChange)
     this.#admissions = watchRecords(context, admissions, leaderTerm, onChange)
     this.#members = watchRecords(context, members, leaderTerm, onChange)
@@ -159,7 +159,7 @@ export class VotersController {
     return this.#options.context.clock.monotonicMs() - this.#unsettledAtMs >= settledAfterMs
   }
 
-  #unsettle(): void {
+  #markUnsettled(): void {
     if (this.#isSettled) this.#sleeper.wake()
     this.#unsettledAtMs = this.#options.context.clock.monotonicMs()
   }
@@ -237,7 +237,7 @@ export class VotersController {
   }
 
   async #runStep(step: VotersStep): Promise<void> {
-    if (step.kind !== 'none' || step.why !== '') this.#unsettle()
+    if (step.kind !== 'none' || step.why !== '') this.#markUnsettled()
     if (step.kind !== 'none') this.#obstacle = { why: '', sinceMs: 0, isReported: false }
     switch (step.kind) {
       case 'none':

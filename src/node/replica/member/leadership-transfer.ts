@@ -17,7 +17,7 @@ const attemptMs = 200
 export const transferMs = 400
 const pollMs = 5
 /** The longest time to wait for a member change to complete. */
-const changeMs = 150
+const memberChangeWaitMsMax = 150
 
 /**
  * Chooses the next leader: the most up-to-date of the responsive voters. Voters that were
@@ -81,7 +81,7 @@ export async function transferLeadership(options: TransferOptions): Promise<Memb
  * Then waits one more poll interval, so that the other voters can apply the change too.
  */
 async function waitForMemberChange({ member, clock }: TransferOptions): Promise<void> {
-  const untilMs = clock.monotonicMs() + changeMs
+  const untilMs = clock.monotonicMs() + memberChangeWaitMsMax
   const isChanging = (): boolean =>
     member.leadership.role === 'leader' && member.status().config.outgoing.length > 0
   if (!isChanging()) return

@@ -79,7 +79,7 @@ export class Member {
   #lastTickMs: number
   #lastLeaderMessageMs: number
   /** The terms in which this member has known a leader: their number, and the last one. */
-  #ledTerms = { count: 0, last: 0 }
+  #termsWithLeader = { count: 0, last: 0 }
   /** The arguments of `timers`. `#elections` is 0 while a leader is known. */
   #delayMs = 0
   #elections = 0
@@ -154,7 +154,7 @@ export class Member {
 
   /** Counted since this member started. The first leader that it knows counts as a change, as in etcd. */
   get statistics(): { readonly leaderChanges: number; readonly proposals: Proposals['counts'] } {
-    return { leaderChanges: this.#ledTerms.count, proposals: this.#proposals.counts }
+    return { leaderChanges: this.#termsWithLeader.count, proposals: this.#proposals.counts }
   }
 
   /** For code that compares the logs of members. */
@@ -471,8 +471,8 @@ export class Member {
     this.#updateTimers()
     if (role !== 'follower') this.#scheduleTick()
     if (leader !== noMember) this.#reads.onLeaderKnown()
-    if (leader !== noMember && term > this.#ledTerms.last) {
-      this.#ledTerms = { count: this.#ledTerms.count + 1, last: term }
+    if (leader !== noMember && term > this.#termsWithLeader.last) {
+      this.#termsWithLeader = { count: this.#termsWithLeader.count + 1, last: term }
     }
     if (previous.role !== role || previous.leader !== leader) {
       this.#messageDelays.restart()

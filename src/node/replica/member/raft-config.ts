@@ -18,7 +18,7 @@ const electionTimeoutMs = 150
  * interval of the heartbeats does not change, because the members that receive them may still have
  * the shortest timeout.
  */
-const timeoutInDelays = 10
+const timeoutToDelayRatio = 10
 const longestTimeoutMs = 1200
 /**
  * Timeouts change in steps of this size. The randomized election timeout is redrawn whenever its bounds change,
@@ -54,7 +54,7 @@ type Timers = Pick<RaftConfig, 'electionTimeoutMs' | 'voteRefusalMs' | 'heartbea
  * already waited for a whole election timeout of its own.
  */
 export function timers(delayMs: number, elections = 0): Timers {
-  const requiredMs = Math.ceil((delayMs * timeoutInDelays) / timeoutStepMs) * timeoutStepMs
+  const requiredMs = Math.ceil((delayMs * timeoutToDelayRatio) / timeoutStepMs) * timeoutStepMs
   const backoffMs = electionTimeoutMs * 2 ** Math.max(0, elections - electionsBeforeBackoff)
   const electionMs = Math.min(Math.max(requiredMs, backoffMs), longestTimeoutMs)
   return {

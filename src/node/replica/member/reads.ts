@@ -41,7 +41,7 @@ export class Reads {
   readonly #hasLeader: () => boolean
   #queue: WaitingRead[] = []
   /** The reads of one turn of the event loop share this promise. Invariant: it is in `#queue`, and has never been in a round. */
-  #ofThisTurn: Promise<void> | undefined
+  #barrierOfThisTurn: Promise<void> | undefined
   #round: { readonly id: ReadId; readonly waiting: WaitingRead[] } | undefined
   #confirmed: ConfirmedRound[] = []
   #roundTimer: Timer | undefined
@@ -61,18 +61,18 @@ export class Reads {
 
   /** Resolves when the state machine has applied every write acknowledged before the call. */
   barrier(start: ReadStart = 'now'): Promise<void> {
-    if (this.#ofThisTurn !== undefined) return this.#ofThisTurn
+    if (this.#barrierOfThisTurn !== undefined) return this.#barrierOfThisTurn
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     const timer = this.#clock.after(readTimeoutMs, () => {
       // After a stall of the process, this timer may fire before the end of the turn.
-      if (this.#ofThisTurn === promise) this.#ofThisTurn = undefined
+      if (this.#barrierOfThisTurn === promise) this.#barrierOfThisTurn = undefined
       waiting.done = true
       reject(noQuorumError())
     })
     const waiting: WaitingRead = { resolve, reject, timer, done: false }
     this.#queue.push(waiting)
     if (start === 'next-tick') return promise
-    this.#ofThisTurn = promise
+    this.#barrierOfThisTurn = promise
     // The round's messages would not be sent before the end of the turn anyway.
     this.#clock.atEndOfLoopTurn(() => this.#startRound())
     return promise
@@ -124,13 +124,13 @@ export class Reads {
     this.#roundTimer?.cancel()
     this.#queue = []
     this.#round = undefined
-    this.#ofThisTurn = undefined
+    this.#barrierOfThisTurn = undefined
     this.#confirmed = []
     for (const waiting of all) settle(waiting, () => waiting.reject(error))
   }
 
   #startRound(): void {
-    this.#ofThisTurn = undefined
+    this.#barrierOfThisTurn = undefined
     if (this.#round !== undefined) return
     this.#queue = this.#queue.filter(({ done }) => !done)
     if (this.#queue.length === 0) return

@@ -20,8 +20,8 @@ const callTimeoutMs = 10_000
  * The limit on consecutive disconnections without progress. Beyond it, the transfer fails and Raft decides what to
  * send next.
  */
-const breaksInARowMax = 5
-const pauseAfterBreakMs = 200
+const consecutiveDisconnectsMax = 5
+const pauseAfterDisconnectMs = 200
 
 const naturalNumber = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
 /** Indexes and terms must be positive: no entry has index 0, and term 0 never has a leader. */
@@ -87,15 +87,15 @@ export async function sendSnapshot(sending: SnapshotSending): Promise<void> {
       mayResume = false
     } catch (error) {
       breaks = progress.reached > reachedBefore ? 1 : breaks + 1
-      const isBroken = error instanceof JangadaError && breakCodes.has(error.code)
-      if (!isBroken || breaks > breaksInARowMax || !isWanted()) throw error
+      const isBroken = error instanceof JangadaError && disconnectCodes.has(error.code)
+      if (!isBroken || breaks > consecutiveDisconnectsMax || !isWanted()) throw error
       mayResume = true
-      await sleep(clock, pauseAfterBreakMs)
+      await sleep(clock, pauseAfterDisconnectMs)
     }
   }
 }
 
-const breakCodes: ReadonlySet<string> = new Set(['JGD_OUTCOME_UNKNOWN', 'JGD_UNREACHABLE'])
+const disconnectCodes: ReadonlySet<string> = new Set(['JGD_OUTCOME_UNKNOWN', 'JGD_UNREACHABLE'])
 
 /** Returns false if the bytes that the member already has are not a prefix of this snapshot. */
 async function sendOnce(

@@ -28,7 +28,7 @@ export const entriesBetweenSnapshots = 10_000
  * The entries since the last snapshot must also add up to this multiple of the state's size. Writing the
  * state is then a small part of what the log writes anyway, and a large state is not written again and again.
  */
-const statesBetweenSnapshots = 4
+const logToStateRatioMin = 4
 /** A snapshot is always due when the log since the last one takes this much memory. */
 const bytesBetweenSnapshots = 64 * 1024 * 1024
 /**
@@ -60,7 +60,7 @@ export interface SnapshotDependencies {
  */
 export function isSnapshotDue(entries: number, bytes: number, stateBytes: number): boolean {
   if (bytes + entries * entryBytesMin >= bytesBetweenSnapshots) return true
-  return entries >= entriesBetweenSnapshots && bytes >= statesBetweenSnapshots * stateBytes
+  return entries >= entriesBetweenSnapshots && bytes >= logToStateRatioMin * stateBytes
 }
 
 export interface SnapshotsOptions {

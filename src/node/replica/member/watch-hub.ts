@@ -144,11 +144,11 @@ export class WatchHub {
         return
       }
       round.watchersLeft -= 1
-      this.#tellProgress(next.value)
+      this.#notifyProgress(next.value)
     }
   }
 
-  #tellProgress(watcher: Watcher): void {
+  #notifyProgress(watcher: Watcher): void {
     if (watcher.isBehind || watcher.next > this.#published) return
     // Only the latest progress notification is needed.
     if (watcher.queue.at(-1)?.events.length === 0) watcher.queue.pop()

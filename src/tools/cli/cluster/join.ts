@@ -34,7 +34,7 @@ export const join = defineCommand({
         ['$0 join 10.77.0.1 --token-file join-token', ''],
       ])
       .epilogue(
-        'The token names the cluster, and its secret is sent only to a machine that proves to belong to that ' +
+        'The token identifies the cluster, and its secret is sent only to a machine that proves it belongs to that ' +
           'cluster. Then start the node with "systemctl enable --now jangada".',
       ),
   handler: async (args) => {

@@ -34,7 +34,7 @@ const add = defineCommand({
         replace: {
           type: 'boolean',
           describe:
-            'Give an existing user a new certificate; the old one becomes invalid. Permissions that you do not name stay',
+            'Give an existing user a new certificate; the old one becomes invalid. Permissions that you do not specify are kept',
         },
       })
       .example([

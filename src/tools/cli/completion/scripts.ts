@@ -7,13 +7,13 @@
  * The program cannot cancel a DNS lookup, and cannot exit during one. `RES_OPTIONS` shortens the wait for an
  * unresponsive name server from ten seconds to one.
  */
-const askProgram = (line: string): string =>
+const completeCommand = (line: string): string =>
   `RES_OPTIONS='timeout:1 attempts:1' command jangada __complete ${line} </dev/null 2>/dev/null`
 
 const bash = `# Completion of jangada for bash. In ~/.bashrc: source <(jangada completion bash)
 _jangada() {
   local -a lines words paths
-  mapfile -t lines < <(${askProgram('"${COMP_LINE:0:COMP_POINT}"')})
+  mapfile -t lines < <(${completeCommand('"${COMP_LINE:0:COMP_POINT}"')})
   local word=\${lines[1]-} option= each
   [[ $word == -*=* ]] && option=\${word%%=*}=
   words=("\${lines[@]:2}")
@@ -40,7 +40,7 @@ const zsh = `#compdef jangada
 _jangada() {
   local -a lines candidates
   local line word option result=1 typed="\${words[1,CURRENT-1]} $QIPREFIX$PREFIX"
-  lines=("\${(@f)$(${askProgram('"$typed"')})}")
+  lines=("\${(@f)$(${completeCommand('"$typed"')})}")
   compset -P 1 '-*=' && option=\${lines[2]%%=*}=
   for line in "\${(@)lines[3,-1]}"; do
     word=\${\${line%% *}#$option}
@@ -61,7 +61,7 @@ if [[ $funcstack[1] == _jangada ]]; then _jangada "$@"; else compdef _jangada ja
 const fish = `# Completion of jangada for fish. Save it as ~/.config/fish/completions/jangada.fish
 function __jangada_complete
     set -l typed (commandline --current-process --cut-at-cursor | string collect)
-    set -l lines (${askProgram('"$typed"')})
+    set -l lines (${completeCommand('"$typed"')})
     string replace ' ' \\t -- $lines[3..]
     # fish completes paths for a command that it does not know.
     set -l token (commandline --current-token --cut-at-cursor)

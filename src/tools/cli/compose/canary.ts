@@ -23,7 +23,7 @@ export function withCanaries(
     if (isWhole || otherFile === file) return service
     if (changesNetwork(otherFile, file) || isSpreadFile(otherFile) !== isSpreadFile(file))
       throw usageError(
-        `the networks of ${name} change, so its containers cannot be updated apart`,
+        `the networks of ${name} change, so its containers cannot be updated separately`,
         'leave out --canary',
       )
     return { ...service, canary: { replicas: count, otherFile } }
@@ -50,7 +50,7 @@ export function requireFinishedUpdates(
     const others = unitsOfService(project, service).slice(canary.replicas)
     if (!outdated.some((row) => others.includes(row.name))) continue
     throw usageError(
-      `the last update of ${name} has not finished, so the containers beside the canaries would still get its version`,
+      `the last update of ${name} has not finished, so the containers other than the canaries would still get its version`,
       'wait for that update, undo it with "jangada compose rollback", or leave out --canary',
     )
   }

@@ -56,7 +56,7 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
   if (argv[group] !== 'compose') return argv
   const subcommand = nextWord(group + 1)
   if (argv[subcommand] === 'logs')
-    return joinInputFile(
+    return rewriteStdinFileOption(
       argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word)),
     )
   const command = nextWord(subcommand + 1) + 1
@@ -70,11 +70,11 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
   const words = argv.map((word, at) => (isPublish(word, at) ? '--publish' : word))
   const needsDashes =
     /^(?:exec|run)$/.test(argv[subcommand] ?? '') && command < argv.length && argv[command] !== '--'
-  return joinInputFile(needsDashes ? words.toSpliced(command, 0, '--') : words)
+  return rewriteStdinFileOption(needsDashes ? words.toSpliced(command, 0, '--') : words)
 }
 
 /** Rewrites `-f -` to `--file=-`, because yargs does not take a lone `-` for the value of a repeatable option. */
-function joinInputFile(words: readonly string[]): readonly string[] {
+function rewriteStdinFileOption(words: readonly string[]): readonly string[] {
   const end = words.includes('--') ? words.indexOf('--') : words.length
   const isInputFile = (at: number): boolean =>
     at < end && /^(?:-f|--file)$/.test(words[at] ?? '') && words[at + 1] === '-'

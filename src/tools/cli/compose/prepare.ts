@@ -53,12 +53,12 @@ export async function prepareServices(
   options: PrepareOptions,
   services = plan.services,
 ): Promise<readonly ServiceRecord[]> {
-  const machineIdsOf = await machineIds(plan, options.node)
+  const machineIdsOf = await createMachineResolver(plan, options.node)
   // Everything is checked before the first slow step.
   const packed = new Map<BlobMountPlan, PackedBlob>()
   for (const mount of services.flatMap(({ blobMounts }) => blobMounts))
     packed.set(mount, await packMount(mount, options))
-  const secrets = services.flatMap((service) => service.secrets).map(requireSize)
+  const secrets = services.flatMap((service) => service.secrets).map(requireSecretFits)
   const digests = new Map<BlobMountPlan, string>()
   for (const [mount, blob] of packed)
     digests.set(mount, await upload(blob, await blob.digest(), mount.label, options))
@@ -90,7 +90,7 @@ export async function prepareServices(
   })
 }
 
-async function machineIds(
+async function createMachineResolver(
   { services }: ProjectPlan,
   node: NodeClient,
 ): Promise<Resolved['machineIdsOf']> {
@@ -127,7 +127,7 @@ async function packMount(
   )
 }
 
-function requireSize(secret: SecretPlan): SecretPlan {
+function requireSecretFits(secret: SecretPlan): SecretPlan {
   if (secret.value.length <= secretBytesMax) return secret
   throw new JangadaError(
     'JGD_TOO_LARGE',

@@ -158,7 +158,7 @@ async function runAttached(
   let unanswered: UnitRow | undefined
   for (;;) {
     const row = await until((each) => each.sub === 'waiting-for-client' || hasFinished(each))
-    if (hasFinished(row)) return reportUnseenEnd(args, row)
+    if (hasFinished(row)) return reportDetachedExit(args, row)
     if (unanswered && (row.machine !== unanswered.machine || row.sinceMs !== unanswered.sinceMs))
       throw interruptedError(unanswered)
     try {
@@ -177,7 +177,7 @@ async function runAttached(
       const last = await until(
         (each) => hasFinished(each) || each.machine !== row.machine || each.sub === 'lost',
       )
-      if (hasFinished(last)) return reportUnseenEnd(args, last)
+      if (hasFinished(last)) return reportDetachedExit(args, last)
       throw interruptedError(row)
     }
     // The start has either failed or is being retried. The unit's next state tells which.
@@ -237,7 +237,7 @@ function stateWaiter(
  * Reports a command that ended while this client was not attached, and returns the exit code. Never returns 0: a
  * command whose input or output was cut off has not succeeded, whatever its exit code.
  */
-function reportUnseenEnd({ environment, json }: GlobalArguments, row: UnitRow): number {
+function reportDetachedExit({ environment, json }: GlobalArguments, row: UnitRow): number {
   const own = row.active === 'inactive' ? '0' : /^exit code (\d+)/.exec(row.message)?.[1]
   const message =
     own === undefined

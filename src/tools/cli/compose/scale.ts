@@ -59,7 +59,7 @@ export const scale = defineCommand({
       })
       .options(waitOptions)
       .example('$0 compose scale worker=8', '')
-      .epilogue('The next "up" sets the numbers of the file again.'),
+      .epilogue('The next "up" restores the numbers in the Compose file.'),
   handler: async (args) => {
     const [node, project] = [openNode(args), await projectNameOf(args)]
     const current = await readRevision(node, project)

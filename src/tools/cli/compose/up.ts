@@ -228,10 +228,10 @@ function keptServices(
       'deploy all services and profiles of the project, and add --remove-orphans',
     )
   }
-  const apart = kept.find(({ file }) => isSpreadFile(file) !== plan.isSpread)
-  if (apart === undefined) return kept
+  const mismatchedSpread = kept.find(({ file }) => isSpreadFile(file) !== plan.isSpread)
+  if (mismatchedSpread === undefined) return kept
   throw usageError(
-    `${apart.name} is not part of this deployment, and could no longer reach the other services`,
+    `${mismatchedSpread.name} is not part of this deployment, and could no longer reach the other services`,
     'deploy all services and profiles of the project with this option, and add --remove-orphans',
   )
 }

@@ -582,7 +582,7 @@ export interface DeployProjectRequest {
      */
     monitorMs: number
     /**
-     * The units that run before the deployment. For these, even exit code 0 is a failure.
+     * The units that were running before the deployment. For these, even exit code 0 is a failure.
      * @maxItems 200
      */
     runningUnits?: readonly string[]
@@ -640,7 +640,7 @@ export interface Disk {
 export interface Drain {
   /** When the drain began. In Unix milliseconds. */
   sinceMs: number
-  /** Until then, units wait for their replacements. In Unix milliseconds. */
+  /** Units wait for their replacements until this time. In Unix milliseconds. */
   deadlineMs?: number
   /** After this time, unfinished job instances move too. In Unix milliseconds. */
   jobsDeadlineMs?: number
@@ -2829,7 +2829,7 @@ export interface SettingsResponse {
 export type Staleness =
   | false
   | {
-      /** The least age of the data. */
+      /** The data is at least this old. */
       forMs: number
     }
 
@@ -2837,7 +2837,7 @@ export type Staleness =
 export interface StartedJob {
   /** A job and its progress. */
   job: JobSummary
-  /** The settings of the file that have no effect, or an unexpected one. */
+  /** The settings of the file that have no effect, or an unexpected effect. */
   warnings: readonly {
     file: string
     /** 0: no single line. */
@@ -2939,7 +2939,7 @@ export interface StoreStatus {
 export interface StoredSchedule {
   /** A schedule with its next and last run. */
   schedule: Schedule
-  /** The settings of the file that have no effect, or an unexpected one. */
+  /** The settings of the file that have no effect, or an unexpected effect. */
   warnings: readonly {
     file: string
     /** 0: no single line. */
@@ -3142,7 +3142,7 @@ export interface UnitResponse {
   states: readonly UnitRow[]
 }
 
-/** The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a machine last reported counts only while the machine is alive, and only for the current placement. */
+/** The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a machine last reported is used only while the machine is alive, and only for the current placement. */
 export interface UnitRow {
   /** The name of the unit, such as `web@1.service`. */
   name: string
@@ -3263,7 +3263,7 @@ export interface UpgradeResponse {
      */
     startedMs: number
     /**
-     * Until then, the machines can return to `from`. In Unix milliseconds.
+     * The time until which the machines can return to `from`. In Unix milliseconds.
      * @min 0
      */
     backUntilMs?: number
@@ -4046,7 +4046,7 @@ export abstract class Operations {
     })
   }
 
-  /** Runs the rows of an ended job again that have failed or have not run. */
+  /** Reruns an ended job, only for the rows that have failed or have not run. */
   rerunJob(
     name: string,
     query?: Loose<{
@@ -4212,7 +4212,7 @@ export abstract class Operations {
        */
       grep?: string
       /**
-       * Goes on with new lines, also of later runs and of later units that match a pattern.
+       * Keeps sending new lines, including those of later runs and of new units that match a pattern.
        * @default false
        */
       follow?: boolean

@@ -34,7 +34,7 @@ export class AttachedRun {
   /** The exit code of the last start. Undefined if its connection broke. */
   #exitCode: number | undefined
   /** The state of the unit before the last start. */
-  #startedIn: UnitRow | undefined
+  #stateBeforeStart: UnitRow | undefined
   /** True once the job has ended, so the caller need not stop it. */
   hasEnded = false
 
@@ -61,7 +61,8 @@ export class AttachedRun {
       if (row?.sub === 'waiting-for-client' && this.#needsNewStart(row)) await this.#attach(row)
       else if (row !== undefined && !this.#options.waitsForMachine) {
         const waitedMs = environment.monotonicMs() - startMs
-        if (await unplaced.needsOperator(this.#unit, [row], waitedMs)) return this.#noMachine(job)
+        if (await unplaced.needsOperator(this.#unit, [row], waitedMs))
+          return this.#reportNoMachine(job)
       }
       if (outage === '' && !args.json) environment.stderr(await stall.check(job))
     }
@@ -73,7 +74,7 @@ export class AttachedRun {
    * is ignored, because the reported state may lag behind a short command.
    */
   #needsNewStart(row: UnitRow): boolean {
-    const started = this.#startedIn
+    const started = this.#stateBeforeStart
     if (row.sub !== 'waiting-for-client') return row.sub === 'lost'
     return row.machine !== started?.machine || row.sinceMs !== started.sinceMs
   }
@@ -83,7 +84,7 @@ export class AttachedRun {
    * unit file, and thus its hash. Losing the machine does not.
    */
   #hasSucceeded({ hash }: UnitRow): boolean {
-    return this.#exitCode === 0 && hash === this.#startedIn?.hash
+    return this.#exitCode === 0 && hash === this.#stateBeforeStart?.hash
   }
 
   #mayStart(row: UnitRow): boolean {
@@ -108,7 +109,7 @@ export class AttachedRun {
     const onStart = (): void => {
       this.#starts += 1
       this.#exitCode = undefined
-      this.#startedIn = row
+      this.#stateBeforeStart = row
       if (this.#starts > 1) warn(`attempt ${this.#starts} of ${attempts}, on ${row.machineName}`)
     }
     const onInput = (): void => void (this.#hasUsedInput ||= !environment.terminal.isInputTty)
@@ -143,7 +144,7 @@ export class AttachedRun {
     }
     throw new JangadaError(
       'JGD_MACHINE_UNREACHABLE',
-      `the connection to ${this.#startedIn?.machineName} broke, and the command may have run only in part`,
+      `the connection to ${this.#stateBeforeStart?.machineName} broke, and the command may have run only in part`,
       {
         hint: hasAttempts
           ? notRepeatedMessage
@@ -152,7 +153,7 @@ export class AttachedRun {
     )
   }
 
-  async #noMachine(job: JobSummary): Promise<number> {
+  async #reportNoMachine(job: JobSummary): Promise<number> {
     const [reason = `${this.#unit} has no machine`] = await explainStall(openNode(this.#args), {
       ...job,
       waiting: 1,

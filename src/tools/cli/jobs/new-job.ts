@@ -46,7 +46,7 @@ function allowanceOf(value: string): (total: number) => number {
 /** The options that also apply to a job of one row. */
 export const limitOptions = {
   attempts: wholeNumber(
-    'Try a row this often before it has failed (default 1)',
+    'Attempts per row before it counts as failed (default 1)',
     1,
     jobLimits.attempts,
   ),
@@ -68,7 +68,7 @@ export const jobOptions = {
     1,
     jobLimits.parallel,
   ),
-  rate: parsed('Most instances that start in a time, such as 10/s or 30/min', ratePerSecondOf),
+  rate: parsed('Maximum start rate of instances, such as 10/s or 30/min', ratePerSecondOf),
   'allow-failures': parsed(
     'Tolerate N or P% failed rows; beyond that, start no new rows and fail',
     allowanceOf,

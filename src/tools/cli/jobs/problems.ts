@@ -18,7 +18,7 @@ const lineLengthMax = 200
  * Explanations are optional, so a failed request yields an empty list. For example, the node refuses the request if the
  * token has the scope `monitor`.
  */
-const orNothing = <T>(explanation: Promise<readonly T[]>): Promise<readonly T[]> =>
+const emptyOnError = <T>(explanation: Promise<readonly T[]>): Promise<readonly T[]> =>
   explanation.catch((error: unknown) => {
     if (isJangadaError(error)) return []
     throw error
@@ -30,7 +30,7 @@ const orNothing = <T>(explanation: Promise<readonly T[]>): Promise<readonly T[]>
  */
 export function explainStall(node: NodeClient, job: JobSummary): Promise<readonly string[]> {
   if (job.isBlocked) return Promise.resolve([`${job.name} starts no more rows: ${job.message}`])
-  return orNothing(explainInstances(node, job))
+  return emptyOnError(explainInstances(node, job))
 }
 
 async function explainInstances(
@@ -57,7 +57,7 @@ async function explainInstances(
 
 /** The first rows that have failed, without their files. */
 export const readFailures = (node: NodeClient, job: JobSummary): Promise<readonly JobResult[]> =>
-  orNothing(collectFailures(node, job))
+  emptyOnError(collectFailures(node, job))
 
 async function collectFailures(node: NodeClient, { name, failed }: JobSummary) {
   const query = { failed: true, files: false, limit: failuresShown }

@@ -52,7 +52,7 @@ export class ProgressLine {
     this.#environment = environment
   }
 
-  get #isReplaced(): boolean {
+  get #canOverwriteLine(): boolean {
     const { isErrorTty, colourVariables } = this.#environment
     return isErrorTty && colourVariables.TERM !== 'dumb'
   }
@@ -60,7 +60,7 @@ export class ProgressLine {
   show(text: string): void {
     const { stderr, unfiltered, monotonicMs, isOutputTty, terminal } = this.#environment
     if (text === this.#text) return
-    if (this.#isReplaced) {
+    if (this.#canOverwriteLine) {
       // After a wrap, the carriage return would reach only the second half of the line.
       const width = ((isOutputTty && terminal.size().columns) || columnsDefault) - 1
       const shown = escapeControlCharacters(text).slice(0, width)
@@ -80,7 +80,7 @@ export class ProgressLine {
   }
 
   clear(): void {
-    if (!this.#isReplaced || this.#text === '') return
+    if (!this.#canOverwriteLine || this.#text === '') return
     this.#environment.unfiltered.stderr(`\r${' '.repeat(this.#text.length)}\r`)
     this.#text = ''
   }

@@ -125,7 +125,7 @@ function toNewImage(manifest: ImageManifest, name = manifest.name): NewImage {
   const root = rootImageOf(manifest)
   if (root !== undefined) return { name, version: manifest.version, root }
   throw usageError(
-    'this image is another system, whose machines do not join the cluster',
+    'this is not a Jangada system image: its machines do not join the cluster',
     'import it with "jangada image import", and reboot its machines',
   )
 }

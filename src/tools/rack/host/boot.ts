@@ -55,7 +55,7 @@ done
 mount --bind /proc/sys /proc/sys
 mount --bind /proc/sys/net /proc/sys/net
 mount -o remount,bind,ro /proc/sys
-# Without forwarding at its start, the engine makes DROP the policy for all forwarded packets.
+# If IP forwarding is off when the engine starts, the engine sets the FORWARD policy to DROP.
 echo 1 >/proc/sys/net/ipv4/ip_forward
 
 # A machine that was switched off and on has another boot id.
@@ -127,10 +127,10 @@ fi
 # Without copies of the computer's mounts, the host can neither change them nor keep them in use.
 cd /
 umount --lazy $computer
-# Services with their own mount namespace must see later mounts. In a container, systemd leaves this out.
+# Services with their own mount namespace must see later mounts. In a container, systemd skips this step.
 mount --make-rshared /
 
-# The cable is plugged in from outside.
+# Wait until the rack has created and configured eth0 from outside (plugHost).
 tries=0
 until [ -n "$(ip -4 route show default)" ]; do
   tries=$((tries + 1))

@@ -113,7 +113,7 @@ export async function createCgroups(layout: CgroupLayout, name: string): Promise
  * Gives a cgroup `factor` times the processor time of other cgroups under contention. This is best effort, so a
  * missing cpu controller is not an error.
  */
-export async function preferCgroup(
+export async function raiseCpuWeight(
   layout: CgroupLayout,
   name: string,
   factor: number,

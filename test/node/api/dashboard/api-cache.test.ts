@@ -17,7 +17,7 @@ const example = route({
  * Returns a function that advances the clock by a minute, reads from the cache, and resolves with whether the response
  * is urgent.
  */
-function asker(): (maxAgeMs: number, dependsOn?: number) => Promise<boolean> {
+function makeCacheReader(): (maxAgeMs: number, dependsOn?: number) => Promise<boolean> {
   let nowMs = 0
   let answered = Promise.withResolvers<boolean>()
   const context = { clock: { monotonicMs: () => nowMs } } as ApiContext
@@ -31,7 +31,7 @@ function asker(): (maxAgeMs: number, dependsOn?: number) => Promise<boolean> {
 }
 
 t.test('only the routine refresh of a long-lived response waits for the next tick', async (t) => {
-  const ask = asker()
+  const ask = makeCacheReader()
   t.ok(await ask(5000), 'the first response is urgent')
   t.notOk(await ask(5000), 'its routine refresh is not')
   t.ok(await ask(5000, 1), 'a refresh after a change is urgent')

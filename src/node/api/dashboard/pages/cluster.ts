@@ -36,7 +36,7 @@ export function clusterPage(source: PageSource): ClusterPage {
     store:
       quotaUsage && hasDetails
         ? {
-            usedBytes: roughly(quotaUsage.usedBytes),
+            usedBytes: roundSize(quotaUsage.usedBytes),
             quotaBytes: quotaUsage.quotaBytes - quotaUsage.reserveBytes,
           }
         : null,
@@ -48,7 +48,7 @@ export function clusterPage(source: PageSource): ClusterPage {
  * Rounds to two significant digits. The exact size changes with every write, and each change would be sent to all
  * browsers.
  */
-const roughly = (bytes: number): number => Number(bytes.toPrecision(2))
+const roundSize = (bytes: number): number => Number(bytes.toPrecision(2))
 
 function detailsOf(source: PageSource): NonNullable<ClusterPage['details']> {
   const { overview } = source

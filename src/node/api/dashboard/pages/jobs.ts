@@ -50,7 +50,7 @@ function jobsOf({ live, overview }: PageSource, onlyRunning: boolean): JobAndSta
     .flatMap((status) => {
       if (onlyRunning && status.state !== 'running') return []
       const job = live.jobs.get(status.name)?.value
-      return job !== undefined && overview.mayKnowJob(job) ? { job, status } : []
+      return job !== undefined && overview.maySeeJob(job) ? { job, status } : []
     })
     .toSorted((a, b) => rank(a) - rank(b) || b.status.startedMs - a.status.startedMs)
 }
@@ -60,7 +60,7 @@ export const runningJobs = (source: PageSource): JobAndStatus[] => jobsOf(source
 export const jobsOnMachine = ({ live, overview }: PageSource, id: string): MachinePage['jobs'] =>
   [...live.units.jobInstances.onMachine(id)].flatMap(([name, instances]) => {
     const job = live.jobs.get(name)?.value
-    return job !== undefined && overview.mayKnowJob(job) ? { name, instances } : []
+    return job !== undefined && overview.maySeeJob(job) ? { name, instances } : []
   })
 
 export function jobItem({ live, nowMs }: PageSource, found: JobAndStatus): JobItem {

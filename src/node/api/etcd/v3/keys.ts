@@ -33,8 +33,8 @@ export function selectionOf(request: {
   const key = keyOf(request.key)
   const { rangeEnd } = request
   if (rangeEnd.length === 0) return { key }
-  const isOpen = rangeEnd.length === 1 && rangeEnd[0] === 0
-  const end = isOpen ? endAfterPrefix('') : textAtOrAfter(rangeEnd.subarray(0, endBytesMax))
+  const hasNoEnd = rangeEnd.length === 1 && rangeEnd[0] === 0
+  const end = hasNoEnd ? endAfterPrefix('') : textAtOrAfter(rangeEnd.subarray(0, endBytesMax))
   return { key, rangeEnd: end.slice(0, maxKeyLength + 1).toWellFormed() }
 }
 

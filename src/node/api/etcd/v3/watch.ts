@@ -154,7 +154,7 @@ class Watch {
   #next: Revision
   #isStopped = false
   /** Ends the current watch of the store. */
-  #pass = new AbortController()
+  #storeWatch = new AbortController()
   /** Settles when `#next` changes or the watch ends. Undefined while nothing waits for that. */
   #advanced: PromiseWithResolvers<void> | undefined
 
@@ -189,7 +189,7 @@ class Watch {
 
   stop(): void {
     this.#isStopped = true
-    this.#pass.abort()
+    this.#storeWatch.abort()
     this.#wake()
   }
 
@@ -198,7 +198,7 @@ class Watch {
    */
   async catchUp(to: Revision): Promise<void> {
     // Restart the store watch: an idle watch sends nothing, but a new watch reports the current revision.
-    if (this.#next <= to) this.#pass.abort()
+    if (this.#next <= to) this.#storeWatch.abort()
     while (this.#next <= to && !this.#isStopped) {
       this.#advanced ??= Promise.withResolvers()
       await this.#advanced.promise
@@ -220,9 +220,9 @@ class Watch {
   async #run(): Promise<void> {
     const { store } = this.#call.node.context
     while (!this.#isStopped) {
-      this.#pass = new AbortController()
+      this.#storeWatch = new AbortController()
       const request = { ...this.#selection, fromRevision: this.#next }
-      for await (const batch of store.watch(request, this.#pass.signal)) {
+      for await (const batch of store.watch(request, this.#storeWatch.signal)) {
         const { length } = batch.events
         const build = (responseBudget: ResponseBudget) => this.#responseOf(batch, responseBudget)
         if (length > 0) await this.#call.sendLazily(build, length > eventsOfSmallResponseMax)
