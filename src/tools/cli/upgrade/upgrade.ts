@@ -346,7 +346,7 @@ async function follow(
       if (!isJangadaError(error) || isSilent) throw error
     }
   }
-  if (signal.aborted) stderr('interrupted; the upgrade continues\nnext: jangada upgrade status\n')
+  if (signal.aborted) stderr(['interrupted; the upgrade continues', 'next: jangada upgrade status'])
   else print()
   if (response.upgrade?.state === 'failed') setExitCode(1)
 }
