@@ -1,7 +1,8 @@
 /**
  * The engine can recreate a network with new settings only when no container uses it. A rolling update would never get
  * that far, so the old containers on such a network stop together, out of turn. They do so only if that frees the
- * network: every container on it is about to stop, and has the image of its replacement.
+ * network: every container on it is about to stop, and has the image of its replacement. The same must be true of every
+ * other network that these replacements have to recreate.
  */
 import type { LocalUnits } from './dependencies.ts'
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
@@ -15,8 +16,27 @@ export const mustLeaveNetwork = (view: UnitView, localUnits: LocalUnits): boolea
     .some(
       ([name, settings]) =>
         localUnits.views.some((each) => needsOtherSettings(each, name, settings, localUnits)) &&
-        localUnits.views.every((each) => isReadyToLeave(each, name, settings, localUnits)),
+        canReplaceContainersOn(name, localUnits),
     )
+
+function canReplaceContainersOn(network: string, localUnits: LocalUnits): boolean {
+  const { views, rules } = localUnits
+  const running = views.flatMap(({ containers }) => containers.filter(isRunning))
+  const existing = new Map(running.flatMap(({ owner }) => [...(owner.networks ?? [])]))
+  const toRecreate = new Set([network])
+  for (const name of toRecreate) {
+    for (const view of views) {
+      if (!view.containers.some((each) => isAttached(each, name))) continue
+      if (!isReadyToLeave(view, name, existing.get(name), localUnits)) return false
+      for (const [other, settings] of rules.get(view.name)?.networks ?? [])
+        if ((existing.get(other) ?? settings) !== settings) toRecreate.add(other)
+    }
+  }
+  return true
+}
+
+const isAttached = (container: OwnedContainer, network: string): boolean =>
+  isRunning(container) && container.owner.networks?.has(network) === true
 
 /** A unit that waits for the leader's permit does not count. Otherwise all machines would stop their instances at once. */
 function needsOtherSettings(
@@ -31,16 +51,14 @@ function needsOtherSettings(
   return orderScope !== 'cluster' || missingPermit(view) === undefined
 }
 
-/** Also true if the unit has no container on the network. */
+/** Call only for a unit that has a container on the network. */
 function isReadyToLeave(
-  { name, desired, containers, current, history }: UnitView,
+  { name, desired, current, history }: UnitView,
   network: string,
-  settings: string,
+  settings: string | undefined,
   { rules }: LocalUnits,
 ): boolean {
-  const isAttached = (each: OwnedContainer): boolean =>
-    isRunning(each) && each.owner.networks?.has(network) === true
-  if (desired?.desiredState !== 'launched' || !containers.some(isAttached)) return true
-  if (current !== undefined) return !isAttached(current)
+  if (desired?.desiredState !== 'launched') return true
+  if (current !== undefined) return !isAttached(current, network)
   return history?.newImagePull === 'done' && rules.get(name)?.networks?.get(network) !== settings
 }

@@ -58,3 +58,19 @@ t.test('no instance stops before the leader has given one its turn', async (t) =
   shop.deploy('b', 'new', { orderScope: 'cluster' })
   t.same(shop.removals, [])
 })
+
+t.test('instances keep their turns while a second changed network stays in use', async (t) => {
+  const shop = new Shop()
+  const both = (settings: string) => new Map([...networksWith(settings), ['front', settings]])
+  const front = (settings: string) => ({ networks: new Map([['front', settings]]) })
+  shop.place('run.service', { rules: front('old') })
+  for (const name of names) shop.place(name, { hash: 'b', rules: { networks: both('old') } })
+  shop.settle()
+
+  shop.place('db.service', { hash: 'c', rules: { networks: networksWith('new') } })
+  shop.deploy('c', 'new', { networks: both('new') })
+  shop.recordPull('db.service', undefined)
+  t.same(shop.removals, ['remove web@1.service'])
+  shop.unplace('run.service')
+  t.equal(shop.removals.length, 3)
+})
