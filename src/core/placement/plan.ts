@@ -208,7 +208,7 @@ class PlanBuilder {
       return
     }
     const suitable = machineIds.filter((id) => this.#retention.canStay(unit, id))
-    const destination = suitable.find((id) => this.#retention.isRunning(unit, id)) ?? suitable[0]
+    const destination = this.#retention.bestRunningPlacement(unit, suitable) ?? suitable[0]
     const keptMachine = destination ?? this.#retention.bestLeavingPlacement(unit, machineIds)
     const beingReplaced =
       destination === undefined

@@ -32,7 +32,18 @@ export class Retention {
   ): MachineId | undefined {
     const ready = machineIds.filter((id) => this.statusOf(id) === 'ready')
     const waiting = ready.filter((id) => this.leaveMode(unit, id) !== 'now')
-    return waiting.find((id) => this.isRunning(unit, id)) ?? waiting[0] ?? ready[0] ?? machineIds[0]
+    return this.bestRunningPlacement(unit, waiting) ?? waiting[0] ?? ready[0] ?? machineIds[0]
+  }
+
+  /** Prefers a machine that also runs the unit's group or peers. They stay there, and the unit must stay with them. */
+  bestRunningPlacement(
+    unit: SchedulerUnit,
+    machineIds: readonly MachineId[],
+  ): MachineId | undefined {
+    const running = machineIds.filter((id) => this.isRunning(unit, id))
+    if (running.length <= 1) return running[0]
+    const companions = this.#companionsOf(unit)
+    return running.find((id) => companions.every((each) => this.isRunning(each, id))) ?? running[0]
   }
 
   isRunning(unit: SchedulerUnit, machine: MachineId): boolean {

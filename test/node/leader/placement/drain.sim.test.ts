@@ -301,3 +301,33 @@ t.test('a unit that follows a global unit leaves a draining machine', async (t) 
   await drain(cluster, original)
   t.ok(await cluster.runUntil(() => !runsOn(original, 'web.service'), timeoutMs))
 })
+
+for (const change of ['cancelled', 'extended to the new machine']) {
+  t.test(`a follower keeps its container when a drain is ${change}`, async (t) => {
+    const cluster = await startCluster(3)
+    for (const { engine } of cluster.machines) engine.publish('big:1')
+    // If two copies run, a tie would favour the machine with the lower id.
+    const original = cluster.machines.toSorted((a, b) => (a.id < b.id ? -1 : 1)).at(-1)!
+    const others = cluster.machines.filter((each) => each !== original)
+    const undrain = ({ id }: SimulatedMachine) =>
+      request(cluster, 'POST', `/v1/machines/${id}/undrain`, {})
+    for (const other of others) await drain(cluster, other)
+    await startUnit(cluster, 'web.service', unitFile('', { image: 'big:1' }))
+    await startUnit(cluster, 'sidecar.service', unitFile('MachineOf=web.service'))
+    await cluster.runFor(5000)
+    const containers = () => original.engine.running.map(({ id }) => id)
+    const before = containers()
+    t.equal(before.length, 2)
+    original.engine.imageStore.saveMs = 60_000
+    for (const other of others) {
+      other.engine.stallPulls('big:1')
+      await undrain(other)
+    }
+    await drain(cluster, original)
+    await cluster.runFor(5000)
+    const target = others.find((each) => runsOn(each, 'sidecar.service'))!
+    await (change === 'cancelled' ? undrain(original) : drain(cluster, target))
+    await cluster.runFor(5000)
+    t.same(containers(), before)
+  })
+}
