@@ -38,10 +38,19 @@ export function nextForMissedBinary(
   const hasTurn = imageStep.kind === 'upgrade' && imageStep.machine.id === upgrade.machine
   if (hasTurn && upgrade.turn !== undefined) return undefined
   const needsBinary = new Set(missed.absent)
+  // If an engine could suspend a turn that has begun, the image upgrade would reboot a second machine meanwhile.
+  const ignoresEngines = machines.some(
+    ({ id, status }) => id === missed.machine && status === 'ready',
+  )
   const step = nextUpgradeStep(
     // The image upgrade does not wait for its absent machines, so neither does the binary.
     { ...missed, state: 'done', absent: [...missed.absent, ...upgrade.absent] },
-    machines.map((each) => ({ ...each, isSkipped: false, isUpgraded: !needsBinary.has(each.id) })),
+    machines.map((each) => ({
+      ...each,
+      isSkipped: false,
+      isUpgraded: !needsBinary.has(each.id),
+      isEngineReachable: each.isEngineReachable || ignoresEngines,
+    })),
   )
   return step.kind === 'upgrade' ? step.machine : undefined
 }

@@ -427,6 +427,24 @@ t.test('a machine does not get a missed binary while another machine reboots', a
   await waitFor(cluster, 'done')
 })
 
+t.test('no machine reboots while another one installs a missed binary', async (t) => {
+  const { cluster, worker } = await startWithMissedBinary(47, [3])
+  const program = worker.program!
+  const activate = program.activate.bind(program)
+  const slowDisk = Promise.withResolvers<void>()
+  program.activate = () => slowDisk.promise.then(activate)
+  worker.restorePower()
+  await cluster.runFor(5000)
+  // This would stop the next turn of the binary, but not that of the image.
+  cluster.machines[1]!.engine.hang()
+  await cluster.runFor(20_000)
+  await startUpgrade(cluster)
+  t.notOk(await cluster.runUntil(() => systemOf(cluster.machines[3]!).reboots > 0, 15_000))
+  slowDisk.resolve()
+  await waitFor(cluster, 'done')
+  t.ok(hasNextBinary(worker))
+})
+
 t.test('a missed binary that fails raises one alarm, and is not tried again', async (t) => {
   const { cluster, worker } = await startWithMissedBinary(46, [3])
   await startUpgrade(cluster)
