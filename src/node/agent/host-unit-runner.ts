@@ -43,7 +43,7 @@ export interface HostUnitRunnerOptions extends Pick<
   AgentOptions,
   'clusterId' | 'machineId' | 'hostUnits' | 'containers' | 'address' | 'clock' | 'log'
 > {
-  readonly placedUnits: Pick<PlacedUnits, 'hostSpecOf' | 'specIfActivated' | 'mayStart'>
+  readonly placedUnits: Pick<PlacedUnits, 'hostSpecOf' | 'specIfActivated' | 'requiredUnitsToStart'>
   readonly fence: Pick<Fence, 'permit' | 'guard' | 'startEnded' | 'fenced'>
   /** Lists the engine's containers again. Never rejects. */
   readonly refreshContainers: () => Promise<void>
