@@ -1,5 +1,6 @@
 /** The containers of `compose run` and `compose job`: copies of a service that run once, beside the project. */
 import { containerNameOf, type Flag, taskSlotPlaceholder, type ServicePlan } from './plan.ts'
+import { withoutOverriddenVariables } from './process.ts'
 
 export interface OneOffOptions {
   /** Unique among the services and the other one-off containers of the project. */
@@ -81,6 +82,7 @@ function copyOf(
     overlayNetworks: service.overlayNetworks.map((each) => ({ ...each, aliases: [] })),
     restart: { policy: 'no' },
     flags: [...kept, ...own, ...flags],
+    secrets: withoutOverriddenVariables(service.secrets, flags),
     command: entrypoint === undefined ? words : [...entrypoint.slice(1), ...command],
   }
 }

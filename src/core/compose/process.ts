@@ -1,10 +1,10 @@
 /** The keys that describe a service's process: command, variables, health check, and keys that map to one flag. */
-import { utf8 } from '../../base/encoding/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { parseDuration } from '../units/docker-values.ts'
-import { isVariableName } from '../units/syntax/environment.ts'
+import { isVariableName, parseEnvironmentFile } from '../units/syntax/environment.ts'
 import { decodeFile, placeOfFile } from './load.ts'
 import { resolveWithHome } from './paths.ts'
-import { addFlag, joinFields, type ServiceContext } from './plan.ts'
+import { addFlag, type Flag, joinFields, type SecretPlan, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
 import { type Lookup, parseVariables } from './variables.ts'
 
@@ -199,10 +199,10 @@ function readEnvironment(context: ServiceContext): void {
     fromFiles.delete(name)
     if (value !== undefined) addFlag(context, field, 'env', `${name}=${value}`)
   }
-  const lines: string[] = []
+  const hidden: Variable[] = []
   for (const [name, value] of fromFiles) {
     // The secret's env-file format does not allow names such as `discovery.type`.
-    if (isVariableName(name)) lines.push(`${name}="${value.replaceAll(/["\\`$]/g, '\\$&')}"\n`)
+    if (isVariableName(name)) hidden.push([name, value])
     else {
       const field = service.get('env_file')
       field.warn(
@@ -211,13 +211,32 @@ function readEnvironment(context: ServiceContext): void {
       addFlag(context, field, 'env', `${name}=${value}`)
     }
   }
-  if (lines.length === 0) return
-  plan.secrets.push({
-    name: `${plan.name}-env`,
-    value: utf8(lines.join('')),
-    options: 'type=env-file',
-  })
+  plan.secrets.push(...secretsOfVariables(`${plan.name}-env`, hidden))
 }
+
+type Variable = readonly [name: string, value: string]
+const envFileOptions = 'type=env-file'
+
+/** One secret with these variables, or none if there are no variables. */
+function secretsOfVariables(name: string, variables: readonly Variable[]): SecretPlan[] {
+  const lines = variables.map(
+    ([key, value]) => `${key}="${value.replaceAll(/["\\`$]/g, '\\$&')}"\n`,
+  )
+  return lines.length === 0 ? [] : [{ name, value: utf8(lines.join('')), options: envFileOptions }]
+}
+
+/** Removes the variables that `flags` set from the secret of `env_file`, because a secret overrides `--env`. */
+export const withoutOverriddenVariables = (
+  secrets: readonly SecretPlan[],
+  flags: readonly Flag[],
+): SecretPlan[] =>
+  secrets.flatMap((secret) => {
+    if (secret.options !== envFileOptions) return secret
+    const kept = parseEnvironmentFile(fromUtf8(secret.value)).filter(
+      ([key]) => !flags.some(({ name, value }) => name === 'env' && value?.startsWith(`${key}=`)),
+    )
+    return secretsOfVariables(secret.name, kept)
+  })
 
 /** Adds the variables of a file to `variables`, which already contains the variables of earlier files. */
 function readVariableFile(

@@ -1,5 +1,6 @@
 import t from 'tap'
-import { oneOffOf, type OneOffOptions } from '../../../src/core/compose/one-off.ts'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { jobOf, oneOffOf, type OneOffOptions } from '../../../src/core/compose/one-off.ts'
 import { oneOffDescription, placeholders, unitFileOf } from '../../../src/core/compose/unit-file.ts'
 import { compose } from './helpers.ts'
 
@@ -24,4 +25,23 @@ t.test('with --no-deps, a one-off container does not wait for other services', a
 
 t.test('a one-off container has the description that "compose down" looks for', async (t) => {
   t.match(fileWith({}), `Description=${oneOffDescription(plan.name)}\n`)
+})
+
+t.test('a variable of the command line replaces that of an env_file', async (t) => {
+  const { service: web } = compose('services: {web: {image: web, env_file: app.env}}', {
+    files: { 'app.env': 'DATABASE=production\nKEY=\'a "$b"\'' },
+  })
+  const secretsWith = (...variables: string[]): string[][] => {
+    const flags = variables.map((value) => ({ name: 'env', value }))
+    const options = { command: [], flags, skipsDependencies: false }
+    return [
+      oneOffOf('shop', web(), { ...options, name: 'a', hasTerminal: false, entrypoint: [] }),
+      jobOf('shop', web(), { ...options, job: 'a', isAlone: true }),
+    ].map(({ secrets }) => secrets.map(({ value }) => fromUtf8(value)))
+  }
+  const key = 'KEY="a \\"\\$b\\""\n'
+  const both = `DATABASE="production"\n${key}`
+  t.strictSame(secretsWith('OTHER=1'), [[both], [both]])
+  t.strictSame(secretsWith('DATABASE=test'), [[key], [key]])
+  t.strictSame(secretsWith('DATABASE=test', 'KEY='), [[], []])
 })
