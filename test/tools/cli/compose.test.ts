@@ -335,6 +335,19 @@ t.test('command lines mean the same as in Docker Compose', async (t) => {
   }
 })
 
+t.test('"run -e NAME" copies the variable from the shell', async (t) => {
+  let file = ''
+  const { write, compose, jangada } = await shop(t, () => 'waits', {
+    async *unitExec({ unit }) {
+      file = (await jangada(`cat ${unit}`)).out
+      yield { kind: 'exit', code: 0 }
+    },
+  })
+  write(db)
+  await compose('run -e FROM_SHELL -e UNSET -e A=1 db env')
+  t.same(file.match(/(?<=--env )\S+/g), ['FROM_SHELL=yes', 'A=1'])
+})
+
 t.test('"run" attaches again if its node restarts during the start', async (t) => {
   let attempts = 0
   const { write, compose, jangada } = await shop(t, () => 'waits', {

@@ -3,6 +3,7 @@ import { oneOffName, oneOffOf } from '../../../core/compose/one-off.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { splitWords } from '../../../core/compose/process.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
+import type { Lookup } from '../../../core/compose/variables.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -34,6 +35,13 @@ function entrypointWords(written: string): readonly string[] {
     throw usageError(`--entrypoint: ${reason}`)
   }
   return splitWords(written, { error: refuse, warn: refuse })
+}
+
+/** Completes `-e NAME` with the value in the shell or in `.env`. Without such a value, the option has no effect. */
+function withValue(variable: string, lookup: Lookup): readonly string[] {
+  if (!/^[^=]+$/.test(variable)) return [variable]
+  const value = lookup(variable)
+  return value === undefined ? [] : [`${variable}=${value}`]
 }
 
 function refuseUnsupportedOptions(args: Readonly<Record<string, unknown>>): void {
@@ -70,7 +78,10 @@ export const run = defineCommand({
         describe: 'Name of the service',
       })
       .options({
-        env: { alias: 'e', ...repeatableText('NAME=VALUE: set a variable') },
+        env: {
+          alias: 'e',
+          ...repeatableText('NAME=VALUE: set a variable; NAME alone: copy it from this shell'),
+        },
         user: { alias: 'u', ...text('User of the container') },
         workdir: { alias: 'w', ...text('Working directory in the container') },
         rm: { type: 'boolean', describe: 'Has no effect: the container is always removed' },
@@ -89,13 +100,14 @@ export const run = defineCommand({
       ]),
   handler: async (args) => {
     refuseUnsupportedOptions(args)
-    const { plan, current, prepare } = await planForCluster(args, [args.service])
+    const { plan, loaded, current, prepare } = await planForCluster(args, [args.service])
     const { node } = prepare
     const { environment, deps } = args
     const entrypoint = args.entrypoint === undefined ? undefined : entrypointWords(args.entrypoint)
     if (deps) await startDependencies(plan, args.service, current.number, prepare)
+    const settings = { ...args, env: args.env?.flatMap((each) => withValue(each, loaded.lookup)) }
     const flags = (['env', 'user', 'workdir'] as const).flatMap((name) =>
-      [args[name] ?? []].flat().map((value) => ({ name, value })),
+      [settings[name] ?? []].flat().map((value) => ({ name, value })),
     )
     const name = oneOffName(args.service, environment.wallMs())
     const hasTerminal =
