@@ -507,17 +507,43 @@ t.test('"restart" starts the services again even if the node is briefly down', a
   t.match((await jangada('unit-files --fields dstate')).out, 'launched')
 })
 
-/** Runs `other` once, just before the command's first request to `method` and `url`. */
+t.test('"restart" stops nothing if the cluster would refuse the start', async (t) => {
+  let hasBlobs = true
+  const replicate = async (): Promise<number> => {
+    if (hasBlobs) return 2
+    throw new JangadaError('JGD_NOT_FOUND', 'no member has the blob')
+  }
+  const { node, write, compose, jangada } = await shop(t, undefined, {
+    blobs: { ...memoryBlobs(), exists: async () => true, replicate },
+  })
+  const desiredStates = async () => (await jangada('unit-files --fields dstate')).out
+  write(web, 'db: {image: "db:1", configs: [a]}', '\nconfigs: {a: {content: text}}')
+  await compose('up')
+  hasBlobs = false
+  t.match(await compose('restart'), { code: 1, err: /no member has the blob/ })
+  t.notMatch(await desiredStates(), 'loaded')
+
+  hasBlobs = true
+  const file = (await jangada('cat shop-db@1')).out.replace('db:1', 'db:patched')
+  await node.ask('PUT', '/v1/units/shop-db@1.service', { file, replace: true })
+  t.match(await compose('restart web'), { code: 1, err: /shop has not deployed its file/ })
+  t.notMatch(await desiredStates(), 'loaded')
+})
+
+/** Runs `other` once, just before the command's first request to `method` and `url` after its stop. */
 function before(
   method: string,
   url: string,
   other: () => Promise<unknown>,
 ): Partial<CliEnvironment> {
   let running: Promise<unknown> | undefined
+  let hasStopped = false
   return {
     openNode: (target) => ({
       request: async (request) => {
-        if (request.method === method && request.path === url) await (running ??= other())
+        if (hasStopped && request.method === method && request.path === url)
+          await (running ??= other())
+        hasStopped ||= request.path.endsWith('/state')
         return openHttpClient(target).request(request)
       },
     }),

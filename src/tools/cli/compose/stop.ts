@@ -211,7 +211,10 @@ async function restartServices(
 ): Promise<void> {
   const node = openNode(args)
   // Check the project and the service names first, so that a mistake fails before anything is stopped.
-  chooseServices(await readRevision(node, project), args.services)
+  const { services, number } = await readRevision(node, project)
+  chooseServices({ services }, args.services)
+  // This deployment stops nothing, but fails if the start would: after a unit was replaced by hand, or a blob was lost.
+  await deploy(node, project, { services, start: [], basedOn: number })
   let rollout: Rollout
   try {
     await stopServices({ ...args, wait: true }, node, project)
