@@ -311,6 +311,14 @@ t.test('"exec" passes on the variables, the user and the directory', async (t) =
   t.match(await compose('exec -e =1 db ls'), { code: 2, err: /name of the variable is missing/ })
 })
 
+t.test('"stop" stops the other containers if one was destroyed by hand', async (t) => {
+  const { write, compose, jangada } = await shop(t)
+  write(web, db)
+  await compose('up')
+  await jangada('destroy shop-db@1')
+  t.match(await compose('stop'), { code: 0, err: 'web-1: stopped' })
+})
+
 t.test('"down" never deletes data', async (t) => {
   const { write, compose } = await shop(t)
   write(db)

@@ -156,7 +156,12 @@ async function stopServices(
   const services = chooseServices(revision, args.services)
   const units = services.flatMap((service) => unitsOfService(project, service))
   // Use `loaded`, not `inactive`: the units stay placed, and start again on the same machines.
-  for (const unit of units) await requestState(node, unit, 'loaded')
+  for (const unit of units) {
+    await requestState(node, unit, 'loaded').catch((error: unknown) => {
+      // A user may have destroyed the unit.
+      if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
+    })
+  }
   if (args.wait) await waitUntilStopped(args, node, project, units)
   return units
 }
