@@ -3,14 +3,14 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t, { type Test } from 'tap'
-import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
-import { request, requestFrom } from '../../sim/helpers/unit-helpers.ts'
+import { request } from '../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { testEnvironment } from './fixture.ts'
+import { simulatedEnvironment } from './simulated-environment.ts'
 
 t.setTimeout(300_000)
 
@@ -26,23 +26,6 @@ const web = (version: string, deploy: object, more: object = {}) => ({
   healthcheck: { test: ['CMD-SHELL', `sleep 1; ${version !== 'unhealthy'}`] },
   deploy: { replicas: 3, ...deploy },
   ...more,
-})
-
-/** Commands talk to the first machine, and their time is that of the simulation. */
-const simulatedEnvironment = (cluster: SimulatedCluster): Partial<CliEnvironment> => ({
-  monotonicMs: () => cluster.time.nowMs,
-  sleep: (ms) => cluster.runFor(Math.max(ms, 250)),
-  timeout: () => new AbortController().signal,
-  openNode: () => ({
-    request: async ({ method, path: url, body }) => {
-      const json = body?.kind === 'json' ? JSON.parse(JSON.stringify(body.value)) : undefined
-      const { status, value } = await requestFrom(cluster, cluster.machines[0]!, method, url, json)
-      async function* chunks() {
-        yield utf8(JSON.stringify(value ?? {}))
-      }
-      return { status, chunks: chunks() }
-    },
-  }),
 })
 
 /** Three replicas of `v1` run. The machines m1 and m3 have the label `disk=ssd`, and m2 has `disk=hdd`. */

@@ -12,6 +12,7 @@ import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { runInContainer } from '../units/exec.ts'
 import { hasEnded } from '../units/unit-row.ts'
+import { dependencyChecker } from './dependency-check.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
 import { deploy, withProjectOptions } from './project.ts'
 import { statusText } from './ps.ts'
@@ -122,7 +123,7 @@ export const run = defineCommand({
     environment.whenOutputCloses('interrupt')
     try {
       await node.submitUnit(unit, { file: prepared?.file, desired: 'launched' })
-      args.setExitCode(await runAttached(args, node, { unit, hasTerminal }))
+      args.setExitCode(await runAttached(args, node, { project: plan.name, unit, hasTerminal }))
     } finally {
       // Ctrl-C ends the other requests, but must not leave the container running.
       const { signal } = new AbortController()
@@ -158,10 +159,14 @@ export async function startDependencies(
 /** Attaches to the unit's container when it is ready to start, and resolves with its exit code. */
 async function runAttached(
   args: GlobalArguments,
-  node: Pick<NodeClient, 'getUnit'>,
-  { unit, hasTerminal }: { readonly unit: string; readonly hasTerminal: boolean },
+  node: Pick<NodeClient, 'getUnit' | 'listProjects'>,
+  {
+    project,
+    unit,
+    hasTerminal,
+  }: { readonly project: string; readonly unit: string; readonly hasTerminal: boolean },
 ): Promise<number> {
-  const until = stateWaiter(args, node, unit)
+  const until = stateWaiter(args, node, unit, dependencyChecker(args.environment, node, project))
   const attempt = { hasStarted: false }
   const onStart = (): void => void (attempt.hasStarted = true)
   /**
@@ -212,6 +217,7 @@ function stateWaiter(
   { environment, json }: GlobalArguments,
   node: Pick<NodeClient, 'getUnit'>,
   unit: string,
+  checkDependencies: (row: UnitRow) => Promise<void>,
 ) {
   const startMs = environment.monotonicMs()
   let printed = ''
@@ -231,6 +237,7 @@ function stateWaiter(
     for (;;) {
       const row = await readState()
       if (row !== undefined && isReached(row)) return row
+      if (row !== undefined) await checkDependencies(row)
       const latestStatus = row === undefined || row.message === '' ? printed : statusText(row)
       const status = row?.machine
         ? latestStatus

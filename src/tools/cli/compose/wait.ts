@@ -267,7 +267,7 @@ class RolloutWait {
   }
 }
 
-function outcomeOf(row: UnitRow): Outcome {
+export function outcomeOf(row: UnitRow): Outcome {
   const { active, sub, health, load } = row
   const cannotStart = load === 'error' || sub === 'image-pull-backoff' || sub === 'start-limit-hit'
   if (active === 'failed' || health === 'unhealthy' || cannotStart) return 'failed'
