@@ -1,12 +1,13 @@
 /** Changes of units: submit, start, stop, destroy. Each is one transaction. */
 import * as Type from 'typebox'
 import { isJangadaError } from '../../../base/errors.ts'
+import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { unitTextBytesMax } from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import { type UnitChangeResponse, unitChangeResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { type Permissions, permissionsOf } from '../permissions.ts'
+import { type Permissions, permissionsOf, requireAccess } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import {
   decideDesired,
@@ -63,6 +64,8 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     handler: async ({ params, body, caller }, reply) => {
       const name = requireName(params.name)
       const permissions = permissionsOf(caller)
+      requireAccess(permissions, name.name)
+      if (body.file !== undefined) await handOverBlobs(context, name.name, body.file)
       const response = await commitAndAwaitApplied(context.store, () =>
         decideSubmit(context, permissions, name, body),
       )
@@ -108,6 +111,23 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     },
   }),
 ]
+
+/**
+ * Machines read blobs only from members, and `compose run` may have uploaded or built the unit's blobs on a node without
+ * a member. A missing blob is not an error here: the unit reports it.
+ */
+async function handOverBlobs(context: ApiContext, name: string, file: string): Promise<void> {
+  // Avoids parsing most files twice. Both a blob mount and a blob image contain this word.
+  if (!file.includes('blob')) return
+  const parsed = parseContainerUnit(name, file)
+  if (!parsed.ok || parsed.spec.blobs.length === 0) return
+  if ((await context.store.view()).role !== 'worker') return
+  for (const digest of parsed.spec.blobs) {
+    await context.blobs?.replicate(digest).catch((error: unknown) => {
+      if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
+    })
+  }
+}
 
 async function decideSubmit(
   context: ApiContext,

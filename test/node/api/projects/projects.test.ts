@@ -274,3 +274,15 @@ t.test(
     t.same([codeOf(response), sentChunks], ['JGD_DISK_FULL', 20])
   },
 )
+
+t.test('a node without a member hands the blobs of a single unit to the members', async (t) => {
+  const replicated: string[] = []
+  const replicate = async (each: string): Promise<number> => replicated.push(each)
+  const node = await makeNode({ blobs: { ...memoryBlobs(), exists: async () => true, replicate } })
+  const file = unitFile(`--mount type=blob,src=${digest},dst=/a busybox`)
+  await node.ask('PUT', '/v1/units/a.service', { file })
+  t.same(replicated, [], 'all machines can read the blobs of a member')
+  node.store.leadership = { ...node.store.leadership, memberId: undefined, role: 'worker' }
+  t.equal((await node.ask('PUT', '/v1/units/b.service', { file })).status, 201)
+  t.same(replicated, [digest])
+})
