@@ -45,7 +45,7 @@ export function readImage(context: ServiceContext): void {
 }
 
 function readBuild(
-  { project, report }: ServiceContext,
+  { project, report, root }: ServiceContext,
   service: string,
   build: Field,
 ): BuildPlan | undefined {
@@ -94,12 +94,33 @@ function readBuild(
   const ignore =
     readText(`${dockerfilePath}.dockerignore`) ?? readText(resolvePath(path, '.dockerignore')) ?? ''
   const baseImages = baseImagesOf(dockerfile, args, build)
+  warnAboutBuiltBaseImages(root, service, baseImages)
   return {
     service,
     context: { kind: 'build', path, dockerfile, ignore },
     args,
     baseImages,
     ...settings,
+  }
+}
+
+/** Under Docker Compose, a build can use the image of another service. Here, a built image does not get that name. */
+function warnAboutBuiltBaseImages(
+  root: Field,
+  service: string,
+  baseImages: readonly string[],
+): void {
+  const services = root.get('services')
+  for (const [other, keys] of services.entries()) {
+    if (other === service || !keys.get('build').isSet) continue
+    const image = keys.get('image').text()
+    if (image === undefined || !baseImages.includes(withTag(image))) continue
+    services
+      .get(service)
+      .get('build')
+      .warn(
+        `the base image ${image} comes from a registry, not from the build of ${other}. Use stages of one Dockerfile, and "target"`,
+      )
   }
 }
 
@@ -128,7 +149,7 @@ function baseImagesOf(
     if (stage !== undefined) stages.add(stage.toLowerCase())
   }
   // Without a tag, the engine's API would pull all tags.
-  return [...images]
-    .filter(isImageReference)
-    .map((name) => (/[:@][^/]*$/.test(name) ? name : `${name}:latest`))
+  return [...images].filter(isImageReference).map(withTag)
 }
+
+const withTag = (name: string): string => (/[:@][^/]*$/.test(name) ? name : `${name}:latest`)
