@@ -288,6 +288,16 @@ t.test('a large path is not uploaded until the user chooses --upload or --volume
   t.match(await compose('up --volume ./dump'), { code: 0, out: /db-1 .*running/ })
 })
 
+t.test('the advice for a large path works from another directory', async (t) => {
+  const { compose, directory } = await shop(t)
+  mkdirSync(path.join(directory, 'app'))
+  const file = 'services: {db: {image: "db:1", volumes: ["./dump:/dump:ro"]}}'
+  writeFileSync(path.join(directory, 'app/compose.yaml'), file)
+  writeFileSync(path.join(directory, 'app/dump'), Buffer.alloc(17 * 2 ** 20))
+  const [advice] = /--volume \S+/.exec((await compose('-f app/compose.yaml up')).err) ?? []
+  t.match(await compose(`-f app/compose.yaml up ${advice}`), { code: 0, out: /db-1 .*running/ })
+})
+
 t.test('"exec" passes on the variables, the user and the directory', async (t) => {
   const { node, write, compose, commands } = await shop(t)
   node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))

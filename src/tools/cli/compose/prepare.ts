@@ -3,7 +3,7 @@ import { blobImageName, blobOfImage, type BlobSource } from '../../../base/units
 import { toBase64, toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
-import { resolvePath } from '../../../core/compose/paths.ts'
+import { relativePath, resolvePath, resolveWithHome } from '../../../core/compose/paths.ts'
 import type {
   BlobMountPlan,
   BuildPlan,
@@ -112,7 +112,12 @@ async function packMount(
   { source, label, at }: BlobMountPlan,
   { files, uploadPaths }: PrepareOptions,
 ): Promise<PackedBlob> {
-  const volumeHint = `to start with an empty volume in its place: --volume ${label}`
+  // The label is relative to the project's directory, but the options are relative to the working directory.
+  const isLabelUsable =
+    source.kind !== 'path' ||
+    resolveWithHome(files.homeDirectory, files.workingDirectory, label) === source.path
+  const path = isLabelUsable ? label : relativePath(files.workingDirectory, source.path)
+  const volumeHint = `to start with an empty volume in its place: --volume ${path}`
   const refuse = (reason: string, hint = volumeHint): never => {
     throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...at, reason }), { hint })
   }
@@ -123,7 +128,7 @@ async function packMount(
   if (blob.bytes <= uploadBytesMax || isChosen) return blob
   return refuse(
     `${label} has ${sizeText(blob.bytes)}, and may be the data of a service that ran on this computer`,
-    `to upload it anyway: --upload ${label}; ${volumeHint}`,
+    `to upload it anyway: --upload ${path}; ${volumeHint}`,
   )
 }
 
