@@ -123,3 +123,37 @@ t.test('a global unit is updated one machine at a time', async (t) => {
     /on another machine/,
   ])
 })
+
+const displaced = (name: string, ...others: readonly Instance[]) => ({
+  ...old(name),
+  instances: [on('a', { state: state('old'), isDisplaced: true }), ...others],
+})
+const replacedIn = (...service: readonly OrderedUnit[]) =>
+  decidePermits(service, new Dependencies(() => [])).flatMap((each) =>
+    each.isReplaced ? each.unit : [],
+  )
+const readyOn = (machine: string, readyForMs: number) =>
+  on(machine, { state: state('new'), readyForMs })
+
+t.test('a displaced instance and its replacement share one turn', async (t) => {
+  const inPairs = [displaced('web@1', on('b')), old('web@2'), displaced('web@3')].map((each) => ({
+    ...each,
+    update: { ...update, parallelism: 2 },
+  }))
+  t.same(outcomesOf(inPairs), ['starts', 'starts', 'starts', 'waits until web@1 is ready'])
+})
+
+t.test('with start-first, a replacement takes over after the delay', async (t) => {
+  const startingFirst = (replacement: Instance) => ({
+    ...displaced('web@1', replacement),
+    update: { ...update, startsFirst: true },
+  })
+  t.same(replacedIn(startingFirst(on('b'))), [])
+  t.same(replacedIn(startingFirst(readyOn('b', 4999))), [])
+  t.same(replacedIn(startingFirst(readyOn('b', 5000))), ['web@1'])
+})
+
+t.test('with stop-first, the old container stops once its replacement is placed', async (t) => {
+  t.same(replacedIn(displaced('web@1')), [])
+  t.same(replacedIn(displaced('web@1', on('b'))), ['web@1'])
+})

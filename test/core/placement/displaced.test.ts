@@ -1,0 +1,56 @@
+/** A rolling update gives units a file that their machines may not run. The new file of `web` needs machine 2. */
+import t from 'tap'
+import { plan } from '../../../src/core/placement/plan.ts'
+import type { Displacement, SchedulerUnit, Snapshot } from '../../../src/core/placement/types.ts'
+import { checkPlan } from '../../../src/core/placement/verify.ts'
+import { noNeeds } from '../../../src/base/units/resources.ts'
+import { gib, id, machine, unit } from './fixture.ts'
+
+const machines = [machine(1), machine(2)]
+const web = unit('web@1.service', { machineId: id(2) })
+const on = (n: number, { name }: SchedulerUnit) => ({ unit: name, machine: id(n) })
+const changed = { ...on(1, web), previousNeeds: noNeeds }
+
+function decisionsOf(changes: Partial<Snapshot>): string[] {
+  const snapshot = { machines, units: [web], placements: [], ...changes }
+  const { decisions } = plan(snapshot)
+  t.same(checkPlan(snapshot, decisions), [])
+  return decisions.map((each) => `${each.kind} ${each.unit} ${Number.parseInt(each.machine, 16)}`)
+}
+
+t.test('only a rolling update displaces a placement', async (t) => {
+  const placements = [{ ...changed, isRollingUpdate: true } as const]
+  t.same(decisionsOf({ placements }), ['displace web@1.service 1'])
+  t.same(decisionsOf({ placements: [changed] }), [
+    'unplace web@1.service 1',
+    'place web@1.service 2',
+  ])
+})
+
+t.test('a unit that another unit follows leaves at once', async (t) => {
+  const follower = unit('log.service', { machineOf: [web.name] })
+  const placements = [{ ...changed, isRollingUpdate: true } as const, on(1, follower)]
+  t.equal(decisionsOf({ units: [web, follower], placements })[0], 'unplace web@1.service 1')
+})
+
+t.test('a displaced unit is placed at its turn, and leaves once it is replaced', async (t) => {
+  const at = (displaced: Displacement, ...others: Snapshot['placements']) =>
+    decisionsOf({ placements: [{ ...on(1, web), displaced }, ...others] })
+  t.same(at('waitsForTurn'), [])
+  t.same(at('hasTurn'), ['place web@1.service 2'])
+  t.same(at('hasTurn', on(2, web)), [])
+  t.same(at('replaced', on(2, web)), ['unplace web@1.service 1'])
+  t.same(at('replaced'), ['place web@1.service 2'], 'the replacement has failed since')
+  t.same(at('stopped'), ['unplace web@1.service 1', 'place web@1.service 2'])
+})
+
+/** The old container of `web` reserves 3 of the 4 GiB of machine 1. */
+const holdingMemory = (displaced: Displacement) => ({
+  placements: [{ ...on(1, web), displaced }],
+  leaving: [{ ...on(1, web), needs: { ...noNeeds, memoryBytes: 3 * gib } }],
+})
+
+t.test('a displaced placement keeps the reservation of its old file', async (t) => {
+  const large = unit('large.service', { machineId: id(1) }, true, { memoryBytes: 2 * gib })
+  t.same(decisionsOf({ units: [web, large], ...holdingMemory('waitsForTurn') }), [])
+})
