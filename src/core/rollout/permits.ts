@@ -91,13 +91,18 @@ export function decidePermits(
       .map(({ name }) => name)
     for (const candidate of sameFile.filter(({ needsTurn }) => needsTurn)) {
       const { name, update } = candidate.unit
-      if (isMoving(candidate.unit) && unavailable.includes(name)) continue
-      if (unavailable.length < (update?.parallelism ?? Infinity)) unavailable.push(name)
-      else candidate.wait = turnAfter(unavailable[0] === name ? undefined : unavailable[0])
+      const isCounted = isMoving(candidate.unit) && unavailable.includes(name)
+      // The displaced instance still needs a turn: a drain or a lost machine places its replacement without one.
+      if (isCounted && candidate.instance.isDisplaced !== true) continue
+      const ahead = isCounted ? unavailable.filter((each) => each !== name) : unavailable
+      if (ahead.length >= (update?.parallelism ?? Infinity))
+        candidate.wait = turnAfter(ahead[0] === name ? undefined : ahead[0])
+      else if (!isCounted) unavailable.push(name)
     }
   }
   const decided = candidates.map(({ unit, instance: { machine, isDisplaced }, wait }) => {
-    const replaced = isDisplaced === true && isReplaced(unit) && ({ isReplaced: true } as const)
+    const replaced =
+      isDisplaced === true && isReplaced(unit, wait) && ({ isReplaced: true } as const)
     return {
       v: 1 as const,
       unit: unit.name,
@@ -115,11 +120,16 @@ export function decidePermits(
 const isMoving = ({ instances }: OrderedUnit): boolean =>
   instances.some(({ isDisplaced }) => isDisplaced === true)
 
-/** With start-first, the replacement on another machine must have been ready for `delayMs`. Otherwise it only has to exist. */
-const isReplaced = ({ instances, update }: OrderedUnit): boolean =>
-  instances.some(({ isDisplaced, readyForMs = -1 }) => {
-    return isDisplaced !== true && (update?.startsFirst !== true || readyForMs >= update.delayMs)
+/**
+ * The replacement on another machine must have been ready for `delayMs`. With stop-first it only has to exist, once the
+ * displaced instance has its turn.
+ */
+function isReplaced({ instances, update }: OrderedUnit, wait: Wait): boolean {
+  const stopsFirst = update?.startsFirst !== true && wait === undefined
+  return instances.some(({ isDisplaced, readyForMs = -1 }) => {
+    return isDisplaced !== true && (stopsFirst || readyForMs >= (update?.delayMs ?? 0))
   })
+}
 
 /**
  * Whether the scheduler has taken the instance off its machine since its turn, as it does after a crash loop. Such an

@@ -94,13 +94,15 @@ t.test('an instance is updated in place if its machine gets the label meanwhile'
 })
 
 t.test('a drain moves an instance that waits for its turn in a paused update', async (t) => {
-  const stack = await startOnSsd()
-  await stack.deploy('unhealthy-on-hdd', { rollsBack: false })
-  await stack.cluster.runFor(3000)
-  await drain(stack.cluster, stack.machineOf('shop-web@3.service'))
-  await stack.cluster.runFor(3000)
-  t.equal((await unitRows(stack.cluster, 'shop-web@3.service')).length, 2)
-  t.equal(stack.healthyVersions().length, 3)
+  for (const order of ['start-first', 'stop-first'] as const) {
+    const stack = await startOnSsd({ order })
+    await stack.deploy('unhealthy-on-hdd', { rollsBack: false })
+    await stack.cluster.runFor(3000)
+    await drain(stack.cluster, stack.machineOf('shop-web@3.service'))
+    await stack.cluster.runFor(3000)
+    t.equal((await unitRows(stack.cluster, 'shop-web@3.service')).length, 2)
+    t.equal(stack.healthyVersions().length, order === 'start-first' ? 3 : 2)
+  }
 })
 
 t.test('a further update in the middle of a move completes', async (t) => {
