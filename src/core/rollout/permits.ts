@@ -52,6 +52,10 @@ function runsEarlierFile(state: UnitStateRecord | undefined, hash: string): bool
   return state.active === 'active' && state.hash !== hash
 }
 
+/** After a rollback, a displaced instance may already run the current file. It must still move. */
+const runsContainerToReplace = ({ state, isDisplaced }: Instance, hash: string): boolean =>
+  runsEarlierFile(state, hash) || (isDisplaced === true && isReady(state, hash))
+
 /** Returns the permits of the units of one service: the instances of a template, or a single unit. */
 export function decidePermits(
   service: readonly OrderedUnit[],
@@ -68,7 +72,7 @@ export function decidePermits(
         (each) => each.hash === hash && each.wait?.kind !== 'dependency',
       )
       return unit.instances.map((instance) => {
-        const isServing = runsEarlierFile(instance.state, hash)
+        const isServing = runsContainerToReplace(instance, hash)
         const wait = hasPassedDependencies
           ? undefined
           : dependencies.waitFor(startConditions, isServing)
@@ -148,8 +152,10 @@ const turnAfter = (other: string | undefined): Wait => ({
  * With start-first, the agent has watched the new container for `delayMs` before it reports it as active. An instance that
  * has completed is not available: the instances that wait for it still run, so the new version should keep running too.
  */
-const isAvailable = ({ update }: OrderedUnit, { readyForMs }: Instance): boolean =>
-  readyForMs !== undefined && readyForMs >= (update?.startsFirst === false ? update.delayMs : 0)
+const isAvailable = ({ update }: OrderedUnit, { readyForMs, isDisplaced }: Instance): boolean =>
+  isDisplaced !== true &&
+  readyForMs !== undefined &&
+  readyForMs >= (update?.startsFirst === false ? update.delayMs : 0)
 
 /** Checks conditions against one state of the cluster, and caches each result. */
 export class Dependencies {

@@ -163,3 +163,21 @@ t.test('with stop-first, a replacement placed out of turn must be ready first', 
   t.same(replacedIn(failing, displaced('web@2', on('b'))), [])
   t.same(replacedIn(failing, displaced('web@2', readyOn('b', 5000))), ['web@2'])
 })
+
+t.test(
+  'a displaced instance takes its turn even if it runs the file after a rollback',
+  async (t) => {
+    const rolledBack = (name: string) => ({
+      ...old(name),
+      instances: [{ ...readyOn('a', 5000), isDisplaced: true }],
+    })
+    const expected = ['starts', 'waits until web@1 is ready']
+    t.same(outcomesOf([rolledBack('web@1'), rolledBack('web@2')]), expected)
+    const permitted = { ...rolledBack('web@1'), permits: [permit('web@1', 'new')] }
+    t.same(
+      outcomesOf([permitted, rolledBack('web@2')]),
+      expected,
+      'it keeps the turn until it has moved',
+    )
+  },
+)
