@@ -33,6 +33,12 @@ export class DisplacedPlacements {
     return stages?.values().every((stage) => stage === 'waitsForTurn') === true
   }
 
+  /** Whether the placement is displaced and not about to be removed. In a paused update, that can last for days. */
+  keepsRunning({ unit, machine }: PlacementRef): boolean {
+    const stage = this.#byUnit.get(unit)?.get(machine)
+    return stage === 'waitsForTurn' || stage === 'hasTurn'
+  }
+
   *[Symbol.iterator](): Generator<PlacementRef & { readonly displaced: Displacement }> {
     for (const [unit, stages] of this.#byUnit) {
       for (const [machine, displaced] of stages) yield { unit, machine, displaced }

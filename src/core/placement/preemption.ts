@@ -46,7 +46,7 @@ export function* preemptionFor(
     if (obstacleBesidesCapacity(unit, state, cluster) !== undefined) continue
     // Units that are already leaving this machine will free enough capacity. The unit waits for that, and no other unit
     // is preempted.
-    if (willHaveCapacity(unit, state)) return 'waits'
+    if (willHaveCapacity(unit, state, cluster.displacedPlacements)) return 'waits'
     const victims = victimsOn(unit, state, cluster, available)
     if (victims === 'waits') mayFreeLater = true
     if (victims === 'waits' || victims === undefined) continue

@@ -54,3 +54,17 @@ t.test('a displaced placement keeps the reservation of its old file', async (t) 
   const large = unit('large.service', { machineId: id(1) }, true, { memoryBytes: 2 * gib })
   t.same(decisionsOf({ units: [web, large], ...holdingMemory('waitsForTurn') }), [])
 })
+
+t.test('a unit preempts others instead of waiting for a displaced container', async (t) => {
+  const needs = { memoryBytes: 3 * gib }
+  const batch = unit('batch.service', {}, true, needs)
+  const urgent = unit('urgent.service', { priority: 100 }, true, needs)
+  const at = (displaced: Displacement) => {
+    const { placements, leaving } = holdingMemory(displaced)
+    const units = [web, batch, urgent]
+    return decisionsOf({ units, placements: [...placements, on(2, batch)], leaving })
+  }
+  t.same(at('waitsForTurn'), ['unplace batch.service 2', 'place urgent.service 2'])
+  t.ok(at('hasTurn').includes('place urgent.service 2'))
+  t.notOk(at('stopped').includes('place urgent.service 2'), 'this capacity is free soon')
+})

@@ -11,6 +11,7 @@ import {
   type HostPort,
   type Needs,
 } from '../../../base/units/resources.ts'
+import type { DisplacedPlacements } from '../displaced.ts'
 import type { SchedulerView, ReservingUnit, MachineState } from '../scheduler-view.ts'
 import type { SchedulerLeavingUnit, SchedulerUnit } from '../types.ts'
 import type { Constraint } from './constraint.ts'
@@ -165,9 +166,16 @@ const sumOf = (holders: readonly ReservingUnit[], resource: Amount): number =>
   holders.reduce((sum, { needs }) => sum + needs[resource], 0)
 
 /** Whether the machine will have room once the units that are being stopped there are gone. */
-export function willHaveCapacity(unit: SchedulerUnit, state: MachineState): boolean {
+export function willHaveCapacity(
+  unit: SchedulerUnit,
+  state: MachineState,
+  displaced: DisplacedPlacements,
+): boolean {
   // An earlier copy of the unit itself does not count: the unit can use that capacity already.
-  const leaving = state.reserved.leaving.filter(({ name }) => name !== unit.name)
+  const leaving = state.reserved.leaving.filter(
+    ({ name }) =>
+      name !== unit.name && !displaced.keepsRunning({ unit: name, machine: state.machine.id }),
+  )
   return leaving.length > 0 && capacityObstacle(unit, state, leaving) === undefined
 }
 
