@@ -12,7 +12,7 @@ import { ObstacleCache } from './index/obstacle-cache.ts'
 import { planFrom } from './plan.ts'
 import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import type { MachineState } from './scheduler-view.ts'
-import { asWoken, type SchedulerUnit, type Snapshot } from './types.ts'
+import { asWoken, type SchedulerLeavingUnit, type SchedulerUnit, type Snapshot } from './types.ts'
 
 /**
  * The maximum number of machines that one plan wakes. Later plans wake the rest, so a large cluster does not boot all at
@@ -124,8 +124,16 @@ const withoutDelays = (snapshot: Snapshot, starting: ReadonlySet<MachineId>): Sn
   placements: withoutLeavingPlacements(snapshot).placements.map(
     ({ fence: _fence, ...placement }) => placement,
   ),
-  leaving: [],
+  leaving: reservationsOfDisplaced(snapshot),
 })
+
+/** A displaced container is not stopping: it keeps its capacity for as long as its update waits. */
+function reservationsOfDisplaced({ placements, leaving = [] }: Snapshot): SchedulerLeavingUnit[] {
+  const keys = new Set(
+    placements.flatMap(({ unit, machine, displaced }) => (displaced ? `${machine}/${unit}` : [])),
+  )
+  return leaving.filter(({ unit, machine }) => keys.has(`${machine}/${unit}`))
+}
 
 /**
  * Machines that can run more of the waiting units come first, because a machine that one unit requires can often take

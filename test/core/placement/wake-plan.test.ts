@@ -100,3 +100,15 @@ t.test('a machine is woken for a fenced unit that must leave its machine', async
   const machines = [machine(1, {}, 'ready', 'replacing'), off(2), off(3)]
   t.same(woken({ machines, units: [alone], placements }), [2])
 })
+
+t.test('a machine is woken for capacity that a displaced container still holds', async (t) => {
+  const tooLarge = unit('web.service', {}, true, { memoryBytes: 512 * gib })
+  const place = { unit: tooLarge.name, machine: id(1) }
+  const snapshot = {
+    machines: [machine(1), off(2)],
+    units: [tooLarge, ...needing(2, 1)],
+    leaving: [{ ...place, needs: { ...tooLarge.needs, memoryBytes: 3 * gib } }],
+  }
+  t.same(woken({ ...snapshot, placements: [{ ...place, displaced: 'hasTurn' }] }), [2])
+  t.same(woken(snapshot), [], 'a container that is being stopped frees its capacity soon')
+})
