@@ -383,9 +383,11 @@ function pullNewImageFirst(
     return undefined
   const isStoppedOnPurpose = ({ id }: OwnedContainer): boolean =>
     history.stoppedOnPurpose.includes(id)
-  if (fileState.kind === 'refused' || surplus.every(isStoppedOnPurpose)) return undefined
+  // `not-found`: the unit has changed again, and the leader is about to update the placement.
+  const isInvalid = fileState.kind === 'refused' && fileState.load !== 'not-found'
+  if (isInvalid || surplus.every(isStoppedOnPurpose)) return undefined
   const unitState = unitStates.pullingNewImage(view)
-  if (fileState.kind === 'reading') return { unitState }
+  if (fileState.kind !== 'ready') return { unitState }
   if (history.newImagePull !== 'unknown') {
     const { tries, atMs } = history.newImagePull
     const reconcileAtMs = atMs + restartDelayMs(fileState.rules, tries)

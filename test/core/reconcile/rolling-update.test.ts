@@ -130,3 +130,16 @@ t.test('a restarted agent does not return to the container that it was stopping'
   t.match(machine.reconcile(), [{ kind: 'remove' }])
   t.match(machine.lastResult?.unitStates.values().toArray(), [{ active: 'active' }])
 })
+
+t.test(
+  'the old containers keep running when a newer file replaces one that was not read yet',
+  async (t) => {
+    const service = new Service(1)
+    for (const name of names)
+      service.placeWith(name, { kind: 'refused', load: 'not-found', message: '' })
+    service.settle()
+    t.equal(service.files, 'aaaa')
+    service.deploy('c')
+    t.equal(service.files, 'caaa')
+  },
+)
