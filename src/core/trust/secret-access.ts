@@ -33,7 +33,7 @@ const notAllowedError = (unit: string, name: string): JangadaError =>
 export interface SecretRequestFacts {
   readonly unit: string
   readonly name: string
-  /** The unit is placed on the machine that asks. */
+  /** The unit is placed on the machine that asks, and is not displaced. */
   readonly isPlaced: boolean
   /** The names of the secrets in the unit's file. */
   readonly unitSecrets: readonly string[]

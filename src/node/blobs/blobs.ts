@@ -16,14 +16,7 @@ import { describeError, isJangadaError, JangadaError } from '../../base/errors.t
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
 import type { JobPackRecord, JobSpec } from '../../core/records/schemas/job.ts'
-import {
-  jobPacks,
-  jobs,
-  placements,
-  projects,
-  schedules,
-  units,
-} from '../../core/records/keyspace.ts'
+import { jobPacks, jobs, projects, schedules, units } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import type { Disk } from '../../ports/files/disk.ts'
@@ -32,6 +25,7 @@ import type { PeerIdentity } from '../../ports/network/streams.ts'
 import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
 import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
+import { startableUnits } from '../cluster-state/startable-units.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
@@ -592,11 +586,8 @@ async function isUsedOn(
   machine: string,
   digest: string,
 ): Promise<boolean> {
-  for (const { value } of await listRecords(store, placements, 'linearizable', {
-    under: [machine],
-  })) {
-    const unit = await readLocalRecord(store, units, value.unit)
-    if (unit !== undefined && unitFileOf(unit.value).blobs.includes(digest)) return true
+  for await (const unit of startableUnits(store, machine)) {
+    if (unitFileOf(unit).blobs.includes(digest)) return true
   }
   return false
 }

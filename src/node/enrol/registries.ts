@@ -9,17 +9,16 @@ import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.
 import { plainTextPattern } from '../../base/text/control-characters.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { dockerHub } from '../../base/units/registry-name.ts'
-import { placements, registries, units } from '../../core/records/keyspace.ts'
+import { registries } from '../../core/records/keyspace.ts'
 import type { RegistryRecord } from '../../core/records/schemas/trust.ts'
 import { putEvent } from '../cluster-state/events.ts'
-import { listRecords } from '../cluster-state/follow.ts'
 import {
   decideAndCommit,
-  readLocalRecord,
   readRecord,
   type RecordReader,
   unchanged,
 } from '../cluster-state/record-access.ts'
+import { startableUnits } from '../cluster-state/startable-units.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import { readCa } from './ca.ts'
 import type { EnrolContext } from './context.ts'
@@ -84,10 +83,7 @@ export async function pullsFrom(
   machine: string,
   registry: string,
 ): Promise<boolean> {
-  for (const { value } of await listRecords(store, placements, 'linearizable', {
-    under: [machine],
-  })) {
-    const file = (await readLocalRecord(store, units, value.unit))?.value.file ?? ''
+  for await (const { file } of startableUnits(store, machine)) {
     const words = [registry, 'EnvironmentFile', '--env-file']
     if (registry === dockerHub || words.some((word) => file.includes(word))) return true
   }

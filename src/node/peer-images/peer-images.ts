@@ -11,7 +11,6 @@ import { describeError, isJangadaError, JangadaError } from '../../base/errors.t
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
 import { normalizeImageName } from '../../core/image-gc/image-names.ts'
-import { placements, units } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { ImageArchives } from '../../ports/files/blobs.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -20,8 +19,7 @@ import type { CopyImage, Images } from '../../ports/engine/images.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerIdentity } from '../../ports/network/streams.ts'
 import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
-import { listRecords } from '../cluster-state/follow.ts'
-import { readLocalRecord } from '../cluster-state/record-access.ts'
+import { startableUnits } from '../cluster-state/startable-units.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { ImageHolders, ImageSource } from '../leader/image-holders.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
@@ -235,10 +233,8 @@ export class PeerImages {
     const core = this.#options.core()
     const machine = core.machine(machineId)
     if (machine !== undefined && !this.#isRestricted(machine)) return
-    const under = [machineId]
-    for (const { value } of await listRecords(core.store, placements, 'linearizable', { under })) {
-      const unit = await readLocalRecord(core.store, units, value.unit)
-      if (unit !== undefined && normalizeImageName(unitFileOf(unit.value).image) === name) return
+    for await (const unit of startableUnits(core.store, machineId)) {
+      if (normalizeImageName(unitFileOf(unit).image) === name) return
     }
     throw new JangadaError('JGD_FORBIDDEN', `no unit on this machine names the image ${name}`)
   }

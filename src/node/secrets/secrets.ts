@@ -23,6 +23,7 @@ import {
   readRecord,
   unchanged,
 } from '../cluster-state/record-access.ts'
+import { grantsAccess } from '../cluster-state/startable-units.ts'
 import { readCa } from '../enrol/ca.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 
@@ -121,7 +122,7 @@ export async function openSecret(
   const refusal = checkMachineMayReadSecret({
     unit,
     name,
-    isPlaced: placement !== undefined,
+    isPlaced: grantsAccess(placement?.value),
     unitSecrets: parsed?.ok === true ? parsed.spec.secrets : [],
     record,
   })

@@ -81,3 +81,19 @@ t.test('without a quorum, containers with secrets keep running, and can restart'
   t.ok(await cluster.runUntil(runsAgain, timeoutMs))
   t.equal(mountedSecret(machine), 'hunter2')
 })
+
+t.test(
+  'a machine that the new file forbids cannot read its secret during the update',
+  async (t) => {
+    const cluster = await startCluster(5)
+    await request(cluster, 'PUT', '/v1/secrets/password', { value: 'hunter2' })
+    const rules = 'OrderScope=cluster\nUpdateOrder=start-first'
+    await startUnit(cluster, unit, unitFile(rules))
+    const machine = await machineOfUnit(cluster)
+    const file = unitFile(`${rules}\nMachineMetadata=trusted=yes`, { flags: '--secret password' })
+    await request(cluster, 'PUT', `/v1/units/${unit}`, { file, replace: true })
+    await cluster.runFor(2000)
+    t.same(machinesRunning(cluster, unit), [machine.name])
+    t.equal(await ask(cluster, machine), 'JGD_FORBIDDEN')
+  },
+)

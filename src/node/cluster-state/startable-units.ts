@@ -1,0 +1,21 @@
+/** The unit files that decide which secrets, credentials, files and images a machine may read. */
+import { placements, units } from '../../core/records/keyspace.ts'
+import type { PlacementRecord, UnitRecord } from '../../core/records/schemas/unit.ts'
+import { listRecords } from './follow.ts'
+import { readLocalRecord, type RecordReader } from './record-access.ts'
+
+/** A displaced placement names a file that its machine may not run, so it grants no access. */
+export const grantsAccess = (placement: PlacementRecord | undefined): boolean =>
+  placement !== undefined && placement.displaced === undefined
+
+/** The units that the machine may start, from a linearizable read of its placements. */
+export async function* startableUnits(
+  store: RecordReader,
+  machine: string,
+): AsyncGenerator<UnitRecord> {
+  const placed = await listRecords(store, placements, 'linearizable', { under: [machine] })
+  for (const { value } of placed.filter((each) => grantsAccess(each.value))) {
+    const unit = await readLocalRecord(store, units, value.unit)
+    if (unit !== undefined) yield unit.value
+  }
+}
