@@ -132,6 +132,11 @@ async function decideMove(
       hint: `jangada why ${name}`,
     })
   }
+  if (placed.value.displaced === true) {
+    throw new JangadaError('JGD_CONFLICT', `${name} already moves at its turn in an update`, {
+      hint: `jangada status ${name}`,
+    })
+  }
   const nowMs = context.clock.wallMs()
   if (unitPlacements.length > 1 || (placed.value.moving?.untilMs ?? 0) > nowMs) {
     throw new JangadaError('JGD_CONFLICT', `${name} is already moving`, {

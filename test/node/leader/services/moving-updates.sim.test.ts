@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { drain, runStory, Stack, versionsThatMove } from '../../../sim/helpers/stack-story.ts'
-import { unitRows } from '../../../sim/helpers/unit-helpers.ts'
+import { request, unitRows } from '../../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(300_000)
 
@@ -113,4 +113,12 @@ t.test('a further update in the middle of a move completes', async (t) => {
     await stack.deploy(next)
     await t.resolves(stack.waitUntilRuns(next))
   }
+})
+
+t.test('a request to move a displaced instance is refused', async (t) => {
+  const stack = await startOnSsd()
+  await stack.deploy('v2-on-tape')
+  await stack.cluster.runFor(2000)
+  const move = request(stack.cluster, 'POST', '/v1/units/shop-web@3.service/move', {})
+  await t.rejects(move, /moves at its turn in an update/)
 })
