@@ -24,7 +24,7 @@ import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 
 type PlacementLookup = Pick<
   SchedulerUpdater,
-  'placementsOnOtherMachines' | 'stuckPlacementsOnOtherMachines' | 'isDisplaced'
+  'placementsOnOtherMachines' | 'stuckPlacementsOnOtherMachines' | 'isDisplaced' | 'isMachineReady'
 >
 
 export class PlanWrites {
@@ -260,6 +260,8 @@ export class PlanWrites {
     // A machine that is not ready would not see the change, and its fencer would keep using the old placement. Do not
     // change the record.
     if (this.#records.machines.get(machine)?.value.status !== 'ready') return undefined
+    // The machine has returned since the plan, which did not check its placements.
+    if (!this.#updater().isMachineReady(machine)) return undefined
     const volumeWrites = this.#records.resources.missingVolumeRecords(
       name,
       id,

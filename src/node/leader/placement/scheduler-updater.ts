@@ -153,6 +153,11 @@ export class SchedulerUpdater {
     return this.#input.isDisplaced(placement)
   }
 
+  /** As of the last plan. The machine's record may be newer. */
+  isMachineReady(id: string): boolean {
+    return this.#input.machine(id)?.status === 'ready'
+  }
+
   /** The placements of a unit on machines other than `machine`. */
   placementsOnOtherMachines(unit: string, machine: string): readonly Stored<PlacementRecord>[] {
     return [...this.#input.machinesOf(unit)].flatMap((id) =>

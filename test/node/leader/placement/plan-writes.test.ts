@@ -1,6 +1,4 @@
-/**
- * The records that a plan writes for stuck units: units waiting to start on a machine whose engine is unresponsive.
- */
+/** The records that a plan writes besides its decisions: for stuck units, and for units with a new file. */
 import t from 'tap'
 import { revision, unitName } from '../../../../src/base/ids.ts'
 import { runWithoutYielding } from '../../../../src/base/concurrency/parts.ts'
@@ -11,6 +9,7 @@ import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import type { Fences } from '../../../../src/node/leader/placement/fence.ts'
 import { PlanWrites } from '../../../../src/node/leader/placement/plan-writes.ts'
 import type { SchedulerRecords } from '../../../../src/node/leader/placement/scheduler-updater.ts'
+import { unitFile } from '../../../sim/helpers/unit-helpers.ts'
 import { clock, entropy, ids } from '../../api/fixture.ts'
 
 t.test(
@@ -34,6 +33,7 @@ t.test(
       placementsOnOtherMachines,
       stuckPlacementsOnOtherMachines: placementsOnOtherMachines,
       isDisplaced: () => false,
+      isMachineReady: () => true,
     }
     const planWrites = new PlanWrites(
       { clock, entropy } as unknown as ControllerContext,
@@ -69,5 +69,43 @@ t.test(
       reason: { kind: 'notWanted' },
     }
     t.same(transactionsFor(unplace, place), [])
+  },
+)
+
+t.test(
+  'a machine that returns during a plan gets a new file only after the next plan',
+  async (t) => {
+    const revisions = { createRevision: revision(1), modRevision: revision(1) }
+    const [unit, machine] = ['web.service', ids.n1]
+    const record = { name: unit, desired: 'launched', hash: 'new', file: unitFile('') }
+    const records = {
+      units: { get: () => ({ value: record, ...revisions }) },
+      machines: { get: () => ({ value: { status: 'ready' } }) },
+      resources: { missingVolumeRecords: () => undefined },
+    }
+    const value: PlacementRecord = {
+      v: 1,
+      unit,
+      machine,
+      desired: 'launched',
+      hash: 'new',
+      placedMs: 1,
+      displaced: true,
+    }
+    const placement = { key: placements.key(machine, unit), value, ...revisions }
+    const updateAfter = (wasReadyInPlan: boolean) =>
+      new PlanWrites(
+        { clock } as unknown as ControllerContext,
+        records as unknown as SchedulerRecords,
+        {} as Fences,
+        () => ({
+          placementsOnOtherMachines: () => [],
+          stuckPlacementsOnOtherMachines: () => [],
+          isDisplaced: () => false,
+          isMachineReady: () => wasReadyInPlan,
+        }),
+      ).computeUpdate(placement, new Set(), 1)
+    t.equal(updateAfter(false), undefined)
+    t.equal(updateAfter(true)?.then.length, 1)
   },
 )
