@@ -93,16 +93,8 @@ export function decidePermits(
       .filter((unit, at, all) => unit !== all[at - 1] || !isMoving(unit))
       .concat(unplaced.filter((unit) => wasRemovedAfterTurn(unit, hash)))
       .map(({ name }) => name)
-    for (const candidate of sameFile.filter(({ needsTurn }) => needsTurn)) {
-      const { name, update } = candidate.unit
-      const isCounted = isMoving(candidate.unit) && unavailable.includes(name)
-      // The displaced instance still needs a turn: a drain or a lost machine places its replacement without one.
-      if (isCounted && candidate.instance.isDisplaced !== true) continue
-      const ahead = isCounted ? unavailable.filter((each) => each !== name) : unavailable
-      if (ahead.length >= (update?.parallelism ?? Infinity))
-        candidate.wait = turnAfter(ahead[0] === name ? undefined : ahead[0])
-      else if (!isCounted) unavailable.push(name)
-    }
+    for (const candidate of sameFile.filter(({ needsTurn }) => needsTurn))
+      candidate.wait = takeTurn(candidate.unit, unavailable)
   }
   const decided = candidates.map(({ unit, instance: { machine, isDisplaced }, wait }) => {
     const replaced =
@@ -119,6 +111,19 @@ export function decidePermits(
   // A unit that is moving and has no machine keeps its permit, so that it does not wait for its dependencies again.
   const kept = unplaced.flatMap(({ hash, permits }) => permits.filter((each) => each.hash === hash))
   return [...decided, ...kept]
+}
+
+/** Adds the unit to `unavailable` if it gets a turn. Otherwise returns what it waits for. */
+function takeTurn(unit: OrderedUnit, unavailable: string[]): Wait {
+  const { name, update } = unit
+  const isCounted = isMoving(unit) && unavailable.includes(name)
+  // With stop-first, a serving container still needs a turn: a drain or a lost machine begins a move without one.
+  if (isCounted && update?.startsFirst === true) return undefined
+  const ahead = isCounted ? unavailable.filter((each) => each !== name) : unavailable
+  if (ahead.length >= (update?.parallelism ?? Infinity))
+    return turnAfter(ahead[0] === name ? undefined : ahead[0])
+  if (!isCounted) unavailable.push(name)
+  return undefined
 }
 
 const isMoving = ({ instances }: OrderedUnit): boolean =>

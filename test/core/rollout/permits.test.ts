@@ -181,3 +181,12 @@ t.test(
     )
   },
 )
+
+t.test(
+  'with stop-first, a displaced placement without a container gives no turn to the other one',
+  async (t) => {
+    const instances = [on('a', { state: state('old') }), on('b', { isDisplaced: true })]
+    const [, serving] = outcomesOf([updated('web@1', 0), { ...old('web@2'), instances }])
+    t.equal(serving, 'waits until web@1 is ready')
+  },
+)
