@@ -32,6 +32,8 @@ export interface OrderedUnit extends LaunchedUnit {
   readonly update: UpdateRule | undefined
   /** The unit is placed on some machine, even on a lost one. */
   readonly isPlaced: boolean
+  /** The unit has no placement, and the scheduler may not have seen its file yet. */
+  readonly mayBePlacedSoon?: boolean
   /** The unit's existing permits, including permits for machines that it has left. */
   readonly permits: readonly PermitRecord[]
 }
@@ -91,7 +93,9 @@ export function decidePermits(
       .map(({ unit }) => unit)
       // A displaced instance and its replacement share one turn.
       .filter((unit, at, all) => unit !== all[at - 1] || !isMoving(unit))
-      .concat(unplaced.filter((unit) => wasRemovedAfterTurn(unit, hash)))
+      .concat(
+        unplaced.filter((unit) => wasRemovedAfterTurn(unit, hash) || isAboutToStart(unit, hash)),
+      )
       .map(({ name }) => name)
     for (const candidate of sameFile.filter(({ needsTurn }) => needsTurn))
       candidate.wait = takeTurn(candidate.unit, unavailable)
@@ -146,6 +150,10 @@ function isReplaced({ instances, update }: OrderedUnit, wait: Wait): boolean {
  */
 const wasRemovedAfterTurn = ({ isPlaced, permits }: OrderedUnit, hash: string): boolean =>
   !isPlaced && permits.some((permit) => permit.hash === hash && permit.wait === undefined)
+
+/** An instance that is down gets the first turn. It must not lose that turn because its placement is written a moment later. */
+const isAboutToStart = (unit: OrderedUnit, hash: string): boolean =>
+  unit.mayBePlacedSoon === true && unit.hash === hash
 
 /** `other` is undefined for a global unit, whose instances have the same name. */
 const turnAfter = (other: string | undefined): Wait => ({

@@ -35,6 +35,8 @@ import { OwnedRecords } from './owned-records.ts'
 const retryMs = 100
 /** The polling interval while a unit waits for its turn or its replacement. `UpdateDelay=` can expire without any record changing. */
 const turnCheckMs = 250
+/** How long an update waits for the scheduler to place an instance that has no machine. */
+const placementWaitMs = 1000
 /** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
 const pauseFactor = 3
 
@@ -65,6 +67,8 @@ export class OverlayAndPermitController {
   #views: ReturnType<typeof clusterViews> | undefined
   /** When this leader first saw a container as ready, by machine, unit and container id. */
   #readySinceMs: ReadonlyMap<string, number> = new Map()
+  /** When this leader first saw a unit without a placement, by unit and hash. */
+  #unplacedSinceMs: ReadonlyMap<string, number> = new Map()
   #timer: Timer | undefined
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
@@ -242,6 +246,7 @@ export class OverlayAndPermitController {
     byUnit: PlacementsByUnit,
   ): Generator<undefined, readonly PermitRecord[]> {
     const readySinceMs = new Map<string, number>()
+    const unplacedSinceMs = new Map<string, number>()
     const toLaunched = (unit: UnitRecord): LaunchedUnit => ({
       name: unit.name,
       hash: unit.hash,
@@ -265,14 +270,24 @@ export class OverlayAndPermitController {
         const { order } = unitFileOf(unit)
         if (order === undefined) return []
         const [isPlaced, own] = [byUnit.has(unit.name), earlier.get(unit.name) ?? []]
-        return { ...toLaunched(unit), ...order, isPlaced, permits: own }
+        const mayBePlacedSoon =
+          !isPlaced && this.#unplacedForMs(unit, unplacedSinceMs) < placementWaitMs
+        return { ...toLaunched(unit), ...order, isPlaced, mayBePlacedSoon, permits: own }
       })
       if (ordered.length === 0) continue
       for (const permit of decidePermits(ordered, dependencies)) permits.push(permit)
       yield undefined
     }
     this.#readySinceMs = readySinceMs
+    this.#unplacedSinceMs = unplacedSinceMs
     return permits
+  }
+
+  #unplacedForMs({ name, hash }: UnitRecord, unplacedSinceMs: Map<string, number>): number {
+    const [key, nowMs] = [`${name}/${hash}`, this.#context.clock.monotonicMs()]
+    const sinceMs = this.#unplacedSinceMs.get(key) ?? nowMs
+    unplacedSinceMs.set(key, sinceMs)
+    return nowMs - sinceMs
   }
 
   #instanceOf(

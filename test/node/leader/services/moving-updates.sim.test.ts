@@ -122,3 +122,15 @@ t.test('a request to move a displaced instance is refused', async (t) => {
   const move = request(stack.cluster, 'POST', '/v1/units/shop-web@3.service/move', {})
   await t.rejects(move, /moves at its turn in an update/)
 })
+
+t.test('a stop-first update first restores the instance that has no machine', async (t) => {
+  const stack = await startOnSsd({ order: 'stop-first' })
+  await stack.deploy('unhealthy-on-hdd', { rollsBack: false })
+  await stack.cluster.runFor(3000)
+  await stack.deploy('v2-on-tape', { rollsBack: false })
+  await stack.cluster.runFor(3000)
+  t.equal(stack.cluster.records.placements.values.length, 2)
+  await stack.deploy('unhealthy', { rollsBack: false })
+  await stack.cluster.runFor(5000)
+  t.same(stack.healthyVersions(), ['v1-on-ssd', 'v1-on-ssd'])
+})
