@@ -2,7 +2,7 @@
 // starts itself again on the pinned Node.
 //   --quick     compress less: the image is larger, and ready minutes earlier
 //   --refresh   download Debian's packages again
-//   --cache DIR keep the results of the steps in DIR instead of /var/cache/jangada-build
+//   --cache DIR cache the build steps in DIR instead of /var/cache/jangada-build
 import { spawnSync } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { buildSystemImage } from './lib/image.mjs'

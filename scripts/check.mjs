@@ -1,6 +1,6 @@
 /**
- * `npm run check`: checks types, lint, format and the links of the documentation, and runs the tidy test, all in
- * parallel.
+ * `npm run check`: checks types, lint, format and the links of the documentation, and the repository's conventions
+ * (test/tidy.test.ts), all in parallel.
  */
 import { capture, inRoot, pinnedNode, runMain, say, seconds } from './lib/project.mjs'
 import { setUp } from './lib/setup.mjs'

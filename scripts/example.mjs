@@ -1,4 +1,7 @@
-/** `npm run example -- NAME`: sets up the project, and runs one of the larger examples on the rack. */
+/**
+ * `npm run example -- NAME`: sets up the project, and runs one of the larger examples on a rack (a test cluster on this
+ * computer).
+ */
 import { inRoot, pinnedNode, run, runMain } from './lib/project.mjs'
 import { setUp } from './lib/setup.mjs'
 

@@ -1,4 +1,7 @@
-/** `npm start`: sets up the project, then demonstrates the main functions in the rack, step by step. */
+/**
+ * `npm start`: sets up the project, then demonstrates the main features step by step on a rack (a test cluster on this
+ * computer).
+ */
 import { inRoot, pinnedNode, run, runMain } from './lib/project.mjs'
 import { setUp } from './lib/setup.mjs'
 

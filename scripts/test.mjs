@@ -48,8 +48,9 @@ const regressionsInRealTime = [
  * the groups with `isUnit`. `runInWorkers` explains the other options.
  */
 const groups = [
-  // Each process has its own subjects, so that it loads and compiles only a part of the code. The third process
-  // mostly waits for sockets, timers and child processes. It spawns child processes fastest while its heap is small.
+  // Each process runs the tests of its own directories (`shares`), so that it loads and compiles only a part of the
+  // code. The third process mostly waits for sockets, timers and child processes. The tests that spawn child processes
+  // come first in its list, because spawning is fastest while the heap is small.
   {
     name: 'parts',
     isUnit: true,
@@ -118,8 +119,8 @@ const groups = [
       'test/regressions/boot/rack-switched-on-together',
     ],
   },
-  // These need root and Debian packages. With more racks than cores, nodes on a slow computer miss their
-  // deadlines. The longest files come first, so that none of them runs alone at the end.
+  // These need root and Debian packages. With more test clusters (racks) running than there are cores, nodes on a slow
+  // computer miss their deadlines. The longest files come first, so that none of them runs alone at the end.
   {
     name: 'real engines, networks and firmware',
     isUnit: false,

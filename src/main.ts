@@ -20,19 +20,21 @@ async function main(argv: readonly string[]): Promise<number> {
     process.stdout.write(`${version()}\n`)
     return 0
   }
-  // A hidden command: an agent starts it as a second process.
+  // A hidden command. The agent starts it as a separate process, which kills containers with `Fencing=stop` when the
+  // machine is partitioned.
   if (argv.length === 2 && argv[0] === 'fencer') {
     const { runFencer } = await import('./daemon/fencer/process.ts')
     await runFencer(argv[1] ?? '')
     return 0
   }
-  // A hidden command: systemd starts it for host units.
+  // A hidden command. systemd starts this Docker proxy for host units (units that run outside a container).
   if (argv.length === 3 && argv[0] === 'docker-proxy') {
     const { runDockerProxy } = await import('./daemon/docker-proxy.ts')
     await runDockerProxy(argv[1] ?? '', argv[2] ?? '')
     return 0
   }
-  // Two hidden commands for upgrades: the first shows that a binary works, and the second watches the first start of a new one.
+  // Two hidden commands for upgrades: the first shows that a binary works, and the second watches the first start of a
+  // new one.
   if (argv.length === 1 && argv[0] === 'release-info') {
     const { binaryFeatureLevel } = await import('./core/records/features.ts')
     process.stdout.write(

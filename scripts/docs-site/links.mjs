@@ -1,4 +1,4 @@
-/** The paths of the site, and the check that each link leads to a page and an anchor that exist. */
+/** Maps repository paths to paths of the documentation site, and checks that every linked page and anchor exists. */
 import { existsSync, statSync } from 'node:fs'
 import path from 'node:path'
 
@@ -33,8 +33,8 @@ export function siteUrlOf(repository, source, url) {
 }
 
 /**
- * Reads the finished HTML, so that it also sees the templates and the HTML within Markdown. Returns the `problems`, and
- * the `attachments`: the other files of `docs/` that pages refer to, such as pictures.
+ * Checks the links in the rendered HTML, which includes the links from templates and from raw HTML within Markdown.
+ * Returns the `problems`, and the `attachments`: the other files of `docs/` that pages refer to, such as pictures.
  */
 export function checkLinks(repository, files, pages) {
   const problems = new Set()
@@ -45,7 +45,7 @@ export function checkLinks(repository, files, pages) {
 
   function problemOf(page, attribute, url) {
     if (isExternal(url)) return attribute === 'href' ? undefined : 'would load from another server'
-    // The dashboard.
+    // This link leads to the dashboard, which is not part of the site.
     if (url === '/') return undefined
     const [file, anchor] = url.split('#')
     const target = file === '' ? page : path.join(path.dirname(page), file)

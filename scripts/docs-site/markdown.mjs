@@ -1,4 +1,7 @@
-/** Renders Markdown with the anchors that GitHub gives it, so that a link works in both places. */
+/**
+ * Renders Markdown with the anchors that GitHub gives it, so that a link works both on GitHub and on the documentation
+ * site.
+ */
 import Slugger from 'github-slugger'
 import MarkdownIt from 'markdown-it'
 import { siteUrlOf } from './links.mjs'

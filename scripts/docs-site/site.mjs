@@ -68,7 +68,7 @@ async function renderPages(markdown, pages, menu) {
   const config = (eleventy) => {
     eleventy.setLibrary('md', markdown)
     eleventy.setIncludesDirectory('templates')
-    // The pages show Go templates, so they must not pass through a template engine.
+    // The pages contain examples in Go template syntax, which a template engine would try to expand. So none is used.
     const plain = { templateEngineOverride: 'md' }
     for (const { source, path: page, text, title, sections } of pages) {
       eleventy.addTemplate(source, text, { ...dataOf(page), ...plain, source, title, sections })

@@ -30,8 +30,9 @@ const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
  *   then marks a whole large heap in one pause (docs/bench/million.md). Without concurrent markers it marks
  *   for a millisecond at a time.
  *
- * Most other flags make V8 reject the code cache of Node's built-in modules, which slows down every command. So
- * a node sets them at run time (`src/platform/runtime/large-heap.ts`, `src/platform/runtime/early-optimization.ts`).
+ * Most other flags make V8 reject the code cache of Node's built-in modules, which slows down every command. So the
+ * daemon sets such flags at run time (`src/platform/runtime/large-heap.ts`,
+ * `src/platform/runtime/early-optimization.ts`).
  */
 export const v8Flags = ['--max-semi-space-size=8', '--no-concurrent-marking']
 
@@ -134,7 +135,8 @@ async function makeBundles() {
     Object.assign(outputs, (await bundle(entry, files[script])).metafile.outputs)
     const program = readFileSync(files[script], 'latin1')
     writeFileSync(files[script], `(function (${parameters}) {${program}\n})`)
-    // The separate packages are mostly loaded by nodes, which have set `daemonV8Flags` by then.
+    // A code cache is valid for one set of flags. The separate packages are mostly loaded by the daemon, after it has
+    // set `daemonV8Flags`.
     const options = name === 'main' ? { warmUp: warmUpCommand } : { flags: daemonV8Flags }
     await writeCodeCache(script, cache, buildDirectory, options)
   }
@@ -168,14 +170,14 @@ export function writeCodeCache(script, cache, directory, { flags = [], warmUp = 
 
 /**
  * Runs Node in `directory` to create `file` with a code cache. Every build of the same program must give the
- * same bytes, so these are fixed:
+ * same bytes, so these inputs are held constant:
  * - the random seed (`--predictable`);
  * - the path of the program, which the cache contains: it is relative;
  * - the environment, which is empty. The cache contains a hash of all V8 flags, also of those in
  *   `NODE_OPTIONS`, and the number of scripts that Node had loaded before.
  *
- * One of 13 builds differed in a few bytes before the environment was fixed. It is not proven that this was
- * the cause, so Node runs until two results are the same.
+ * One of 13 builds differed in a few bytes before the environment was emptied. It is not proven that the environment
+ * was the cause, so Node runs until two results are the same.
  */
 async function runForCodeCache(args, file, directory) {
   const results = new Set()

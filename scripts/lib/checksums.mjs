@@ -23,7 +23,7 @@ export async function writeSums(directory) {
   return sums
 }
 
-/** Throws if the key or ssh-keygen is missing, so that a release fails before the build, which takes many minutes. */
+/** Throws if the key or ssh-keygen is missing. Call it before the build, which takes many minutes. */
 export function checkKey(key) {
   if (!existsSync(key)) {
     throw new UserError(

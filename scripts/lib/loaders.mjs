@@ -1,10 +1,10 @@
-/** The boot loaders for blank machines, which the binary contains. */
+/** The network boot loaders that are embedded in the binary. Machines without an operating system boot with them. */
 import { existsSync } from 'node:fs'
 import { findFile, inRoot, pinnedNode, say } from './project.mjs'
 
 /** The files of Debian's signed shim and GRUB. `scripts/download-loaders.mjs` downloads them. */
 export const signedLoadersDirectory = inRoot('.cache/loaders')
-/** The GRUB of Debian 12 for network boot does not support HTTP. */
+/** The release that the signed loaders are taken from. Debian 12's network-boot GRUB does not support HTTP. */
 export const signedLoadersRelease = 'debian-13'
 
 /**

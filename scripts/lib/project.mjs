@@ -11,8 +11,8 @@ export const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '
 export const inRoot = (...parts) => path.join(root, ...parts)
 
 /**
- * The Node that runs the project, regardless of the machine's own Node. It is installed from npm, see
- * package.json.
+ * The pinned Node: the Node.js binary that runs the project, regardless of the machine's own Node. It is installed from
+ * npm, see package.json.
  */
 export const pinnedNode = inRoot(`node_modules/node-linux-${process.arch}/bin/node`)
 

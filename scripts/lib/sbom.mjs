@@ -84,7 +84,7 @@ function bundledPackages() {
 const nodeLibraries = ['ada', 'ares', 'brotli', 'icu', 'llhttp', 'nghttp2', 'openssl', 'simdjson']
 nodeLibraries.push('simdutf', 'sqlite', 'undici', 'uv', 'v8', 'zlib', 'zstd')
 
-/** This process runs on the Node that is in the binary. */
+/** `process.versions` describes the binary too, because this process runs on the same pinned Node. */
 function nodeComponent() {
   const { node, ...libraries } = process.versions
   const component = generic('node', node)
@@ -138,7 +138,7 @@ async function debianRelease() {
   return `debian-${/^VERSION_ID="?(\d+)/m.exec(text)?.[1] ?? 'unknown'}`
 }
 
-/** Scanners find known vulnerabilities by the source package (`upstream`). */
+/** The purl includes the source package (`upstream`), because scanners look up known vulnerabilities by it. */
 function debianComponent({ name, architecture, source, sourceVersion, ...rest }, distribution) {
   const component = new Component(ComponentType.Library, name, { version: rest.version })
   const qualifiers = [

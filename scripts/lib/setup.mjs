@@ -27,13 +27,13 @@ export async function setUp({ machine, tests = true, demo = true }) {
   const waitingMessage = 'set-up: another set-up is running in this directory; waiting for it'
   await withLock(inRoot(), waitingMessage, async () => {
     const missing = machine ? missingPackages(readSystem(), { tests, demo }) : []
-    // Run both at the same time, because they mostly wait for the network and the disk.
+    // Run npm and apt-get at the same time, because they mostly wait for the network and the disk.
     const installed = await Promise.allSettled([
       installNpmPackages(),
       installDebianPackages(missing),
     ])
     for (const { reason } of installed) if (reason !== undefined) throw reason
-    // This needs the pinned Node.
+    // This needs the pinned Node, so it runs after npm has installed it.
     if (machine) await installSignedLoaders(install)
     if (tests) await buildTapTestClass()
   })
@@ -95,8 +95,8 @@ function commandForRoot() {
 }
 
 /**
- * Installs the npm packages if the lock file has changed. The file with the hash is in node_modules, because
- * `npm ci` empties that directory.
+ * Installs the npm packages if the lock file has changed. The lock file's hash is stored in node_modules, so that it
+ * disappears whenever `npm ci` empties that directory.
  */
 async function installNpmPackages() {
   const hashFile = inRoot('node_modules/.jangada-lock-hash')
@@ -112,8 +112,8 @@ async function installNpmPackages() {
 }
 
 /**
- * Composes tap's Test class without the TypeScript plugin. tap composes this class from plugins and ships it
- * with that plugin, which compiles every test and needs the API of the old TypeScript compiler. Our
+ * Composes tap's Test class without the TypeScript plugin. tap generates this class from a list of plugins. The default
+ * list includes the TypeScript plugin, which compiles every test and needs the API of the old TypeScript compiler. Our
  * TypeScript (7) does not have that API, and Node strips types by itself. `.taprc` leaves the plugin out.
  *
  * tap would compose the class in an install script, which we do not run, or in the middle of the first test
@@ -140,7 +140,8 @@ async function installDebianPackages(names) {
   say(`set-up: installing ${names.length} Debian packages and their dependencies:${list}`)
   if (!hasPackageLists()) await apt(['update'])
   const installation = ['install', '-y', '--no-install-recommends', ...names]
-  // The package lists may be old and name versions that the archive no longer has.
+  // The package lists may be old and refer to versions that the archive no longer has. So after a failure, update them
+  // and retry.
   await apt(installation).catch(async () => {
     await apt(['update'])
     await apt(installation)

@@ -2,8 +2,8 @@
  * Packs the files of a site, such as the documentation, for the binary. `src/platform/static-files.ts` reads them.
  *
  * `.cache/static/SITE` has `content.zst` with all files concatenated, and `index.json` with the type, the digest and
- * the byte range of each. The files are compressed together, because the pages share their menu, and the search repeats
- * their text. Compressed one by one, the documentation's text is more than twice as large.
+ * the byte range of each. The files are compressed together, because the pages share their menu, and `search.json`
+ * repeats their text. Compressed one by one, the documentation's text is more than twice as large.
  */
 import { createHash } from 'node:crypto'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'

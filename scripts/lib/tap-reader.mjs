@@ -5,7 +5,10 @@
  * of points.
  */
 
-/** The limit of output lines kept for the failures of one file. The first failures explain the later ones. */
+/**
+ * The limit of output lines kept for the failures of one file. The first lines are kept, because the first failures
+ * usually cause the later ones.
+ */
 const failureLinesMax = 120
 
 const indent = (line) => line.search(/\S|$/)

@@ -70,7 +70,7 @@ for (const event of ['uncaughtException', 'unhandledRejection']) {
 
 /** Everything that keeps this process running. */
 const openResources = () => process.getActiveResourcesInfo()
-/** What is open after the first file: the channel to the parent, and what tap keeps open. */
+/** The resources that are open after the first file: the channel to the parent, and what tap keeps open. */
 let baseline
 
 async function runFile(file) {
@@ -95,7 +95,7 @@ async function runFile(file) {
   const open = openResources()
   if (open.length <= baseline.length) return
   root.fail(`${file} has left something open: ${open.join(', ')}`)
-  // What is still open could disturb the next file. So another process runs the next file.
+  // The leaked resources could disturb the next file. So exit, and the parent starts a new process for that file.
   process.exit(1)
 }
 

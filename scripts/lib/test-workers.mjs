@@ -28,7 +28,8 @@ const v8Flags = [
 ]
 const command = [pinnedNode, ...v8Flags, inRoot('scripts/lib/test-worker.mjs')]
 /**
- * Runs a command in a private mount namespace. The variable tells test/support/loop-disk.ts that this namespace exists.
+ * A command prefix that creates a private mount namespace. The environment variable tells test/support/loop-disk.ts
+ * that this namespace exists.
  */
 const inOwnMounts = [
   'unshare',
@@ -131,8 +132,8 @@ async function runWorker(next, onFile, { ownMounts, isQuick, isLowPriority }) {
 const racksDirectory = '/var/tmp/jangada-rack'
 
 /**
- * A process that was interrupted or killed has not removed its racks, and their engines would keep running. A test names
- * its rack with one letter and the id of its process.
+ * A process that was interrupted or killed has not removed its racks (test clusters), and their Docker daemons would
+ * keep running. A test names its rack with one letter and the id of its process.
  */
 async function removeRacksOf(pid) {
   const names = existsSync(racksDirectory) ? readdirSync(racksDirectory) : []

@@ -1,4 +1,4 @@
-/** Measures the delay of a recurring event by its 99.9th percentile. */
+/** Computes the 99.9th percentile of a recurring delay. Samples are collected in consecutive time windows. */
 import { assert } from './assert.ts'
 
 /** With up to 6,000 samples, `p999` returns the sixth-longest, so that a few outliers do not count. */
@@ -30,8 +30,8 @@ export class DelayWindows {
   }
 
   /**
-   * 0 with fewer than `rankMin` samples. The result is too low if more than `longestMax` of the longest
-   * samples are from one window, because a window keeps only that many.
+   * The 99.9th percentile in ms, or 0 with fewer than `rankMin` samples. The result is too low if more than
+   * `longestMax` of the longest samples are from one window, because a window keeps only that many.
    */
   p999(): number {
     const count = this.#windows.reduce((sum, window) => sum + window.count, 0)

@@ -1,8 +1,9 @@
 /**
  * The registry of all errors that users and programs see. A code is never reused, and its meaning never
- * changes. Each message says what was wrong. Each hint says what to do next. There are three separate kinds
- * of error: a bug of Jangada (`assert`), a mistake of the caller (`JangadaError` from this file), and a
- * failure of the environment (a typed result, or a `JangadaError` with its cause).
+ * changes. Each message says what was wrong. Each hint says what to do next. For each code, `status` is the HTTP status
+ * and `exit` is the CLI's exit code. There are three separate kinds of error: a bug of Jangada (`assert`), a mistake of
+ * the caller (`JangadaError` from this file), and a failure of the environment (a typed result, or a `JangadaError`
+ * with its cause).
  */
 
 export const errorCodes = {

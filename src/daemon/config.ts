@@ -1,8 +1,10 @@
-/** The configuration of `jangada up`, `init` and `join`, which the CLI reads from the command line. Paths are absolute. */
+/**
+ * The configuration of `jangada up`, `init` and `join`, which the CLI reads from the command line. Paths are absolute.
+ */
 
 /**
  * The ports of ARCHITECTURE 9: `plain` is for HTTP without TLS, `api` for the API with TLS, and `peer` for
- * the other machines of the cluster. Tests change the ports. All machines of a cluster use the same peer port.
+ * the other machines of the cluster. Tests override the defaults. All machines of a cluster use the same peer port.
  */
 export interface Ports {
   readonly plain: number
@@ -31,8 +33,8 @@ export interface InitConfig extends MachineConfig {
   /** The number of voters that the cluster should have. */
   readonly voters: 1 | 3 | 5 | 7
   /**
-   * How blank machines are admitted. `sticky`: an operator admits each machine once. `approve`: an operator
-   * admits each boot. `auto`: immediately.
+   * How machines that boot over the network are admitted. `sticky`: an operator admits each machine once. `approve`: an
+   * operator admits each boot. `auto`: immediately.
    */
   readonly admission: 'sticky' | 'approve' | 'auto'
 }
@@ -47,7 +49,7 @@ export interface UpConfig extends MachineConfig {
   readonly socketPath: string
   readonly dockerSocket: string
   readonly metadata: Readonly<Record<string, string>>
-  /** Links on which blank machines may boot; empty disables network boot. */
+  /** The interfaces on which this node serves network boot; empty disables network boot. */
   readonly bootLinks: readonly string[]
   /** Additional kernel arguments for the machines that boot from this one. */
   readonly kernelArguments: readonly string[]

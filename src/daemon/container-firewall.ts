@@ -1,6 +1,6 @@
 /**
- * Maintains the firewall rules that block this machine's containers from reaching the cluster's own ports on its
- * machines. `platform/network/container-firewall.ts` writes the rules.
+ * Maintains the firewall rules that block this machine's containers from reaching Jangada's own ports on any machine of
+ * the cluster. `platform/network/container-firewall.ts` writes the rules.
  */
 import { describeError } from '../base/errors.ts'
 import { parseIpv4 } from '../base/network/ipv4.ts'

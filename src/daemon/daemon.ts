@@ -1,6 +1,6 @@
 /**
- * `jangada up`: runs the node of this machine. It waits for an identity if there is none, and never creates a
- * cluster by itself.
+ * `jangada up`: runs the node of this machine. If the machine has no identity (certificate and key) yet, the node waits
+ * for one. It never creates a cluster by itself.
  */
 import { describeError, isJangadaError, JangadaError } from '../base/errors.ts'
 import { checkAndRecordHardware } from '../node/enrol/hardware.ts'
@@ -39,15 +39,15 @@ import { resumeTrialWatch } from './upgrade/trial.ts'
 
 const identityCheckMs = 500
 const addressRetryMs = 500
-/** Long enough for an operator to log in and read why the disk is not used. */
+/** The delay before a reboot when the state on the disk is unusable. An operator has time to log in and read why. */
 const diskRetryMs = 5 * 60_000
 /** How long a machine with its state on a disk waits for a new cloud-config before it applies the stored one. */
 const cloudConfigMsMax = 30_000
 
 /**
  * Runs until `stop` aborts, or until the machine gets a new identity, in which case systemd restarts the node. The
- * process ends at most `exitMs` later (`platform/runtime/exit-deadline.ts`), even if some work has not finished. Rejects when
- * the machine cannot take part in the cluster at all.
+ * process ends at most `exitMs` later (`platform/runtime/exit-deadline.ts`), even if some work has not finished.
+ * Rejects when the machine cannot take part in the cluster at all.
  */
 export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<void> {
   setDaemonV8Flags()
@@ -97,8 +97,8 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
 }
 
 /**
- * Keeps a second node from using the state directory: both would append to the same log, and damage it. A port conflict
- * stops the second node only if both run in the same network namespace.
+ * Keeps a second node from using the state directory: both would append to the same log, and damage it. Relying on a
+ * port conflict is not enough, because the nodes could run in different network namespaces.
  */
 async function lockStateDirectory({ stateDirectory }: UpConfig, log: Log): Promise<void> {
   const mayRun = await lockDirectory(stateDirectory).catch((error: unknown) => {
@@ -119,8 +119,8 @@ async function requireSameHardware(config: UpConfig, { machineId }: IdentityFile
 }
 
 /**
- * Waits until this machine belongs to a cluster, and joins one if the configuration or the kernel arguments
- * name it. Undefined when `signal` aborted first.
+ * Waits until this machine belongs to a cluster, and joins the cluster that the configuration or the kernel arguments
+ * specify, if any. Undefined when `signal` aborted first.
  */
 async function waitForIdentity(
   config: UpConfig,

@@ -1,7 +1,8 @@
 /**
- * `jangada docker-proxy ENGINE_SOCKET RUN_DIRECTORY`: passes the requests of host units to the container engine, and
- * marks each container that they create (`containerOfHostUnit`). It also lets them address the containers of container
- * units by their `--name`. Host units find it through `DOCKER_HOST`.
+ * `jangada docker-proxy ENGINE_SOCKET RUN_DIRECTORY`: a proxy in front of the container engine for host units (units
+ * that systemd runs instead of a container). It labels each container that a host unit creates (`containerOfHostUnit`).
+ * It also lets host units address a container that the agent runs by the `--name` in its unit file. Host units find the
+ * proxy through `DOCKER_HOST`.
  *
  * systemd starts this process at the first connection. It is separate from the node, because `docker run` ends when its
  * connection does, and a restart of the node must not stop units.
@@ -22,7 +23,9 @@ import type { Timer } from '../ports/clock.ts'
 
 /** The first descriptor that systemd passes. Source: sd_listen_fds(3). */
 const listenFd = 3
-/** The process exits after this time without a connection. Its next start runs the current binary. */
+/**
+ * The process exits after this time without a connection. That way it picks up an upgraded binary at its next start.
+ */
 const idleMs = 60_000
 /** Each attached `docker run` has two connections. */
 const connectionsMax = 16_384
@@ -87,7 +90,7 @@ export function runDockerProxy(engineSocket: string, runDirectory: string): Prom
 }
 
 export function dockerProxy(options: DockerProxyOptions): http.Server {
-  // A build uploads for a long time, and `docker wait` is silent for as long as its container runs.
+  // No timeouts: a build uploads for a long time, and `docker wait` is silent for as long as its container runs.
   const server = http.createServer(
     { requestTimeout: 0, keepAliveTimeout: 0 },
     (request, response) => {
@@ -175,8 +178,8 @@ async function forward(
 }
 
 /**
- * Rejects if the container is outside the unit's fence slice, because the fencer would not kill it. Only the containers
- * that the unit created with `Fencing=stop` are in that slice.
+ * Rejects if the container is outside the unit's fence slice, because the fencer kills only that systemd slice when the
+ * machine is partitioned. Only the containers that the unit created with `Fencing=stop` are in that slice.
  */
 async function requireInSlice(socketPath: string, container: string, slice: string): Promise<void> {
   const { HostConfig } = await getFromEngine<Inspected>(socketPath, `/containers/${container}/json`)

@@ -1,4 +1,7 @@
-/** Connects a node to its container engine, to systemd, and to the blobs that units mount and run. */
+/**
+ * Connects a node to its container engine, to systemd, and to the blobs: archives in the cluster with the files and
+ * images of units.
+ */
 import path from 'node:path'
 import type { AgentBlobs } from '../node/agent/resources/blobs.ts'
 import { Blobs, type BlobsOptions } from '../node/blobs/blobs.ts'

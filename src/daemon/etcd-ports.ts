@@ -65,7 +65,7 @@ export class EtcdPorts {
     void follow({ ...context, range: clusterSettings.range, copy: settings, signal })
   }
 
-  /** Uses a renewed certificate for new connections. */
+  /** Makes the listeners use the renewed certificate for new connections. */
   identityChanged(): void {
     for (const listener of this.#listeners) listener.replaceIdentity(this.#options.identity())
   }
@@ -90,7 +90,7 @@ export class EtcdPorts {
     const { createEtcdApi } = await import('../node/api/etcd/etcd.ts')
     if (this.#isClosed) return
     const stopped = new AbortController()
-    // Each request that a worker forwards listens to this signal.
+    // Each request that a worker forwards adds a listener to this signal, so lift the limit on listeners.
     setMaxListeners(0, stopped.signal)
     const api = createEtcdApi(context)
     const served = { mode, api, signal: stopped.signal, stop: () => stopped.abort() }

@@ -1,6 +1,6 @@
 /**
- * Forwards requests that this node cannot answer itself to another node: enrolment, commands in units, transfer of
- * leadership and others.
+ * Forwards requests that this node cannot answer itself to another node: enrolment of machines, `jangada exec`,
+ * transfer of leadership and others.
  */
 import { toHex } from '../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../base/errors.ts'
@@ -60,7 +60,7 @@ import type { PeerIdentity } from '../ports/network/streams.ts'
 
 /** For calls to members: enrolment, certificates, credentials and transfers of the leadership. */
 const memberTimeoutMs = 8000
-/** The machine measures the usage twice, one second apart. */
+/** The timeout for reading resource usage. It allows for two samples, one second apart. */
 const usageTimeoutMs = 6000
 const machineTimeoutMs = 5000
 const transferWaitMs = 3000
@@ -78,7 +78,7 @@ export interface NodeForwarderOptions {
   readonly localExec: ExecPeer
   readonly entropy: Entropy
   readonly localUsage: () => Promise<readonly UnitUsage[]>
-  /** The boots that this node has seen. */
+  /** The network boots of other machines that this node has seen. */
   readonly localBoots: () => readonly Boot[]
   /** Sends Wake-on-LAN packets from this machine. */
   readonly localWake: (request: WakeRequest) => Promise<readonly string[]>
@@ -89,7 +89,7 @@ export class NodeForwarder {
   readonly #options: NodeForwarderOptions
   readonly #snapshotSaver: SnapshotSaver
   /**
-   * Credentials by registry, with the revision of their record. There are as many entries as registries with
+   * Credentials by registry, with the revision of their record. The size is bounded by the number of registries with
    * credentials.
    */
   readonly #registries = new Map<string, { revision: number; login: RegistryLogin }>()
@@ -161,7 +161,7 @@ export class NodeForwarder {
     const { request, remoteAddress } = (body ?? {}) as Record<string, unknown>
     if (!isEnrolRequest(request) || typeof remoteAddress !== 'string') throw malformedRequestError()
     // A token is sufficient proof by itself. A boot nonce is valid only together with the joining machine's address,
-    // which a worker could forge.
+    // which a forwarding worker could forge. So a restricted worker must not forward nonces.
     if (request.proof.kind === 'nonce' && this.#options.core().isRestrictedWorker(peer)) {
       throw new JangadaError(
         'JGD_FORBIDDEN',
@@ -268,8 +268,8 @@ export class NodeForwarder {
   }
 
   /**
-   * A nonce for the boot script of `machine`, from this machine if it has the CA's key, otherwise from a
-   * voter.
+   * Creates the secret with which the netbooting `machine` joins the cluster. This node creates it if it has the CA's
+   * key, and otherwise asks a voter.
    */
   async bootNonce(machine: NonceRequest): Promise<string> {
     const response = await this.#callLocalOrMember(
@@ -290,7 +290,7 @@ export class NodeForwarder {
   /**
    * Credentials for this machine's own pulls. The voter's response is cached until the record of the registry
    * changes, so the next pull needs no voter. While the cluster is unreachable, a pull uses the cached credentials,
-   * or none: most images need no login, and a container that exited must start again.
+   * or none. It does not fail, because most images need no login, and exited containers must be able to restart.
    */
   readonly registryCredentials: RegistryCredentials = async (registry) => {
     const { store } = this.#options.core()
@@ -409,7 +409,7 @@ export class NodeForwarder {
       if (view.leader === target.id) return
       if (clock.monotonicMs() >= deadlineMs) break
       if (view.leader !== undefined && view.leader !== noMember) {
-        // The leader may have changed since the view was read. The next round finds the new leader.
+        // The leader may have changed since the view was read. The next iteration finds the new leader.
         await this.#requestTransfer(view.leader, target.id).catch((error: unknown) => {
           if (!isJangadaError(error, 'JGD_NOT_LEADER')) throw error
         })

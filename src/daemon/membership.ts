@@ -81,7 +81,7 @@ export interface InitOutcome {
  * with JGD_STATE_DIR when it has other files.
  *
  * `makeLog` creates the first member's Raft log, which begins with a snapshot. By default, the snapshot is an empty
- * store to which the given operations were applied. A restore begins with a saved state.
+ * store plus the operations that `makeLog` receives. A restore passes a `makeLog` that starts from a saved store.
  */
 export async function initCluster(
   config: InitConfig,
@@ -153,8 +153,8 @@ export async function joinCluster(
 }
 
 /**
- * Joins a blank machine to the cluster that booted it. If the disk with the machine's state appears meanwhile,
- * resolves to the identity on that disk. Undefined when this machine was not booted by a cluster.
+ * Joins a netbooted machine without an identity to the cluster that booted it. If the disk with the machine's state
+ * appears meanwhile, resolves to the identity on that disk. Undefined when this machine was not booted by a cluster.
  */
 export async function joinWithBootArguments(
   config: MachineConfig,
@@ -184,7 +184,7 @@ export async function joinWithBootArguments(
   }
   const findState = async (): Promise<boolean> => {
     await mountLateDisk()
-    // A damaged identity is reported when it is read again.
+    // A damaged identity counts as found. The second read, below, reports the error.
     return storedIdentity(config).then(
       (found) => found !== undefined,
       () => true,
@@ -213,8 +213,8 @@ export async function joinWithBootArguments(
  * Invalidates the unused boot nonce of a machine that already has an identity on its disk. Otherwise its containers
  * could read the nonce on the kernel's command line, and enrol with it. Never rejects.
  *
- * Resolves to true if the cluster no longer listed the machine's key, and has admitted the machine again with a new
- * key. The node must then restart.
+ * Resolves to true if the cluster did not accept the machine's old key, and has admitted it again with a new key. The
+ * node must then restart.
  */
 export async function spendBootNonce(
   config: MachineConfig,
@@ -305,14 +305,16 @@ async function requireNoIdentity(disk: Disk, config: MachineConfig): Promise<voi
   )
 }
 
-/** A node replaces and deletes files in its state directory, so the directory must not belong to somebody else. */
+/**
+ * Refuses a directory with another program's files, because a node replaces and deletes files in its state directory.
+ */
 async function claimStateDirectory(disk: Disk, { stateDirectory }: MachineConfig): Promise<void> {
   const names = (await disk.list('')).filter((name) => name !== 'lost+found')
   const [first] = names
   const wasUsedByJangada =
     names.some((name) => name.startsWith(keyPath) || name.startsWith(asidePrefix)) ||
     (await disk.exists(walPaths(walDirectory).segments))
-  // The directory may have existed with a wider mode. Then any user could hold its lock.
+  // Tighten the mode of an existing directory. With a wider mode, any user could take its lock and block the node.
   if (first === undefined || wasUsedByJangada) return chmod(stateDirectory, stateDirectoryMode)
   throw new JangadaError('JGD_STATE_DIR', `${stateDirectory} is not empty: it contains ${first}`, {
     hint: 'use a new or empty directory: --state-dir',

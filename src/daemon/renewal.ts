@@ -1,7 +1,7 @@
 /**
  * Keeps this machine's certificate valid for clients such as browsers and curl: renews it before it expires,
- * when it no longer contains the machine's address, and after a rotation of the CA. Other machines do not
- * need any of this, because the key is the identity (ARCHITECTURE 8).
+ * when it no longer contains the machine's address, and after a rotation of the CA. Connections between machines do not
+ * depend on renewal, because they identify a machine by its key (ARCHITECTURE 8).
  */
 import { describeError } from '../base/errors.ts'
 import { caCertificate, caRange } from '../core/records/keyspace.ts'
@@ -20,8 +20,8 @@ import type { Log } from '../ports/log.ts'
 
 const checkEveryMs = 1000
 /**
- * The exponential backoff between attempts for the same reason. There may be no quorum yet, or a new
- * certificate may be no better because a clock is wrong.
+ * The exponential backoff between attempts for the same reason. Attempts repeat while there is no quorum, or while a
+ * wrong clock makes even a new certificate look invalid.
  */
 const backoffMs = { first: 10_000, longest: 3_600_000 }
 const reasonAfterRotation = 'it is not from the current CA'
@@ -71,7 +71,9 @@ class CertificateKeeper implements RangeCopy {
   readonly range = caRange
   readonly #options: RenewalOptions
   #files: IdentityFiles
-  /** The certificate that was read last: `facts` are undefined if the current CA has not signed it. */
+  /**
+   * Caches the parsed certificate of `files`. `facts` is undefined if the current CA has not signed the certificate.
+   */
   #parsedCertificate:
     { readonly files: IdentityFiles; readonly facts: CertificateFacts | undefined } | undefined
   /** The CA certificate that this machine last read from the store. Undefined until the record is read. */
@@ -125,8 +127,9 @@ class CertificateKeeper implements RangeCopy {
   }
 
   /**
-   * Writes the CA certificate file first. If this process ends before it has a new certificate, the next process
-   * finds that the current CA has not signed the stored certificate, and renews it.
+   * Switches to the CA in the store if it is new, and schedules the renewal. The CA certificate is written to disk
+   * right away. So if the node restarts before the renewal, it finds that the stored CA has not signed its certificate,
+   * and renews it then.
    */
   async #adoptCa(): Promise<void> {
     const { crypto, clock, entropy, disk, log, machineCount } = this.#options
@@ -146,8 +149,8 @@ class CertificateKeeper implements RangeCopy {
   }
 
   /**
-   * Appends the old CA's certificate to this machine's certificate, which may be stored without it before the first
-   * rotation. Clients need both until this machine has a certificate from the new CA.
+   * Appends the old CA's certificate to this machine's certificate file. Before the first rotation, that file may lack
+   * its issuer. Clients need both until this machine has a certificate from the new CA.
    */
   async #storeIssuer(): Promise<void> {
     const certificatePem = joinPem([this.#files.certificatePem, this.#files.caCertificatePem])

@@ -119,8 +119,8 @@ export class RunningNode {
   readonly #timeline = new BootTimeline()
   readonly #listeners: OpenListener[] = []
   /**
-   * Forwards whole API requests to a voter when this machine is a restricted worker, and answers the API
-   * requests that such workers forward.
+   * Forwards whole API requests to a voter when this machine is a restricted worker (a machine without the right to
+   * vote, and with limited access to the store). Also answers the API requests that such workers forward.
    */
   readonly #apiForwarder = new ApiForwarder({
     entropy: () => this.#entropy,
@@ -165,7 +165,10 @@ export class RunningNode {
   /** The digest of the root image; undefined on a machine that does not run the system image. */
   #rootImage: string | undefined
   #reboot: MachineReboot | undefined
-  /** Undefined while the node starts. Resolves to undefined on a machine without boot slots. */
+  /**
+   * Undefined while the node starts. Resolves to undefined on a machine without boot slots (copies of the system image
+   * on its own disk).
+   */
   #bootSlots: Promise<SlotUpdates | undefined> | undefined
   #hasBootSlot = false
 
@@ -407,7 +410,10 @@ export class RunningNode {
     }
   }
 
-  /** An address that was given when the machine joined is used for as long as the machine has it. */
+  /**
+   * The current `--address` always wins. Otherwise the address that was saved when the machine joined is used, as long
+   * as an interface has it.
+   */
   #addressSource(savedAddress: string | undefined): AddressSource {
     return {
       initial: this.#initialAddress,
@@ -440,7 +446,7 @@ export class RunningNode {
     loopDelay.stop()
   }
 
-  /** Load is measured as the number of API requests plus applied log entries. */
+  /** Adapts V8's settings to the load, measured as the number of API requests plus applied log entries. */
   async #tuneV8(core: ClusterCore): Promise<void> {
     const { signal } = this.#stopController
     const optimization = new EarlyOptimization()
@@ -501,8 +507,8 @@ export class RunningNode {
 
   /**
    * Leaves the containers running; the next start adopts them. Cancels all other work. The process ends
-   * `exitMs` after SIGTERM (`platform/runtime/exit-deadline.ts`). The earlier steps time out soon enough to leave
-   * time to close the member's log.
+   * `exitMs` after SIGTERM (`platform/runtime/exit-deadline.ts`). The first steps of the shutdown have short timeouts,
+   * so that there is time left to close the Raft log.
    */
   async stop(): Promise<void> {
     this.#shutdownStep = 'closing the listeners'
@@ -612,7 +618,8 @@ export class RunningNode {
       entropy: this.#entropy,
       ...shared,
     })
-    // A node that started as a restricted worker has no image copies, even after an operator allows it to vote.
+    // A node that started as a restricted worker never starts copying images, even after an operator allows it to vote.
+    // It reads them from other nodes instead.
     const hasCopies = !core.isThisMachineRestrictedWorker
     this.#bootSlots = openBootSlots({
       ...shared,
@@ -739,7 +746,7 @@ export class RunningNode {
       const config = { ...service.config, bootLinks: [link] }
       void this.#openBoot({ ...service, config, signal: whileAllowed }, assets, images)
     }
-    // The machine also needs the image to start from its disk.
+    // Store the images even while this machine serves no network boot, because it needs one to boot from its disk.
     if (!service.core.isThisMachineRestrictedWorker) images.storeAllImages()
     const { store } = service.core
     void bootOthersWhileAllowed({ store, clock, log, signal, findLink: ownBootLink, serve })
@@ -792,7 +799,10 @@ export class RunningNode {
       this.#listeners.push(await openListener(api, address, this.#log, options))
   }
 
-  /** Records a refusal only if this node saw the machine boot, because anyone can send a join request. */
+  /**
+   * Adds a refused join request to the boot timeline, but only if this node saw the machine boot, because anyone can
+   * send such a request.
+   */
   #recordRefused(macs: readonly string[], code: ErrorCode): void {
     for (const text of macs) {
       const mac = parseMac(text)
@@ -851,8 +861,8 @@ export class RunningNode {
   }
 
   /**
-   * Ends this process after a fatal error, such as a failed log or disk. If the Raft log failed, it has
-   * already been set aside, so the next process starts without it.
+   * Ends this process after a fatal error, such as a failed log or disk. If the Raft log failed, its directory has
+   * already been renamed, so the next process starts without it.
    */
   #exitAfterFailure(reason: string): void {
     this.#log.error('this process ends and must be started again', { reason })

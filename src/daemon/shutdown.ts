@@ -22,7 +22,7 @@ export interface Shutdown {
   readonly upgrade: MachineUpgrade | undefined
   readonly logs: NodeLogs
   readonly clock: Clock
-  /** Resolves with false if only the node stops. */
+  /** Resolves with true if the whole machine is shutting down, and with false if only the node process stops. */
   readonly isMachineShuttingDown: () => Promise<boolean>
   /** Ends the node's other loops. It is called while the store is still open. */
   readonly stopLoops?: () => void
@@ -35,7 +35,8 @@ export async function shutDown(shutdown: Shutdown): Promise<void> {
   const startedMs = clock.monotonicMs()
   core?.jobs.stopReports()
   const isMachineShuttingDown = shutdown.isMachineShuttingDown()
-  // Hand over leadership first, because the next leader must remember the planned silence.
+  // Hand over leadership first, so that the agent announces its pause in heartbeats to the next leader, which must
+  // remember it.
   onStep?.('transferring leadership')
   await core?.transferLeadership()
   // The members wait for an agent that restarts, but not for a machine that shuts down.

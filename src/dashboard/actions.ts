@@ -1,5 +1,6 @@
 /**
- * The actions that a user can run from the dashboard. Each action calls the same API as the command of the same name.
+ * The actions that a user can run from the dashboard. Each action calls the same API as the CLI command of the same
+ * name.
  */
 import type {
   BootsPage,
@@ -23,7 +24,7 @@ const projectPath = (name: string): string => `/v1/projects/${encodeURIComponent
 const unitsText = (names: readonly string[]): string =>
   names.length === 1 ? String(names[0]) : countText(names.length, 'unit')
 
-/** Stops at the first failure, and says how far it got. */
+/** Stops at the first failure. The error says how many units were already changed. */
 async function forEachUnit(
   names: readonly string[],
   change: (name: string) => Promise<unknown>,
@@ -52,7 +53,7 @@ export function startable(targets: Targets): Targets {
 
 export function start(targets: Targets): Action {
   const names = targets.map(({ name }) => name)
-  // A unit that has ended runs again only after its desired state has changed.
+  // A unit that has ended runs again only after its desired state has changed, so it is set to `loaded` first.
   const ended = new Set(
     targets.flatMap(({ name, desired }) => (desired === 'launched' ? name : [])),
   )
@@ -220,7 +221,7 @@ export const undrain = ({ id, name }: MachineLink): Action => ({
   },
 })
 
-/** Admits only the key that the page has shown. */
+/** The request includes the key hash that the page has shown, so a machine with any other key is not admitted. */
 export function admit(machine: NonNullable<BootsPage['pending']>['items'][number]): Action {
   const { id, name, keyHash, isReplacement, mayVote } = machine
   const warnings = [

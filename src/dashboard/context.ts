@@ -14,7 +14,7 @@ export interface LogLine {
   /** Increases with each line. */
   readonly id: number
   readonly atMs: number | undefined
-  /** The unit that has written the line; undefined for a notice of the cluster. */
+  /** The unit that has written the line; undefined for a notice from Jangada itself. */
   readonly unit: string | undefined
   readonly text: string
 }
@@ -51,5 +51,5 @@ export interface Browser {
   perform(action: Action): void
 }
 
-/** Undefined on the node, and in a browser without JavaScript. */
+/** Undefined during server-side rendering, whose output is all that a browser without JavaScript gets. */
 export const InBrowser = createContext<Browser | undefined>(undefined)

@@ -2,7 +2,10 @@
 import { type Graph, type PageName, pagePaths } from '../node/api/dashboard/views.ts'
 import type { HealthCounts, PageQuery } from '../node/api/dashboard/views.ts'
 
-/** `50,000`. The node and every browser must write the same text, so this does not use the locale. */
+/**
+ * Adds thousands separators: `50,000`. The server and every browser must render the same text, so this does not use the
+ * locale.
+ */
 export const numberText = (value: number): string => String(value).replace(/\B(?=(\d{3})+$)/g, ',')
 
 export const countText = (count: number, noun: string): string =>
@@ -36,7 +39,7 @@ export function valueText(value: number, unit: Graph['unit']): string {
   return threeDigits(Number(value.toFixed(3)))
 }
 
-/** In its largest unit: `40 s`, `3 min`, `2 d`. */
+/** Formats a duration in its largest unit: `40 s`, `3 min`, `2 d`. */
 export function durationText(ms: number): string {
   const seconds = Math.max(0, Math.floor(ms / 1000))
   if (seconds < 60) return `${seconds} s`
@@ -45,7 +48,7 @@ export function durationText(ms: number): string {
   return `${Math.floor(seconds / 86_400)} d`
 }
 
-/** In up to two units: `40 s`, `3 min 20 s`, `2 h 5 min`. */
+/** Formats a duration in up to two units: `40 s`, `3 min 20 s`, `2 h 5 min`. */
 export function longDurationText(ms: number): string {
   const unitMs = ms >= 172_800_000 ? 86_400_000 : ms >= 3_600_000 ? 3_600_000 : 60_000
   const restMs = ms % unitMs

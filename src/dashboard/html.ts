@@ -1,5 +1,5 @@
 /**
- * HTML elements as functions: `div({ class: 'card' }, p('text'))`. Node runs this code without a build step, so it
+ * HTML elements as functions: `div({ class: 'card' }, p('text'))`. Node.js runs this code without a build step, so it
  * cannot use JSX.
  */
 import { type ComponentChild, h, isValidElement, type JSX } from 'preact'

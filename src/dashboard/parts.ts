@@ -67,7 +67,7 @@ export const countsText = (counts: HealthCounts, words = unitWords): string =>
     )
     .join(', ')
 
-/** Up to this many units are drawn as one square each. More become a bar. */
+/** Up to this many units are drawn as one square each. More units are drawn as a single bar. */
 const squaresMax = 16
 
 /** For example `1 failing, 3 running, 20 job instances`. */

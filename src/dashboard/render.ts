@@ -1,4 +1,4 @@
-/** Renders a page on the node. The document is complete without its script. */
+/** Renders a page on the server. The page is readable even without JavaScript. */
 import { h } from 'preact'
 import { renderToString } from 'preact-render-to-string'
 import type { Renderer } from '../node/api/dashboard/views.ts'

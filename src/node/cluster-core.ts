@@ -1,6 +1,6 @@
 /**
- * The part of the cluster that runs on every machine: the connections to its peers, the local replica if the
- * machine has one, access to the store, heartbeats and, while the machine leads, the leader's controllers.
+ * The part of the cluster that runs on every machine: the connections to its peers, the local replica (this machine's
+ * Raft member) if it has one, access to the store, heartbeats and, while the machine leads, the leader's controllers.
  * The daemon and the simulation both use this class, so that the simulation runs the same code as production.
  */
 import { memoize } from '../base/collections/memoize.ts'
@@ -107,8 +107,8 @@ const identityTimeoutMs = 1000
 /** Long because a machine hashes its binary before its first response. */
 const upgradeTimeoutMs = 10_000
 /**
- * Several heartbeat intervals. A machine that has sent this node no heartbeat for longer may now send them to
- * another voter.
+ * A heartbeat is recent for this long, which is several heartbeat intervals. After a longer silence, the machine may
+ * have switched to sending its heartbeats to another voter.
  */
 const recentHeartbeatMs = 1000
 /**
@@ -126,7 +126,7 @@ export interface ClusterCoreOptions extends Pick<
 > {
   readonly clusterId: ClusterId
   readonly machineId: MachineId
-  /** The role ceiling when this machine joined. The records have the current ceiling. */
+  /** Whether this machine was allowed to become a voter when it joined. The records have the current value. */
   readonly roleCeiling: RoleCeiling
   /** The boot id of the running kernel. */
   readonly bootId: string
@@ -370,7 +370,7 @@ export class ClusterCore {
     const { signal } = this.#stop
     await this.#checkIdentity()
     await this.connections.listen(listen)
-    // A long log must not delay the heartbeats, so everything else waits for the member only this long.
+    // Reading a long Raft log must not delay the heartbeats, so wait for the replica for at most `replicaWaitMs`.
     await Promise.race([this.#replica.open(), sleep(clock, replicaWaitMs, signal)])
     const shared = { store: this.store, clock, log, signal }
     void follow({ ...shared, range: this.#listedKeys.range, copy: this.#listedKeys })
@@ -499,7 +499,7 @@ export class ClusterCore {
     return this.#remoteStore.connect()
   }
 
-  /** The members that this machine knows, including its own. */
+  /** The members that this machine knows of, including the local replica. */
   knownMembers(): readonly KnownMember[] {
     return this.#knownMembers()
   }
@@ -543,7 +543,7 @@ export class ClusterCore {
     return this.#machines.values.filter(({ status }) => status === 'ready').length
   }
 
-  /** The voters, as this machine's own member knows them; empty if it has none. */
+  /** The voters according to the local replica; empty if this machine has no replica. */
   voters(): readonly MemberId[] {
     return this.#replica.store?.member.status().config.voters ?? []
   }
@@ -784,8 +784,8 @@ export class ClusterCore {
       streams.closeDisallowedPeers(this.connections.closeAfterResponses(isRefused, [forwardMethod]))
     }
     const remoteSource: RecordSource = {
-      // A machine without a member has no direct contact with the leader. Only `barrier` shows whether its records are
-      // current.
+      // A machine that is not a member has no direct contact with the leader, so it cannot measure staleness. Only
+      // `barrier` shows whether its records are current.
       staleForMs: 0,
       barrier: () =>
         this.#remoteStore.range({ ...this.#listedKeys.range, limit: 1 }, 'linearizable'),
@@ -838,7 +838,7 @@ export class ClusterCore {
   }
 }
 
-// Every heartbeat and most calls need these lists, which rarely change.
+// These lists are memoized because every heartbeat and most calls need them, and they rarely change.
 const toKnownMembers = memoize((records: readonly MemberRecord[]) => records.map(toKnownMember))
 const machinesOf = memoize((list: readonly (KnownMember | Peer)[]): readonly string[] => [
   ...new Set(list.map((each) => each.machineId)),

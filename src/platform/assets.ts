@@ -37,7 +37,7 @@ function assetFile(name: string): string {
     : path.join(checkout, signedLoadersDirectory, loader)
 }
 
-/** npm installs only the package for the processor of this computer. */
+/** The path of `koffi.node`. npm installs only the koffi package for this computer's CPU architecture. */
 function nativeKoffi(): string {
   const modules = path.join(import.meta.dirname, '..', '..', 'node_modules')
   const { arch } = process

@@ -7,7 +7,7 @@ import { atEndOfLoopTurn } from './runtime/loop-turn.ts'
 export const kernelMonotonicMs = (): number => Number(process.hrtime.bigint() / 1000n) / 1000
 
 /**
- * The approximate time that the machine was suspended since its start. Only differences between two values
+ * Approximately how long the machine has been suspended in total since it booted. Only differences between two values
  * are meaningful.
  */
 export const suspendedMs = (): number => os.uptime() * 1000 - kernelMonotonicMs()
@@ -18,8 +18,8 @@ const timeoutMsMax = 0x7fff_ffff
 const minDelayForMarginMs = 20
 
 /**
- * `monotonicMs` is CLOCK_MONOTONIC since the process started, so it stands still while the
- * machine is suspended. A timer keeps the process alive until it fires or is cancelled.
+ * `monotonicMs` is CLOCK_MONOTONIC since the process started, and stands still while the machine is suspended. A timer
+ * keeps the process alive until it fires or is cancelled.
  */
 export function systemClock(): Clock {
   return {

@@ -1,7 +1,7 @@
 /**
  * Writes log lines to a file descriptor. A log that cannot be written must neither stop the node nor fill its memory,
- * so lines are dropped then. pino's own writer (sonic-boom 4) repeats a failed write forever when it is flushed, for
- * example after the reader of a pipe has ended.
+ * so in that case lines are dropped. pino's own writer (sonic-boom 4) is not used, because it repeats a failed write
+ * forever when it is flushed, for example after the reader of a pipe has ended.
  */
 import { write, writeSync } from 'node:fs'
 
@@ -29,7 +29,7 @@ export class LogWriter {
   readonly #descriptor: number
   #pending: Uint8Array[] = []
   #pendingBytes = 0
-  /** The rest of the write in progress, while it waits for a full pipe. */
+  /** The bytes of the current write that a full pipe has refused. They wait for a retry. */
   #refused = noBytes
   #isScheduled = false
   #isWriting = false

@@ -104,9 +104,9 @@ function registryOf(
 }
 
 /**
- * Collects prom-client's default metrics, except the statistics of the event loop's lag. Their sampler would wake
- * the process 100 times a second, and `jangada_event_loop_delay_seconds` measures the same. prom-client cannot
- * switch the sampler off, so it runs once an hour.
+ * Collects prom-client's default metrics, except the statistics of the event loop's lag. The sampler for the lag would
+ * wake the process 100 times a second, and `jangada_event_loop_delay_seconds` measures the same. prom-client cannot
+ * switch the sampler off, so its interval is set to one hour.
  *
  * The gauges `nodejs_active_…_total` are left out too. Prometheus reserves the suffix `_total` for counters, and each
  * of these gauges is the sum of another metric.

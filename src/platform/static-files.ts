@@ -1,8 +1,8 @@
 /**
- * Reads the sites that `scripts/lib/static-files.mjs` has packed. A site costs no memory until a client asks for one of its
- * files. Then the whole site is unpacked in the thread pool and kept, so that clients cannot make the node unpack it
- * again and again. The memory is bounded by the site's plain size plus its gzipped size: about 3 MB for the
- * documentation.
+ * Reads the static web sites, such as the documentation, that `scripts/lib/static-files.mjs` has packed into the
+ * binary. A site costs no memory until a client asks for one of its files. Then the whole site is unpacked in the
+ * thread pool and kept, so that clients cannot make the node unpack it again and again. The memory is bounded by the
+ * site's plain size plus its gzipped size: about 3 MB for the documentation.
  */
 import { promisify } from 'node:util'
 import { gzip, zstdDecompress } from 'node:zlib'

@@ -42,8 +42,8 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
 }
 
 /**
- * The pauses of one long-running loop. Unlike `sleep`, it listens to the signal only once, because adding and removing
- * a listener costs more than a timer. Invariant: at most one pause is in progress.
+ * Provides the pauses of one long-running loop. Unlike `sleep`, it adds only one abort listener for all pauses, because
+ * adding and removing a listener costs more than a timer. Invariant: at most one pause is in progress.
  */
 export class Sleeper {
   readonly #clock: Clock

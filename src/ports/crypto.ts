@@ -52,7 +52,7 @@ export interface Crypto {
    */
   keyHashOf(certificatePem: string): string
   /**
-   * The hashes of the keys that vouch for the first certificate in `pem`: the key of its CA, then the key of
+   * The key hashes along the issuer chain of the first certificate in `pem`: the key of its CA, then the key of
    * the earlier CA that signed the link to this CA, and so on.
    */
   issuerKeyHashes(pem: string): readonly string[]

@@ -1,4 +1,6 @@
-/** Structured log lines. `fields` never contains secrets, environments or commands of units. */
+/**
+ * Structured log lines. `fields` must never contain secrets, or the environment variables or command lines of units.
+ */
 export interface Log {
   debug(message: string, fields?: LogFields): void
   info(message: string, fields?: LogFields): void

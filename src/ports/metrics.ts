@@ -1,6 +1,6 @@
 /**
- * Counters, gauges and histograms by name. A series is never removed, and the number of series is bounded, so no label
- * may contain the name of a unit. Use a `Sample` for values about things that come and go, such as containers.
+ * Counters, gauges and histograms by name. A series is never removed, and the number of series is bounded, so labels
+ * must not contain unit names. Use a `Sample` for values about things that come and go, such as containers.
  */
 export interface Metrics {
   count(name: MetricName, labels?: MetricLabels, by?: number): void

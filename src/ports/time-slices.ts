@@ -1,6 +1,6 @@
 /**
- * Splits long work on the main thread into slices. Between them the event loop handles other events, so that
- * elections are not delayed.
+ * Splits long work on the main thread into slices. Between them the event loop handles other events, so that Raft's
+ * messages and elections are not delayed.
  */
 import type { Clock } from './clock.ts'
 
@@ -47,8 +47,8 @@ export class TimeSlices {
   }
 
   /**
-   * Runs one of many short pieces of work that arrive at irregular intervals. Once they have taken as long as
-   * a slice, the next pieces wait for a turn of the event loop. The time between pieces does not count.
+   * Runs one of many short pieces of work that arrive at irregular intervals. When the pieces together have taken as
+   * long as one slice, the next pieces wait for a turn of the event loop. The time between pieces does not count.
    */
   async runPiece<T>(work: () => T): Promise<T> {
     while (this.#pause !== undefined) await this.#pause

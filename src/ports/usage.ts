@@ -1,10 +1,10 @@
-/** The resources that a container or a machine uses. The counters start at 0 when it starts. */
+/** The resources that a container or a machine uses. The counters start at 0 when the container or machine starts. */
 export interface ResourceUsage {
   /** Processor time. */
   readonly cpuMs: number
   /** The memory in use now, without the cached files that the kernel would drop first. */
   readonly memoryBytes: number
-  /** Absent for a container in the machine's network, whose traffic cannot be told from that of the machine. */
+  /** Absent for a container that uses host networking, whose traffic cannot be told from that of the machine. */
   readonly network?: NetworkUsage | undefined
   /** Absent if the kernel does not count it. */
   readonly disk?: DiskUsage | undefined

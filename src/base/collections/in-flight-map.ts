@@ -3,7 +3,8 @@
  *
  * A plain `Map` or `Set` makes such values expensive. As entries come and go, V8 replaces its hash table, and does not clear the
  * old one. That table is in the old generation, so it keeps the deleted values, and all that they refer to, alive until the next
- * full garbage collection. Here, an old table refers only to empty cells.
+ * full garbage collection. This class wraps each value in a cell, which `delete` empties. So an old table does not keep
+ * deleted values alive.
  */
 export class InFlightMap<K extends number | string, V extends object> {
   /** Invariant: every cell in this map has a value. */

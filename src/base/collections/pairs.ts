@@ -1,6 +1,9 @@
 /** A set of pairs of names, with lookup by either name. */
 
-/** Most names are in one pair only. The other name is then stored without a set, which takes much memory. */
+/**
+ * Most names are in one pair only. The other name is then stored as a plain string, because a `Set` takes much more
+ * memory.
+ */
 type Partners = string | Set<string>
 
 export class Pairs {

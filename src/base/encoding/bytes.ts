@@ -128,7 +128,7 @@ export class GrowingBytes {
     return this.#length
   }
 
-  /** Later calls of `append` do not change the result. */
+  /** The bytes collected so far. Later calls of `append` do not change the returned array. */
   get bytes(): Uint8Array {
     return this.#buffer.subarray(0, this.#length)
   }

@@ -23,8 +23,8 @@ export interface PackedLines {
   origins: Origin[]
   originIndexes: number[]
   /**
-   * The time of the first line, in µs since 1970. The lines store offsets from it, because JSON handles small numbers
-   * faster.
+   * The time of the first line, in µs since 1970. `afterUs` has each line's offset from this time, because JSON handles
+   * small numbers faster.
    */
   firstUs: number
   afterUs: number[]

@@ -12,5 +12,8 @@ export const shellSafeMachineName = ({
   readonly name: string
 }): string => (/^[0-9A-Za-z][0-9A-Za-z._-]*$/.test(name) ? name : id.slice(0, 8))
 
-/** The command that releases the units of a machine that has left. It uses the id, because a new machine may reuse the name. */
+/**
+ * The command that confirms that a removed machine is off, so that its units can start elsewhere. It uses the id,
+ * because a new machine may reuse the name.
+ */
 export const confirmOffCommand = (id: string): string => `jangada leave ${id} --force --confirm-off`

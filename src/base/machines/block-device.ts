@@ -32,6 +32,6 @@ export type DiskLabel =
       readonly machineId: string
       /** The UUID of the file system. Each preparation creates a new one. */
       readonly diskId: string
-      /** When the disk was prepared. */
+      /** When Jangada partitioned and formatted the disk, in ms since 1970. */
       readonly preparedMs: number
     }

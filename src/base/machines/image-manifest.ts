@@ -5,7 +5,7 @@
 import { JangadaError } from '../errors.ts'
 import { isKernelArgument } from './kernel-argument.ts'
 
-/** Increased when earlier releases cannot boot from new images. */
+/** The version of the image format. It is increased when earlier releases cannot boot from new images. */
 export const imageFormat = 1
 
 /** Limited because a manifest is read into memory as a whole. */
@@ -17,7 +17,10 @@ const fieldCharactersMax = 512
 
 export interface ImageManifest {
   readonly format: typeof imageFormat
-  /** The name that profiles use: `jangada`. A later import with the same name replaces the image. */
+  /**
+   * The name by which boot profiles select the image, such as `jangada`. A later import with the same name replaces the
+   * image.
+   */
   readonly name: string
   /** Consists of the product's version, the kernel's version and a digest of the build inputs. */
   readonly version: string

@@ -1,2 +1,5 @@
-/** The maximum number of boot links per machine. The machine's record lists their addresses and subnets. */
+/**
+ * The maximum number of boot links (interfaces on which a machine serves network boot) per machine. The machine's
+ * record lists their addresses and subnets.
+ */
 export const bootLinksMax = 16

@@ -2,8 +2,8 @@
 export interface LocalAddress {
   readonly address: string
   /**
-   * Other machines may be able to reach the address: it is not on a loopback interface or on a bridge of a
-   * container engine.
+   * False if the address is on a loopback interface or on a bridge of a container engine, where other machines cannot
+   * reach it.
    */
   readonly isReachableFromOutside: boolean
 }

@@ -9,7 +9,7 @@ export const nameServerPort = 7383
 export const vxlanPort = 7384
 /** The UDP port of WireGuard, which carries the VXLAN packets between two machines that both support WireGuard. */
 export const wireguardPort = 7385
-/** The ports of Jangada itself, which no service can publish. */
+/** The ports that Jangada itself uses. No service can publish them. */
 export const reservedPorts = { first: 7380, last: 7389 } as const
 export const isReservedPort = (port: number): boolean =>
   port >= reservedPorts.first && port <= reservedPorts.last
@@ -37,7 +37,7 @@ export interface ServicePort {
   readonly port: number
   /** The port of the container. */
   readonly target: number
-  /** The port answers only on 127.0.0.1 of each machine. */
+  /** If set, the port is reachable only on 127.0.0.1 of each machine. */
   readonly isLoopback?: true
 }
 
@@ -50,7 +50,7 @@ export interface OverlaySettings {
   /** At least one. */
   readonly networks: readonly OverlayNetwork[]
   readonly ports: readonly ServicePort[]
-  /** `OverlayInternal=`: the container opens no connections that leave the overlay. */
+  /** `OverlayInternal=`: the container cannot open connections to addresses outside the overlay. */
   readonly isInternal?: true
 }
 
@@ -60,7 +60,7 @@ export interface OverlayMachine {
   readonly subnet: string
   /** The address of the machine in the overlay: the first address of its subnet. */
   readonly overlayAddress: string
-  /** The address of the machine in its own network. */
+  /** The address of the machine in the underlying network, outside the overlay. */
   readonly address: string
 }
 
@@ -74,7 +74,10 @@ export const publicKeyPattern = '^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$'
 export type Transport =
   | { readonly kind: 'wireguard'; readonly publicKey: string }
   | { readonly kind: 'plain' }
-  /** It is not known yet whether the peer can encrypt. No packet passes, so that none is sent in clear by mistake. */
+  /**
+   * It is not known yet whether the peer can encrypt. Traffic is blocked meanwhile, so that it is not sent unencrypted
+   * by mistake.
+   */
   | { readonly kind: 'blocked' }
 
 export interface OverlayPeer extends OverlayMachine {
@@ -86,7 +89,10 @@ export interface PortRoute extends Omit<ServicePort, 'target'> {
   readonly backends: readonly { readonly address: string; readonly port: number }[]
 }
 
-/** The overlay configuration of one machine's kernel. Equal tables have equal JSON. */
+/**
+ * The overlay configuration of one machine's kernel. Equal configurations have equal JSON, so they can be compared as
+ * text.
+ */
 export interface OverlayTables {
   readonly own: OverlayMachine
   /** The key of this machine's WireGuard device. Without one, the transport to all peers is `plain`. */

@@ -6,7 +6,10 @@
  */
 export const dockerApiVersion = '1.44'
 
-/** The API lists at most this many exposed ports of a container, lowest first. A proxy uses the first port. */
+/**
+ * The API lists at most this many exposed ports of a container, lowest first. The order matters, because a reverse
+ * proxy uses the first port.
+ */
 export const exposedPortsMax = 16
 
 export interface DockerRequest {

@@ -2,7 +2,10 @@
 
 /** The largest gRPC message of a client. etcd has the same limit. */
 export const grpcRequestBytesMax = 2_097_152
-/** The largest message of a watch or a keep-alive. An open stream keeps its latest message in memory. */
+/**
+ * The largest request on a watch or keep-alive stream. The limit is low, because each open stream keeps its latest
+ * message in memory.
+ */
 export const grpcStreamRequestBytesMax = 16_384
 /** The largest body of an HTTP request: a value of 1 MiB in which every byte is percent-encoded. */
 export const httpBodyBytesMax = 3_211_264

@@ -1,4 +1,4 @@
-/** Formats the reasons why machines refuse something, as one line of text. */
+/** Formats a list of machines, each with a reason (such as why it cannot run a unit), as one line of text. */
 
 /** Limits that keep the line readable. */
 const reasonsMax = 3

@@ -16,8 +16,8 @@ const privilegedSuffix = '.privileged'
 
 /**
  * The name of an unpacked copy of a blob. Containers can write to their copy, and every `deploy` token may mount any
- * blob. To keep unprivileged units from changing the files of privileged ones, each of these two kinds shares a
- * separate copy.
+ * blob. To keep unprivileged units from changing the files of privileged ones, there are two copies: privileged units
+ * share one, and all other units share the other.
  */
 export const copyName = (digest: string, isPrivileged: boolean): string =>
   isPrivileged ? `${digest}${privilegedSuffix}` : digest
@@ -28,7 +28,7 @@ export const digestOfCopy = (copy: string): string =>
 /** No registry has a name that ends in `.invalid` (RFC 6761), so no engine can pull another image in its place. */
 const blobRegistry = 'blob.jangada.invalid'
 
-/** The name of the image in the blob `digest`. `name` is only there for readability. */
+/** The name of the container image that is stored in the blob `digest`. `name` is only there for readability. */
 export const blobImageName = (name: string, digest: string): string =>
   `${blobRegistry}/${name}:${digest}`
 
@@ -67,9 +67,9 @@ export type BlobSource =
     }
 
 /**
- * The names in the archive of a mount. `content` is the file or directory that is mounted. `origin` is a text that
- * names the project and the path. Containers that mount the same blob share its files, so identical files from
- * different origins must get different digests.
+ * The top-level entries in the archive of a mount. `content` is the file or directory that is mounted. `origin` is a
+ * text that names the project and the path. Containers that mount the same blob share its files, so the archive
+ * includes `origin` to give identical files from different places different digests.
  */
 export const mountEntries = { origin: 'origin', content: 'content' } as const
 /** The name of the Dockerfile in the archive of a build. */

@@ -1,4 +1,7 @@
-/** Host units on one machine: what the agent records about each, and what systemd reports. */
+/**
+ * A host unit is a unit that the machine's systemd runs, instead of a container. These types describe what the agent
+ * records about each one, and what systemd reports.
+ */
 import type { UnitName } from '../ids.ts'
 
 /** The agent's record of an installed unit. It lasts as long as the unit's file: until the machine restarts. */
@@ -8,7 +11,10 @@ export interface HostUnitOwner {
   readonly hash: string
   /** The sorted dependencies that systemd enforces through the installed unit file. The agent enforces the others. */
   readonly systemdRequires: readonly string[]
-  /** Only with `Fencing=stop`. `id` has 64 hex digits, so that the fencer finds it in a cgroup's name. */
+  /**
+   * Only with `Fencing=stop`. `id` has 64 hex digits, like a container id, so that the fencer process finds it in a
+   * cgroup's name.
+   */
   readonly fence?: { readonly id: string; readonly graceMs: number }
   /** Set when the agent starts the unit, and cleared when the agent stops it. */
   readonly start?: HostUnitStart
@@ -50,7 +56,7 @@ export interface InstalledHostUnit {
   readonly status: HostUnitStatus | undefined
 }
 
-/** The label with the name of the host unit that has created a container. */
+/** A container label. Its value is the name of the host unit that created the container. */
 export const hostUnitLabel = 'jangada.host-unit'
 
 /** The slice of a unit with `Fencing=stop`, which is also the parent cgroup of its containers. */

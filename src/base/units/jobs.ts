@@ -1,4 +1,7 @@
-/** The terms and limits of jobs that clients, the leader and agents share. docs/jobs.md explains them. */
+/**
+ * The types and limits of jobs, shared by clients, the leader and agents. A job has a table of parameters, and runs a
+ * container for each row. An instance is the unit that runs one row, or a batch of rows. See docs/jobs.md.
+ */
 import { JangadaError } from '../errors.ts'
 
 /** A job's name is the prefix of the names of its instances, such as `load@17.service`. */
@@ -11,7 +14,7 @@ export const jobLimits = {
   columns: 256,
   /** The UTF-8 bytes of one row as JSON. */
   rowBytes: 16 * 1024,
-  /** The blocks of one table. A block has at most 1,000 rows and 256 KiB. */
+  /** The number of blocks in which one table is stored. A block has at most 1,000 rows and 256 KiB. */
   blocks: 2048,
   /** The rows of one instance. */
   batchRows: 1000,
@@ -31,9 +34,12 @@ export const jobLimits = {
   resultBytes: 4 * 2 ** 20,
   /** The number of files and directories in one results directory. */
   resultEntries: 4096,
-  /** The end of an instance's output that its result keeps, in characters. */
+  /** The number of characters from the end of an instance's output that are kept in its result. */
   outputLength: 16 * 1024,
-  /** The interruptions that a job lists. Further interruptions are only counted. */
+  /**
+   * The number of interruptions (rows that lost their machine) that a job lists. Further interruptions are only
+   * counted.
+   */
   interruptions: 10_000,
 } as const
 
@@ -97,7 +103,7 @@ export const startFailurePrefix = 'cannot start the container: '
 /** The longest time for which an agent delays writing the first state of an instance to the store. */
 export const instanceStateHoldMs = 5000
 
-/** The sub state of an instance that is recorded as ended, and whose machine cannot report its result any more. */
+/** The sub state of an instance that has ended, if its machine can no longer deliver the result. */
 export const resultLostSubState = 'result-lost'
 
 export const jobReplacedError = (name: string): JangadaError =>

@@ -14,9 +14,9 @@ export const spreadValueOf = (
 
 /** In a template, the strings may contain `%n`, `%N` and `%i`. */
 export interface PlacementRules {
-  /** The id of the only machine that may run the unit: 32 lower-case hex digits, or the first 8 of them. */
+  /** Pins the unit to the machine with this id: 32 lower-case hex digits, or the first 8 of them. */
   readonly machineId: string | undefined
-  /** The unit runs on every machine that may run it. */
+  /** If true, the unit runs on every machine that its other rules allow. */
   readonly global: boolean
   /** Exact unit names. The unit runs only on a machine where all of them are placed. */
   readonly machineOf: readonly string[]
@@ -44,7 +44,7 @@ export interface PlacementRules {
     /** From -100 to 100. */
     readonly weight: number
   }[]
-  /** Of otherwise equal machines, `spread` takes the emptiest and `pack` the fullest. */
+  /** Breaks ties between machines: `spread` picks the emptiest and `pack` the fullest. */
   readonly strategy: 'spread' | 'pack'
   /** 0 to 100. Units of higher priority are placed first, and may preempt units of lower priority. */
   readonly priority: number
@@ -54,14 +54,14 @@ export interface PlacementRules {
   readonly fencingGraceMs: number
   /**
    * While fewer than this many other instances of the template are available, this instance is not preempted,
-   * and stops only when its replacement runs.
+   * and when it moves, it is stopped only after its replacement has started.
    */
   readonly minAvailable: number
   /** The maximum number of the template's instances on one machine. Undefined means no limit. */
   readonly maxPerMachine: number | undefined
   /** The units of one group are placed on one machine, and move together. */
   readonly group: string | undefined
-  /** The unit is a host unit. */
+  /** Set for a host unit, which the machine's systemd runs instead of a container. */
   readonly needsSystemd?: true
 }
 

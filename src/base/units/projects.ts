@@ -1,7 +1,9 @@
-/** The names of projects and their units, and access to the user's computer, which holds the project files. */
+/**
+ * The names of Compose projects and their units, and an interface for reading the project files on the user's computer.
+ */
 import { JangadaError } from '../errors.ts'
 
-/** A deployment is a single transaction, with two operations for each unit. */
+/** Limited because a deployment must fit into a single transaction, which has two operations for each unit. */
 export const projectUnitsMax = 200
 
 /** Compose's rule for project names, with a limit that leaves room for the names of units, volumes and secrets. */

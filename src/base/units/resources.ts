@@ -15,7 +15,7 @@ export interface Needs extends Capacity {
   /** Fixed ports of the host. */
   readonly ports: readonly HostPort[]
   /**
-   * Names of volumes that the machine's engine keeps. The unit is placed where these volumes are. Absent:
+   * The names of the unit's local Docker volumes. The unit is placed on the machine that has them. Absent if there are
    * none.
    */
   readonly volumes?: readonly string[]

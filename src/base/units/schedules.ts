@@ -1,4 +1,4 @@
-/** The terms and limits of schedules that clients and the leader share. docs/schedules.md explains them. */
+/** The names and limits of schedules (cron jobs), shared by clients and the leader. See docs/schedules.md. */
 import { jobLimits } from './jobs.ts'
 
 /** The length limit leaves room for the time that `scheduledJobName` appends, so the result is a valid job name. */
@@ -6,15 +6,15 @@ export const scheduleNamePattern = '^[A-Za-z0-9][A-Za-z0-9_.-]{0,99}$'
 
 /** The policies for a run that could not start within its grace time. */
 export const missedPolicies = ['skip', 'run-once'] as const
-/** The policies for a run that is due while an earlier job runs. Kubernetes' CronJob has the same. */
+/** What to do if the next run should start while an earlier job still runs. Same as a CronJob's `concurrencyPolicy`. */
 export const overlapPolicies = ['forbid', 'allow', 'replace'] as const
 
 export const scheduleLimits = {
   /** The number of ended jobs that one schedule keeps, besides its last successful job. */
   keep: 100,
   /**
-   * The limit on the sum of `jobsHeldMax` over all schedules. The rest of the cluster's job limit is for overlapping
-   * runs, and for jobs that users start.
+   * The number of jobs that all schedules together can keep (the sum of their `jobsHeldMax`). The rest of the cluster's
+   * job limit is for overlapping runs, and for jobs that users start.
    */
   keptByAll: jobLimits.jobs / 2,
   /** The jobs of one schedule that run at the same time. */

@@ -7,7 +7,7 @@ export interface SubState {
   readonly active: string
   readonly sub: string
   readonly health?: 'starting' | 'healthy' | 'unhealthy'
-  /** The unit ran out of memory in the last run that ended. */
+  /** The unit ran out of memory during its most recent finished run. */
   readonly outOfMemory?: true
 }
 

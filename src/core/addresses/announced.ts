@@ -4,8 +4,9 @@ import type { LocalAddress } from '../../base/network/local-address.ts'
 
 export interface AddressInput {
   /**
-   * The address that the operator set, if any. `jangada up --address` applies even if the machine does not have that
-   * address. Otherwise `jangada join --address` applies, for as long as the machine has the address.
+   * The address that the operator set, if any. It is used without any check here. The caller passes the value of
+   * `jangada up --address` always. Without that option, it passes the value of `jangada join --address`, but only while
+   * an interface has that address.
    */
   readonly configured: string | undefined
   /** The address that the machine announces now. */

@@ -57,13 +57,13 @@ const dayMs = 86_400_000
  * failing for 16 days.
  */
 export const expiryWarningMs = 14 * dayMs
-/** A user's certificate with a shorter lifetime is meant to expire. */
+/** A user certificate with a shorter lifetime than this is meant to expire, and causes no alert. */
 const longLivedMs = 30 * dayMs
 
 export const certificateExpiring: AlertRule = {
   name: 'JangadaCertificateExpiring',
   severity: 'warning',
-  // Longer than the leader needs to notice that its own clock is wrong.
+  // Longer than the leader needs to notice that its own clock is wrong, so that a wrong clock causes no false alert.
   forMs: 120_000,
   plural: 'certificates expire soon',
   command: 'jangada user ls',
@@ -72,7 +72,7 @@ export const certificateExpiring: AlertRule = {
     for (const machine of machines) {
       const { certificateExpiresMs = Infinity } = machine
       const status = statusOf(machine)
-      // A machine that is off renews its certificate when it is woken.
+      // A machine that is off causes no alert, because it renews its certificate when it is woken.
       yield status !== 'left' && status !== 'off' && isNear(certificateExpiresMs)
         ? machineCertificate(machine, certificateExpiresMs)
         : undefined

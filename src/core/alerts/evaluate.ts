@@ -14,9 +14,15 @@ import type { Problem, AlertRule } from './rule.ts'
 export const keepFiringMs = 60_000
 /** `group_wait`: the first alert that is ready to fire waits this long for others with the same cause. */
 export const groupWaitMs = 10_000
-/** `group_interval`: the shortest time between two groups of a rule that fire, or between two that are resolved. */
+/**
+ * `group_interval`: the minimum time between two firing notifications of a rule, and likewise between two resolved
+ * notifications.
+ */
 export const groupIntervalMs = 60_000
-/** The subject of the alert that stands for all problems beyond `alertsMax`. No unit or machine has this name. */
+/**
+ * The subject of the overflow alert: a single alert that covers all problems beyond `alertsMax`. No unit or machine has
+ * this name.
+ */
 export const overflowSubject = '+more'
 /**
  * Length limits in characters. Workers supply some of the texts, and one transaction must have room for two copies of
@@ -54,7 +60,10 @@ export interface Evaluation {
   readonly resolved: readonly AlertRecord[]
   /** Alerts that keep firing, but whose text has changed. They cause no notification. */
   readonly updated: readonly AlertRecord[]
-  /** The number of problems that `fired` stands for. It exceeds the length of `fired` if they do not all fit. */
+  /**
+   * The number of problems that `fired` stands for. It exceeds the length of `fired` if some of them are covered only
+   * by the overflow alert.
+   */
   readonly firedProblems: number
 }
 
@@ -100,10 +109,10 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
 }
 
 /**
- * Chooses the problems that get alerts of their own. Once there is an alert for the overflow, no problem gets its own
- * alert until all of them fit. Otherwise, while 50,000 problems end one by one, each freed slot would go to the next
- * problem and cause a notification. `waiting` is the number of problems without an alert, including those that have not
- * yet lasted for `forMs`.
+ * Chooses the problems that get alerts of their own. While the overflow alert fires, no further problem gets its own
+ * alert until all problems fit within `alertsMax`. Otherwise, while 50,000 problems end one by one, each freed slot
+ * would go to the next problem and cause a notification. `waiting` is the number of problems without an alert,
+ * including those that have not yet lasted for `forMs`.
  */
 function admit(
   { rule, firing, alertsMax }: EvaluationInput,
@@ -112,15 +121,15 @@ function admit(
 ): { readonly admitted: readonly Problem[]; readonly overflow?: Problem } {
   const isOverflowing = firing.has(overflowSubject)
   const free = alertsMax - 1 - (firing.size - (isOverflowing ? 1 : 0))
-  // During an overflow, use all waiting problems: after a leader change, `due` can be empty although the overflow
-  // lasts.
+  // During an overflow, use all waiting problems: a leader change restarts their timers, so `due` can be empty although
+  // there are still too many problems.
   const candidates = isOverflowing ? waiting : due.length
   if (candidates <= free) return { admitted: due }
   const admitted = isOverflowing ? [] : due.slice(0, free)
   const count = candidates - admitted.length
   const overflow = {
     subject: overflowSubject,
-    // This summary is true exactly while the alert fires, so its resolution does not claim that the problems are over.
+    // The resolved notification repeats this summary. With "more than", it does not claim that all problems are over.
     summary: `more than ${alertsMax - 1} ${rule.plural}`,
     description: `${count} more ${rule.plural}, too many for an alert each. Next: ${rule.command}`,
   }

@@ -1,4 +1,7 @@
-/** The alert rules about jobs and schedules. The rules about units ignore instances, because single rows may fail or wait. */
+/**
+ * The alert rules about jobs and schedules. A job runs a container for each row of its table, in units called
+ * instances. The rules about units ignore instances, because it is normal for single rows to fail or wait.
+ */
 import { templateOfJob } from '../../base/units/jobs.ts'
 import { scheduledJobName } from '../../base/units/schedules.ts'
 import type { JobFacts, Problem, AlertRule } from './rule.ts'
@@ -51,8 +54,9 @@ export const jobBlocked: AlertRule = {
 }
 
 /**
- * Fires only if no row of the job runs. It is normal for some instances to wait while others run. A blocked job has its
- * own alert, and its ended instances may hold the capacity that the others wait for.
+ * Fires only if no row of the job runs. It is normal for some instances to wait while others run. Blocked jobs are
+ * skipped: they have their own alert, and their ended instances may still reserve the capacity that the unplaced
+ * instances need.
  */
 export const jobNotPlaced: AlertRule = {
   name: 'JangadaJobNotPlaced',
@@ -76,7 +80,7 @@ export const jobNotPlaced: AlertRule = {
   },
 }
 
-/** One or two skips do not raise the alert, because a job may just take a little longer than usual. */
+/** One or two skipped runs do not raise the alert, because a job may just take a little longer than usual. */
 const skipsBeforeAlert = 3
 
 export const scheduleStalled: AlertRule = {
@@ -91,7 +95,7 @@ export const scheduleStalled: AlertRule = {
         continue
       yield {
         subject: name,
-        // Tokens that are limited to the jobs of the schedule see the alert.
+        // `unit` is set so that a token that is limited to this schedule's jobs can see the alert.
         unit: templateOfJob(jobs.at(-1) ?? scheduledJobName(name, lastRun.scheduledMs)),
         summary: `the schedule ${name} starts no jobs`,
         description: `The schedule ${name} starts no jobs, because ${lastRun.reason}. Next: jangada job ls`,

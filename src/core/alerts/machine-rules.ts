@@ -4,7 +4,7 @@ import { statusOf } from '../../base/machines/status.ts'
 import type { ConditionType, MachineRecord } from '../records/schemas/machine.ts'
 import type { ClusterFacts, Problem, AlertRule } from './rule.ts'
 
-/** An operator or an upgrade drains a machine in order to reboot it, and a server may need minutes to boot. */
+/** The `forMs` for a drained machine. Operators and upgrades drain a machine to reboot it, which can take minutes. */
 const maintenanceMs = 15 * 60_000
 
 export const machineLost: AlertRule = {

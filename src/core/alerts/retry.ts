@@ -2,11 +2,14 @@
 
 const firstPauseMs = 1000
 const pauseMsMax = 300_000
-/** About six hours. Later notifications wait meanwhile, because a receiver must get them in order. */
+/**
+ * These attempts take about six hours. Later notifications wait meanwhile, because a receiver must get them in order.
+ */
 export const attemptsMax = 80
 /**
- * About four minutes. A receiver that refuses a notification will probably refuse it again, and one bad notification
- * must not hold up the others for hours. The attempts give an operator time to correct a URL or a password.
+ * These attempts take about four minutes. A receiver that refuses a notification will probably refuse it again, and one
+ * bad notification must not hold up the others for hours. The attempts give an operator time to correct a URL or a
+ * password.
  */
 export const refusedAttemptsMax = 9
 

@@ -9,7 +9,7 @@ import type { CrashRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 export interface JobFacts extends JobStatusRecord {
   /** The schedule that has created the job. */
   readonly schedule: string | undefined
-  /** Orders jobs by their age, whatever the clocks say. */
+  /** The store revision that created the job. It orders jobs by age without relying on clocks. */
   readonly createRevision: number
   /** The job failed, and was started by an attached client such as `jangada run`. That client reports the failure. */
   readonly wasAttached: boolean
@@ -43,10 +43,10 @@ export interface ClusterFacts {
   readonly jobs: readonly JobFacts[]
   /** The schedules that are not paused. */
   readonly schedules: readonly ScheduleFacts[]
-  /** The units that should run, and that no machine may run. */
+  /** The units that should run, but for which the scheduler finds no machine. */
   readonly unplacedUnits: Iterable<UnplacedUnit>
   readonly unplacedInstances: Iterable<UnplacedUnit & { readonly job: string }>
-  /** The crash records of the current files of units that should run. */
+  /** The crash records of units that should run. Records from an earlier version of the unit file are left out. */
   readonly crashes: Iterable<CrashRecord>
   /** The states of current placements on ready or lost machines. States for which `mayBeFailing` is false may be missing. */
   readonly unitStates: Iterable<
@@ -79,7 +79,7 @@ export interface AlertRule {
   readonly severity: AlertRecord['severity']
   /** A problem must last this long without interruption before its alert fires, as with `for` in Prometheus. */
   readonly forMs: number
-  /** Follows a number in the title of several problems, such as `machines are lost`. */
+  /** The text after the count in the title of a notification about several problems, such as `machines are lost`. */
   readonly plural: string
   /** The command that lists all problems of the rule. */
   readonly command: string

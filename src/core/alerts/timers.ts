@@ -9,8 +9,9 @@ type SavedTimers = AlertTimersRecord['present']
 
 /**
  * Returns the record of the timers that can still cause a notification; undefined if there are none. So an alert that
- * keeps firing causes no writes. Each list has the `timersMax` oldest timers, which are enough to fire the alert for
- * the overflow. A timer that has only just started is left out. `nowMs` is monotonic.
+ * keeps firing causes no writes. Each list keeps only the `timersMax` oldest timers. That is enough for the next leader
+ * to fire the overflow alert, which covers all further problems. A timer that has only just started is left out.
+ * `nowMs` is monotonic.
  */
 export function saveTimers(
   { presentSinceMs, absentSinceMs }: RuleTimers,

@@ -3,8 +3,8 @@ import type { CrashRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 import type { Problem, AlertRule } from './rule.ts'
 
 /**
- * A unit in a crash loop runs now and then. It counts as failing for this long after each restart, which is less than
- * `forMs`: a single restart causes no alert.
+ * A unit in a crash loop runs now and then. It counts as failing for this long after each restart. This time is shorter
+ * than `forMs`, so a single restart causes no alert.
  */
 const recentMs = 60_000
 /**
@@ -60,7 +60,9 @@ function crashProblem(
   return isRecent ? failure(unit, 'fails repeatedly, and is tried again after a pause') : undefined
 }
 
-/** The alert names no machine: a failing unit moves, and Alertmanager identifies an alert by its labels. */
+/**
+ * The alert has no machine label. A failing unit moves, and Alertmanager would treat a changed label as a new alert.
+ */
 const failure = (unit: string, fault: string): Problem => ({
   subject: unit,
   unit,

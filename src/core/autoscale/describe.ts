@@ -1,4 +1,7 @@
-/** Explains a reading, for events and tables. The texts are public: they never name the URL. */
+/**
+ * Describes an autoscaler's metric reading, for events and tables. The texts are public, so they never contain the
+ * metric's URL.
+ */
 import type { Metric, Reading } from './formula.ts'
 
 const subjects: Readonly<Record<Metric, string>> = { cpu: 'CPU', memory: 'memory', url: 'the URL' }

@@ -3,14 +3,14 @@
  * "Algorithm details" of kubernetes.io/docs/concepts/workloads/autoscaling/horizontal-pod-autoscale.
  */
 
-/** A value this close to its target, as a fraction of the target, changes nothing. */
+/** No scaling happens while the value differs from its target by at most this fraction. */
 const tolerance = 0.1
 /** Without this margin, 0.1 + 0.2 processors at a target of 0.3 would need two instances. */
 const roundingError = 1e-9
 
 export type Metric = 'cpu' | 'memory' | 'url'
 
-/** The result of one metric in one round. */
+/** The result of one metric in one round (one periodic evaluation of the autoscaler). */
 export interface Reading {
   readonly metric: Metric
   /** The target per instance: processors, bytes, or a share of the value read from the URL. */
@@ -40,7 +40,10 @@ export interface UsageGoal {
 const isTolerated = (ratio: number): boolean => Math.abs(ratio - 1) <= tolerance + roundingError
 const roundUp = (count: number): number => Math.max(0, Math.ceil(count - roundingError))
 
-/** Computes the reading for a total that all instances share, such as the length of a queue. `current` may be 0. */
+/**
+ * Computes the reading for a total that all instances share, such as the length of a queue. `current` is the number of
+ * instances, and can be 0.
+ */
 export function readTotal(metric: Metric, total: number, target: number, current: number): Reading {
   const keepsCount = current > 0 && isTolerated(total / (target * current))
   const needed = keepsCount ? current : roundUp(total / target)

@@ -1,4 +1,6 @@
-/** The dry run: replays the rounds of an autoscaler over the recorded usage of all instances together. */
+/**
+ * The autoscaler's dry run: replays its periodic decisions (rounds) against the recorded total usage of all instances.
+ */
 import { type Reading, readUsage, type UsageGoal } from './formula.ts'
 import { type Bound, roundMs, Scaler, type Scaling, type ScalingRules } from './scaler.ts'
 

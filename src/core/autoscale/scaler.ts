@@ -1,4 +1,7 @@
-/** Turns the readings of each round into a number of instances, with Kubernetes' default `behavior`. */
+/**
+ * Turns the metric readings of each round (one periodic evaluation) into a number of instances, with Kubernetes'
+ * default `behavior`.
+ */
 import type { AutoscalerRecord } from '../records/schemas/autoscale.ts'
 import { describeReading } from './describe.ts'
 import type { Reading } from './formula.ts'
@@ -36,8 +39,8 @@ export interface Scaling {
 }
 
 /**
- * A new scaler knows nothing about the past, so it assumes that all instances were needed until its first round. A
- * new leader therefore waits a whole window before it scales down.
+ * A new scaler knows nothing about the past, so it assumes that all existing instances were needed right up to its
+ * first round. A new leader therefore waits a whole stabilization window (`downWindowMs`) before it scales down.
  */
 export class Scaler {
   readonly #rules: ScalingRules
@@ -108,7 +111,8 @@ const applyBounds = (start: BoundedCount, bounds: readonly Bound[]): BoundedCoun
 
 /**
  * Keeps enough instances that `wanted` of them are ready. If fewer are ready, it keeps all ready instances. Kubernetes
- * removes unready pods first, but this scaler removes the highest numbers, which may be the only ready instances.
+ * removes unready pods first, but this scaler removes the instances with the highest numbers, which might be the only
+ * ready ones.
  */
 function readinessBound(readiness: readonly boolean[], wanted: number): Bound {
   const readyPositions = readiness.flatMap((isReady, at) => (isReady ? at + 1 : []))

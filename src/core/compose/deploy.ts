@@ -29,7 +29,7 @@ export function readDeploy(context: ServiceContext): void {
   // Swarm never restarts a task of a job that has succeeded.
   if (isJob && plan.restart.policy === 'always')
     plan.restart = { ...plan.restart, policy: 'on-failure' }
-  // A service name always resolves to the addresses of its containers, as with `dnsrr`.
+  // The value is validated but ignored: a service name always resolves to its containers' addresses, as with `dnsrr`.
   deploy.get('endpoint_mode').choice(['vip', 'dnsrr'])
   if (isJob) deploy.get('update_config').warnIfSet('all containers of a job are replaced at once')
   else readUpdate(context, deploy.get('update_config'))
@@ -93,7 +93,8 @@ function readResources(context: ServiceContext, resources: Field): void {
   addValues(context, limits.get('memory'), 'memory')
   addValues(context, limits.get('pids'), 'pids-limit')
   addValues(context, reservations.get('memory'), 'memory-reservation')
-  // In Compose, a CPU limit reserves nothing. Many files set each service's limit to all processors.
+  // Reserve 0 CPUs if there is only a limit, as Compose does. Many files set each service's limit to all processors,
+  // and such services could not share a machine otherwise.
   const hasLimit = context.plan.flags.some(({ name }) => name === 'cpus' || name === 'cpu-quota')
   const cpus = reservations.get('cpus').text() || (hasLimit ? '0' : undefined)
   if (cpus === undefined || parseNanoCpus(cpus) !== undefined) context.plan.reservedCpus = cpus
@@ -177,7 +178,10 @@ export function checkExclusions(
   }
 }
 
-/** Without `restart` and `restart_policy`, an exited container is not restarted, as in Compose. Swarm restarts it. */
+/**
+ * Without `restart` and `restart_policy`, an exited container is not restarted, as in Compose. (Swarm would restart
+ * it.)
+ */
 function readRestart({ service, plan }: ServiceContext, policy: Field): void {
   const restart = service.get('restart')
   const [, name, attempts] =

@@ -1,12 +1,13 @@
 /**
- * Decides which `docker.sock` a service of a spread project gets. The engine's socket shows one machine. The cluster's
- * socket shows all of them, but is read-only. A `:ro` mount proves nothing, because `:ro` does not restrict a socket.
+ * Decides which `docker.sock` a service gets if its project is spread over several machines. The engine's socket shows
+ * one machine. The cluster's socket shows all of them, but is read-only. A `:ro` mount does not show that the service
+ * only reads, because `:ro` does not restrict requests on a socket.
  */
 import { builtInNetworks, declaredName } from './declarations.ts'
 import type { ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
 
-/** Images that only read labels, and that were tested with the cluster's socket. */
+/** Images that get the cluster's socket by default. They only read container labels, and were tested with it. */
 const labelReaders = /(?:^|\/)traefik(?::[^/]*)?(?:@.*)?$/
 
 export const isDockerSocket = (source: string): boolean => source.endsWith('/docker.sock')

@@ -111,7 +111,10 @@ export function loadProject(
   return { name, directory, root, lookup, computer, ...(nameError && { nameError }) }
 }
 
-/** The last `name` in the files, or else the name of the directory. The files may use it as `$COMPOSE_PROJECT_NAME`. */
+/**
+ * The last `name` in the files, or else the name of the directory. The files can refer to the result as
+ * `$COMPOSE_PROJECT_NAME`.
+ */
 function readName(
   paths: readonly string[],
   context: Context,
@@ -168,7 +171,10 @@ export function decodeFile(bytes: Uint8Array, file: Place, report: Report): stri
   return fromUtf8(bytes)
 }
 
-/** Adds the variables of the files, or of the directory's `.env`. Variables that exist already take precedence. */
+/**
+ * Adds the variables from the env files in `paths`, or from the directory's `.env` if `paths` is empty. Variables that
+ * exist already take precedence.
+ */
 function withVariableFiles(
   { computer, report, lookup, directory }: Context,
   paths: readonly string[],

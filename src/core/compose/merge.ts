@@ -87,8 +87,9 @@ const commandPath = /^\/services\/[^/]*\/(?:command|entrypoint|healthcheck\/test
 const variablePath = /^\/services\/[^/]*\/(?:environment|labels|build\/args)\//
 
 /**
- * `path` is the place of the mappings in a Compose file, such as `/services/web`. A value with `!reset` stays in the
- * result, because it also removes the value of a file that is merged later. `withoutResets` removes it.
+ * `path` is the position of the two mappings in a Compose file, such as `/services/web`. A value with `!reset` stays in
+ * the result, because a later merge may put the result on top of another file, whose value must be reset too. Call
+ * `withoutResets` after the last merge to drop such values.
  */
 export function mergeMappings(base: Mapping, override: Mapping, path = ''): Mapping {
   const entries = new Map(base.entries)

@@ -29,7 +29,7 @@ interface Mount {
 /** People put these into a directory that is otherwise empty, because Git does not keep empty directories. */
 const placeholderFile =
   /^(?:\.git(?:keep|ignore)|\.keep|\.placeholder|\.empty|\.DS_Store|readme(?:\.md|\.txt)?)$/i
-/** Every machine has these paths, and they hold no data of a service. */
+/** Mounting these host paths causes no warning: every machine has them, and they hold no data of a service. */
 const systemPath =
   /^\/(?:$|(?:dev|proc|run|sys|tmp|lib|etc\/(?:localtime|timezone)|var\/(?:run|log|lib\/docker))(?:\/|$))/
 /**
@@ -65,7 +65,10 @@ export function readMounts(context: ServiceContext): void {
   }
 }
 
-/** `volumes_from` copies the other service's mounts. The volumes of its image are not known here. */
+/**
+ * `volumes_from` copies the other service's mounts. Volumes declared in that service's image are not copied, because
+ * the image is not inspected here.
+ */
 function mountsOf(
   context: ServiceContext,
   name: string,
@@ -92,7 +95,7 @@ function mountsOf(
     .items()
     .flatMap((item) => (item.isMapping ? longMount(item) : shortMount(item)) ?? [])
   const instance = name === context.plan.name ? taskSlotPlaceholder : '1'
-  // An anonymous volume gets a name, so that it survives updates as it does with Docker Compose.
+  // An anonymous volume gets a name, so that its data survives updates, as with Docker Compose.
   const withName = (mount: Mount): Mount =>
     mount.type === 'volume' && mount.source === ''
       ? {

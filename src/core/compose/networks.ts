@@ -66,7 +66,7 @@ function addMode(context: ServiceContext, field: Field, flag: 'network' | 'pid' 
   const mode = field.text() ?? ''
   const [, kind, name] = /^(service|container):(.*)$/.exec(mode) ?? []
   if (flag === 'network' && isNetworkName(mode) && isUserDefinedNetwork(mode)) {
-    // The author has created this network by hand, like an external one.
+    // `network_mode` refers to a network that is not declared in the file. Treat it like an external network.
     plan.networks.push({ name: mode, words: [mode], isShared: true })
   }
   if (name === undefined) return mode === '' ? undefined : addFlag(context, field, flag, mode)
@@ -207,7 +207,7 @@ function readPorts(context: ServiceContext): void {
   const mode = plan.flags.find(({ name }) => name === 'network')?.value
   if (mode === 'host' || mode === 'none')
     return service.get('ports').warnIfSet(`Docker publishes no ports on the network ${mode}`)
-  // Two files may write the same port in different forms, and the engine cannot bind it twice.
+  // Skip duplicates: two merged files may write the same port in different forms, and the engine cannot bind it twice.
   const seen = new Set<string | undefined>()
   for (const item of service.get('ports').items()) {
     const text = item.isMapping ? longPort(item) : (item.text() ?? '')
@@ -244,7 +244,10 @@ function readPorts(context: ServiceContext): void {
   }
 }
 
-/** A service forwards no ports if it is global, or if one of its ports has `mode: host`. */
+/**
+ * Whether the other machines can forward the service's published ports to its machine. False if the service is global,
+ * if a port has `mode: host`, or if there are no fixed ports or too many to forward.
+ */
 export function canForwardPorts({ service, plan }: ServiceContext): boolean {
   const hasHostMode = service
     .get('ports')

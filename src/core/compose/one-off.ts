@@ -1,4 +1,7 @@
-/** The containers of `compose run` and `compose job`: copies of a service that run once, beside the project. */
+/**
+ * The containers of `compose run` and `compose job`: copies of a service that run once, in addition to the project's
+ * own containers.
+ */
 import { containerNameOf, type Flag, taskSlotPlaceholder, type ServicePlan } from './plan.ts'
 import { withoutOverriddenVariables } from './process.ts'
 
@@ -10,7 +13,9 @@ export interface OneOffOptions {
   /** These flags come after the flags of the service, so they take precedence. */
   readonly flags: readonly Flag[]
   readonly hasTerminal: boolean
-  /** The container does not wait for other services, unless it joins their namespaces. */
+  /**
+   * If true, the container waits only for the services whose namespaces it joins, and not for its other dependencies.
+   */
   readonly skipsDependencies: boolean
   /** These words replace both the entrypoint and the command of the service. */
   readonly entrypoint: readonly string[] | undefined
@@ -34,7 +39,7 @@ export const oneOffOf = (
 
 export interface JobOptions extends Pick<OneOffOptions, 'command' | 'flags' | 'skipsDependencies'> {
   readonly job: string
-  /** The project runs no other service, so the instances need not share its machine. */
+  /** True if the project runs no other service. The job's instances then need not run on the project's machine. */
   readonly isAlone: boolean
 }
 
@@ -43,8 +48,8 @@ export function jobOf(project: string, service: ServicePlan, options: JobOptions
   const { job, isAlone } = options
   const settings = { ...options, hasTerminal: false, entrypoint: undefined }
   const copy = copyOf(service, `${job}-${taskSlotPlaceholder}`, settings)
-  // The anonymous volumes of a service have names, so that they survive updates. A job drops these names, because each
-  // row would leave a volume behind.
+  // The anonymous volumes of a service have names, so that they survive updates. A job drops these names, because
+  // otherwise each of its containers would leave a volume behind.
   const anonymous = `${project}_${service.name}-${taskSlotPlaceholder}_`
   const flags = copy.flags.map((flag) =>
     flag.name === 'volume' && flag.value?.startsWith(anonymous) === true
@@ -54,7 +59,10 @@ export function jobOf(project: string, service: ServicePlan, options: JobOptions
   return { ...copy, job, flags, group: isAlone ? undefined : copy.group }
 }
 
-/** As in Docker Compose, the copy has neither the ports nor the names of the service, so no request reaches it. */
+/**
+ * As in Docker Compose, the copy has neither the published ports nor the network aliases of the service, so no request
+ * reaches it.
+ */
 function copyOf(
   { update: _update, ...service }: ServicePlan,
   containerName: string,
@@ -65,7 +73,7 @@ function copyOf(
     .map((flag) => (flag.name === 'network' ? withoutAddresses(flag) : flag))
   const own = [
     { name: 'name', value: containerName },
-    // Proxies that read labels skip such containers.
+    // Reverse proxies that read labels skip containers with this label.
     { name: 'label', value: 'com.docker.compose.oneoff=True' },
     ...(hasTerminal ? [{ name: 'tty', value: undefined }] : []),
     ...(entrypoint === undefined ? [] : [{ name: 'entrypoint', value: entrypoint[0] ?? '' }]),

@@ -10,12 +10,18 @@ import type { Field, Place, Report } from './values.ts'
 
 export interface ProjectPlan {
   readonly name: string
-  /** The services run on several machines, in the overlay. Otherwise they are one group, on bridges of their own. */
+  /**
+   * If true, the services can run on different machines, connected by the overlay network. If false, they run together
+   * on one machine, on the project's own bridge networks.
+   */
   readonly isSpread: boolean
   readonly services: readonly ServicePlan[]
 }
 
-/** A service, with everything that its unit file needs except the results of uploads and builds. */
+/**
+ * A service, with everything that its unit file needs except the results of uploads and builds. `at` is its position in
+ * the Compose file.
+ */
 export interface ServicePlan {
   readonly name: string
   readonly at: Place
@@ -45,7 +51,10 @@ export interface ServicePlan {
   readonly waitsForAttach?: true
   /** The file has `mode: replicated-job`. */
   isReplicatedJob?: true
-  /** The name of the job, if this is the plan of a job. A job is not part of a project revision. */
+  /**
+   * Set only in a plan for `jangada compose job`: the name of that job. It is unrelated to `mode: replicated-job`, and
+   * is not part of a project revision.
+   */
   readonly job?: string
   readonly dependencies: Dependency[]
   /** The published ports as `docker ps` shows them. The address `*` stands for every machine. */
@@ -60,7 +69,7 @@ export interface ServicePlan {
   update?: {
     /** 0: all at once. */
     readonly parallelism: number
-    /** The next containers are replaced when the new ones have run for this long. */
+    /** The update continues with the next containers after the new ones have run for this long. */
     readonly delayMs: number
     /** `up` watches the last new container for this long. */
     readonly monitorMs: number
@@ -88,7 +97,7 @@ export interface Flag {
 }
 
 export interface BuildPlan {
-  /** The service with the key `build`. Other services may use its image. */
+  /** The name of the service that has the `build` key. Other services may use its image. */
   readonly service: string
   readonly context: BlobSource
   readonly args: Readonly<Record<string, string>>
@@ -101,7 +110,7 @@ export interface BuildPlan {
 
 export interface BlobMountPlan {
   readonly source: BlobSource
-  /** The path relative to the project, or the name of a config. */
+  /** Identifies the source in messages: the path relative to the project, or the name of a config. */
   readonly label: string
   readonly at: Place
   readonly target: string
@@ -135,13 +144,16 @@ export interface PlanOptions {
   readonly profiles: readonly string[]
   /** The services to plan, with their dependencies. Empty means all services of the active profiles. */
   readonly services: readonly string[]
-  /** Paths that become volumes even if they exist, relative to the working directory. */
+  /**
+   * Paths that become volumes instead of being uploaded, even if they contain files. They are relative to the working
+   * directory.
+   */
   readonly volumePaths: readonly string[]
-  /** The volumes that the cluster has. A path that has become a volume remains a volume. */
+  /** The volumes that exist in the cluster. A path that became a volume in an earlier deployment stays one. */
   readonly existingVolumes: ReadonlySet<string>
   /**
-   * The networks of the cluster's other projects. `isSpread` refers to the project that uses the network. Undefined if
-   * there are none.
+   * The networks of the cluster's other projects, or undefined if there are none. `isSpread` is true if the project
+   * that uses the network is spread.
    */
   readonly otherNetworks?: readonly { readonly name: string; readonly isSpread: boolean }[]
   /** Whether to spread the project over machines. If undefined, the file decides. */

@@ -40,7 +40,7 @@ export function planProject(
   const isSpread = decideSpread(project.name, root, options)
   const shared = { project, options, report, root, isSpread }
   const services = names.map((name) => readService(shared, name))
-  // `version` has had no meaning since Compose 2.
+  // Mark these keys as known. `version` has had no meaning since Compose 2.
   for (const key of ['version', 'name', 'networks', 'volumes', 'configs', 'secrets']) root.get(key)
   root.get('models').rejectIfSet('run the model as a service')
   if (root.get('services').isSet) root.rejectOtherKeys()
@@ -180,7 +180,10 @@ function keepUsableDependencies(
   service.dependencies.splice(0, Infinity, ...usable)
 }
 
-/** The groups do not depend on the chosen services, so that "up SERVICE" does not move a service away from the others. */
+/**
+ * Assigns the groups: services that must run on the same machine. The groups are the same whichever services are
+ * chosen, so that "up SERVICE" does not move a service away from the others.
+ */
 function assignGroups(shared: ProjectContext, services: readonly ServicePlan[]): void {
   const { project, root, isSpread } = shared
   const grouped = services.filter(({ replicas }) => replicas !== 'global')
@@ -289,7 +292,10 @@ function checkNestedPaths(
   }
 }
 
-/** Projects that share a network can reach each other only on one machine, so they are one group. */
+/**
+ * The `Group=` of a project that is not spread. Such projects can reach each other over a shared network only on the
+ * same machine. So the group is named after the first shared network, or after the project if there is none.
+ */
 function singleMachineGroupOf(
   project: string,
   services: readonly ServicePlan[],
@@ -330,7 +336,10 @@ export function isPrivilegedService(project: ProjectPlan, service: ServicePlan):
   return !parsed.ok || isPrivilegedUnit(parsed.spec)
 }
 
-/** Privileged and other services get separate copies of uploaded files (`copyName`). */
+/**
+ * Warns if a privileged and an unprivileged service mount the same upload, and one of them can write to it. They get
+ * separate copies (`copyName`), so one does not see what the other writes.
+ */
 function checkSharedUploads(project: ProjectPlan, fieldOf: (service: ServicePlan) => Field): void {
   const mounts = project.services.flatMap((service) =>
     service.blobMounts.map((mount) => ({ ...mount, service })),

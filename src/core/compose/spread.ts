@@ -1,4 +1,7 @@
-/** Decides whether a project runs on one machine or is spread, and which services of a spread project stay together. */
+/**
+ * Decides whether a project runs on one machine or is spread over several, and which services of a spread project stay
+ * together.
+ */
 import { isDockerSocket, joinsOverlay, wantsClusterSocket } from './docker-socket.ts'
 import { declaredName } from './declarations.ts'
 import { taskSlotPlaceholder, type PlanOptions, type ServicePlan } from './plan.ts'
@@ -13,9 +16,9 @@ interface Obstacle {
 }
 
 /**
- * `options.spread` is the user's choice, or else the mode of the running project. If it is undefined, a stack file is
- * spread, and so is a file that shares a network with a spread project. Either kind of file stays on one machine if
- * it uses a feature that cannot work across machines.
+ * `options.spread` is the user's choice, or else the mode of the running project. If it is undefined, a stack file (one
+ * that uses Swarm features) is spread, and so is a file that shares a network with a spread project. Either kind of
+ * file stays on one machine if it uses a feature that cannot work across machines.
  */
 export function decideSpread(project: string, root: Field, options: PlanOptions): boolean {
   const withSpread = sharedNetworks(project, root, options, true)
@@ -114,7 +117,10 @@ function networkObstacles(root: Field): readonly Obstacle[] {
   return [...fixed, ...declared]
 }
 
-/** A service that mounts docker.sock usually looks for the other containers of its project. */
+/**
+ * A service that mounts docker.sock usually looks for the other containers of its project. In a spread project, the
+ * engine's socket would show only those on the same machine.
+ */
 function socketObstacles(root: Field): readonly Obstacle[] {
   const services = root.get('services').entries()
   const isSocket = (item: Field): boolean =>
@@ -135,7 +141,10 @@ function socketObstacles(root: Field): readonly Obstacle[] {
   })
 }
 
-/** The cluster's socket lists only containers in the overlay. */
+/**
+ * Returns an obstacle if the service has labels but is outside the overlay. The cluster's socket lists only containers
+ * in the overlay, so a proxy would not find the service.
+ */
 function unlistedService(root: Field, name: string, service: Field): Obstacle | undefined {
   const field = [service.get('labels'), service.get('deploy').get('labels')].find(
     ({ isSet }) => isSet,

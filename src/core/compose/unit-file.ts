@@ -16,7 +16,7 @@ import {
 
 /** The highest value of `UpdateParallelism=`. */
 const allAtOnce = 999_999
-/** Every service of a spread project has this line. */
+/** The unit file has this line if its project is spread over several machines. */
 const spreadLine = 'OrderScope=cluster'
 
 export const isSpreadFile = (file: string): boolean => file.includes(`\n${spreadLine}\n`)
@@ -57,7 +57,7 @@ export function unitFileOf(project: ProjectPlan, service: ServicePlan, resolved:
 
 /**
  * Whether the unit file `after` changes the settings of a network in `before`. If so, all containers must leave that
- * network first.
+ * network before it can be recreated.
  */
 export function changesNetwork(before: string, after: string): boolean {
   const networksOf = (file: string) =>
@@ -98,7 +98,8 @@ function unitSection(project: ProjectPlan, service: ServicePlan): string[] {
   return [
     `Description=${descriptionOf(project.name, service)}`,
     ...[...bound].map((other) => `BindsTo=${project.name}-${other}@1.service`),
-    // Docker restarts a container forever, and many services rely on that while their database starts.
+    // By default there is no start limit: Docker restarts a container forever, and many services rely on that while
+    // their database starts.
     attemptsMax === undefined
       ? 'StartLimitIntervalSec=0'
       : `StartLimitBurst=${Math.min(attemptsMax + 1, 1000)}`,
@@ -200,11 +201,12 @@ function spreadLines(service: ServicePlan): string[] {
     spreadLine,
     ...overlayNetworks.map((each) => `OverlayNetwork=${networkText(each)}`),
     ...(isInternal ? ['OverlayInternal=true'] : []),
-    // Swarm replaces unhealthy containers too. A service without a restart policy may be a job that must not run twice.
+    // Restart unhealthy containers, as Swarm does. Services without a restart policy are exempt, because they might be
+    // jobs that must not run twice.
     ...(service.restart.policy === 'no' ? [] : ['RestartUnhealthy=true']),
     ...servicePorts.map((port) => `ServicePort=${port}`),
     ...(service.clusterSocket === undefined ? [] : [`ClusterSocket=${service.clusterSocket}`]),
-    // As in Swarm, the replicas avoid each other even if one machine is emptier than the others.
+    // As in Swarm, the replicas go to different machines even if one machine is emptier than the others.
     ...[...spreadLabels, ...(service.replicas === 'global' ? [] : [eachMachine])].map(
       (label) => `Spread=${label}`,
     ),

@@ -62,7 +62,7 @@ export class Report {
     this.#errors.set(`${file}:${line}:${reason}`, { file, line, reason })
   }
 
-  /** Records a problem with which the project still runs, but not quite as it does with Docker Compose. */
+  /** Records a warning: the project still runs, but behaves differently than with Docker Compose. */
   warn({ file, line }: Place, reason: string): void {
     this.#warnings.set(`${file}:${line}:${reason}`, { file, line, reason })
   }

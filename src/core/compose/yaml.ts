@@ -77,7 +77,7 @@ function resolveAliases(documents: readonly yaml.Document[]): Context['anchored'
   return anchored
 }
 
-/** `at` is the location of the value's key, because that is where people look for a multi-line value. */
+/** `at` is the location of the value's key, because a message about a multi-line value should point to its key. */
 function toValue(written: unknown, at: Place, context: Context, depth: number): Value {
   const node = resolve(written, at, context)
   context.valueCount +=

@@ -28,7 +28,10 @@ export interface Threshold {
 
 export interface LevelState {
   readonly isHigh: boolean
-  /** When the level crossed the limit that will flip `isHigh`. Undefined while no change is pending. */
+  /**
+   * The time at which the level crossed a limit. `isHigh` flips if the level stays beyond that limit for long enough.
+   * Undefined while no change is pending.
+   */
   readonly changingSinceMs: number | undefined
 }
 

@@ -41,8 +41,8 @@ export type ClockStates = ReadonlyMap<MachineId, ClockState>
 export interface ClockErrors {
   readonly states: ClockStates
   /**
-   * How far the clock of each machine is ahead, in milliseconds; undefined when the clock is right. Machines
-   * without a decision yet are left out.
+   * How far the clock of each machine is ahead, in milliseconds; undefined when the clock is right. A machine is left
+   * out until its state has been stable for `clockErrorDelayMs`.
    */
   readonly decided: ReadonlyMap<MachineId, number | undefined>
 }

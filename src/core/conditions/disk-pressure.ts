@@ -11,7 +11,7 @@ import {
   type Threshold,
 } from './active-condition.ts'
 
-/** In percent, for bytes and for inodes. Above this level, pulls and writes of containers begin to fail. */
+/** In percent, for bytes and for inodes. Above this level, image pulls and writes by containers begin to fail. */
 export const diskThreshold: Threshold = {
   beginsAt: 95,
   endsBelow: 90,

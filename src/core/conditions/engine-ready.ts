@@ -11,7 +11,10 @@ import type { ActiveCondition } from './active-condition.ts'
 export const engineProbeEveryMs = 10_000
 /** Time between two probes after a failed one, until the engine counts as ready again. */
 export const engineRetryProbeMs = 2_000
-/** An engine that does not answer for this long is not ready. A manual restart of the engine takes less time. */
+/**
+ * An engine that does not answer for this long is not ready. A manual restart of the engine takes less time, and so
+ * does not activate the condition.
+ */
 export const engineResponseTimeoutMs = 10_000
 /**
  * A recovered engine must keep answering for this long before it counts as ready. Each further failure doubles the

@@ -1,4 +1,7 @@
-/** `ForeignDhcpServer`: a DHCP server outside the cluster answers on a subnet where this node assigned the addresses. */
+/**
+ * `ForeignDhcpServer`: a DHCP server outside the cluster answers on a subnet on which this node is meant to be the only
+ * DHCP server.
+ */
 import type { ActiveCondition } from './active-condition.ts'
 
 export interface ForeignServer {

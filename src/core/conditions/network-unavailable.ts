@@ -19,8 +19,7 @@ export const firewallCheckEveryMs = 60_000
 export const firewallThreshold: Threshold = {
   beginsAt: 1,
   endsBelow: 1,
-  // The engine needs this time to create the rules: after it starts, and after firewalld reports a new set of
-  // rules.
+  // The engine needs this time to create the rules: after it starts, and after firewalld has reloaded its rules.
   beginsAfterMs: 15_000,
   endsAfterMs: 0,
 }

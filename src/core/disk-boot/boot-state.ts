@@ -1,6 +1,7 @@
 /**
- * The file `grubenv`, in which GRUB and the node share the state of the two boot slots. Its format is GRUB's
- * environment block: 1024 bytes with lines `NAME=VALUE`, padded with `#`.
+ * The file `grubenv`, in which GRUB and the node share the state of the two boot slots (A/B copies of the operating
+ * system on the machine's disk). Its format is GRUB's environment block: 1024 bytes with lines `NAME=VALUE`, padded
+ * with `#`.
  *
  * Both sides overwrite the file in place. All variables are in its first 512 bytes, because a disk writes a
  * sector completely or not at all. So a power cut leaves the old state or the new one.
@@ -16,7 +17,7 @@ export interface BootState {
   /** The other slot, if it is complete. GRUB starts it when `slot` fails three times. */
   readonly other: SlotName | undefined
   /**
-   * The slot whose system the node most recently ran on, if known. Invariant: it is `slot` or `other`.
+   * The most recent slot that booted far enough to run the node, if known. Invariant: it is `slot` or `other`.
    * GRUB ignores it.
    */
   readonly confirmed?: SlotName

@@ -1,4 +1,4 @@
-/** Kernel arguments with which a machine starts from its disk when no boot node answers. */
+/** Kernel arguments with which a machine boots from its own disk when no node answers its network boot request. */
 import { isPlainArgument } from './boot-state.ts'
 
 export interface MachineAtStart {

@@ -1,4 +1,4 @@
-/** Decides from which disks a machine may start when it cannot boot over the network. */
+/** Decides which of its disks a machine tries to boot from when it cannot boot over the network. */
 import type { MachineRecord } from '../records/schemas/machine.ts'
 
 /** Limited to ten because `ipxe/disk.ipxe` builds a drive number by appending one decimal digit. */
@@ -6,7 +6,8 @@ const drivesMax = 10
 
 /**
  * The number of drives that the machine tries, in the order of its BIOS. 0: the machine can only boot over the
- * network, because it has no GRUB on its disk. A worker has GRUB only after it has stored a boot slot.
+ * network, because it has no GRUB on its disk. A worker has GRUB only after it has stored a copy of the operating
+ * system (a boot slot) on its disk.
  *
  * The BIOS orders the disks in its own way. So the machine tries more than the first drive only if all disks other than
  * Jangada's are empty. Otherwise it could boot an old operating system.

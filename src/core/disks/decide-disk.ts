@@ -18,7 +18,7 @@ const reasonCharactersMax = 700
 
 export interface DiskInput {
   readonly disks: readonly BlockDevice[]
-  /** The ids that this machine may have. */
+  /** The candidate ids of this machine. A disk label with any of them counts as this machine's. */
   readonly machineIds: readonly string[]
   /** The cluster that booted this machine. Undefined when the machine started from its own disk. */
   readonly clusterId: string | undefined
@@ -74,12 +74,13 @@ const isLabelled = (disk: BlockDevice): boolean => labelOf(disk) !== undefined
 
 /**
  * The disk with this machine's state. Of several disks, only the one that was prepared last is used: it replaced
- * the others. Undefined when two were prepared at the same time: one of them is a copy, and a member that
+ * the others. Undefined when two have the same preparation time: one of them is then a clone, and a member that
  * continues with an old copy of its log could lose data that the cluster has acknowledged.
  *
- * The id of a machine can change with its mainboard. So a starting machine also accepts a disk with another machine id,
- * if no other disk belongs to this cluster. The caller then compares the network cards (`core/trust/hardware.ts`). This
- * does not apply to a machine that has just joined: its new identity must not overwrite another machine's identity.
+ * The id of a machine can change when its mainboard is replaced. So a starting machine also accepts a disk with another
+ * machine id, if no other disk belongs to this cluster. The caller then compares the network cards
+ * (`core/trust/hardware.ts`). This does not apply to a machine that has just joined: its new identity must not
+ * overwrite another machine's identity.
  */
 function findOwnDisk(input: DiskInput): BlockDevice | undefined {
   const { disks, machineIds, clusterId, permission } = input
@@ -109,7 +110,7 @@ function usableDisk(
   return failures.has(found.name) || found.isReadOnly || isErased ? undefined : found
 }
 
-/** Why nothing may be written to this disk, whatever is on it. */
+/** Why this disk must never be written to, regardless of its contents. Undefined if there is no such reason. */
 function whyUntouchable(disk: BlockDevice): string | undefined {
   if (disk.isInUse) return 'is in use'
   if (disk.isReadOnly) return 'is read-only'

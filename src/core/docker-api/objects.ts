@@ -15,7 +15,7 @@ function idOf(text: string): string {
   return `${digest}${digest}`.slice(0, 64)
 }
 
-/** `revision`: when the endpoint was created. */
+/** `revision`: the store revision at which the endpoint was created. */
 export const clusterContainerOf = (
   endpoint: EndpointRecord,
   description: DescriptionRecord,
@@ -96,7 +96,7 @@ export function serviceObject(containers: readonly ClusterContainer[]) {
   const newest = containers.reduce((a, b) => (a.revision > b.revision ? a : b))
   const { image, labels } = newest.description
   const Networks = newest.networks.map(({ name }) => ({ Target: networkIdOf(name) }))
-  // There are no virtual addresses.
+  // Services have no virtual IP addresses, so the mode is always DNS round robin.
   const EndpointSpec = { Mode: 'dnsrr' }
   return {
     ID: newest.serviceId,

@@ -3,7 +3,7 @@ import type { DescriptionRecord, EndpointRecord } from '../records/schemas/servi
 
 /** A running container in the overlay, on a machine that is not lost. */
 export interface ClusterContainer extends EndpointRecord {
-  /** It differs from the id that the container has in the engine of its machine. */
+  /** A synthetic id. It differs from the container's real id in the engine of its machine. */
   readonly id: string
   readonly serviceId: string
   readonly description: DescriptionRecord
@@ -21,7 +21,7 @@ export interface ClusterMachine {
 
 export interface ClusterView {
   readonly clusterId: string
-  /** The machine that answers. */
+  /** The machine that serves the API request. */
   readonly machineId: string
   readonly machines: readonly ClusterMachine[]
   readonly containers: readonly ClusterContainer[]

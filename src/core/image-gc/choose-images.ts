@@ -85,8 +85,8 @@ export function chooseImagesToRemove(input: ImageGcInput): ImageGcDecision {
   const candidates = unneeded.filter(({ unusedMs }) => unusedMs >= unusedMsMin)
   if (candidates.length === 0) return { kind: 'nothing-yet' }
   const { totalBytes, freeBytes } = input.disk
-  // The number of inodes that an image takes is unknown. The caller checks the disk after each removal, and
-  // stops in time.
+  // The number of inodes that an image takes is unknown. So if inodes are scarce, list as many images as possible. The
+  // caller checks the disk after each removal, and stops at the floor.
   const isForInodes = inodesPercent(input.disk) > input.bounds.floorPercent
   const wantedFreeBytes = isForInodes
     ? Infinity

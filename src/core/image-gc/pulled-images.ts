@@ -40,8 +40,8 @@ export const imagesMax = 4096
 /** Leaves room for all concurrent pulls, plus abandoned pulls that no agent saw finish. */
 export const pullsMax = 64
 /**
- * The maximum number of names per image. Beyond this the oldest are forgotten, and the image is not removed while the
- * engine still has them.
+ * The maximum number of names per image. Beyond this the oldest are forgotten, and the image is not removed while it
+ * still has a forgotten name, because that name looks like a user's tag.
  */
 export const namesMax = 16
 
@@ -65,9 +65,9 @@ export function recordPullStart(
 }
 
 /**
- * Records the end of an abandoned pull (no agent is waiting for it), provided that it has ended. `idNow` is the id of
- * the image that has the name now. If this image is not new, the engine may still be pulling, so the pull stays in
- * the list.
+ * Checks an abandoned pull (one that no agent is waiting for), and records its end if it is over. `idNow` is the id of
+ * the image that has the name now. If this image is not new, the engine might still be pulling, so the pull stays in
+ * the list until `abandonedPullMsMax` has passed.
  */
 export function recordAbandonedPull(
   known: PulledImages,

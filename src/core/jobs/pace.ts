@@ -1,9 +1,11 @@
-/** Decides how many instances a job may create now. */
+/**
+ * Decides how many instances a job may create now. An instance is a unit that runs one or more rows of the job's table.
+ */
 
 export interface InstanceCounts {
   /** On a machine, and not ended. */
   readonly placed: number
-  /** Started, but without a machine. */
+  /** Created, but still waiting for a machine. */
   readonly unplaced: number
   /** In the pause before another attempt. */
   readonly paused: number
@@ -22,7 +24,7 @@ const unplacedMin = 100
  */
 const unitBytesMax = { job: 64 * 2 ** 20, all: 128 * 2 ** 20 }
 
-/** Whether the store has room for another instance. A job without instances always gets one, so that none starves. */
+/** Whether the store has room for another instance. A job without instances always gets one, so that no job starves. */
 export const hasRoomForUnit = (bytes: { readonly job: number; readonly all: number }): boolean =>
   bytes.job === 0 || (bytes.job < unitBytesMax.job && bytes.all < unitBytesMax.all)
 
@@ -36,7 +38,10 @@ export function newInstancesAllowed(parallel: number, counts: InstanceCounts): n
   return Math.max(0, Math.min(free, mayWait))
 }
 
-/** Whether a paused instance may start its next attempt. A new row may have taken its slot when its last attempt ended. */
+/**
+ * Whether a paused instance may start its next attempt. It needs a free slot again, because another instance might have
+ * taken its slot during the pause.
+ */
 export const mayResume = (parallel: number, { placed, unplaced }: InstanceCounts): boolean =>
   placed + unplaced < parallel
 
@@ -44,7 +49,10 @@ export const mayResume = (parallel: number, { placed, unplaced }: InstanceCounts
 const catchUpMs = 100
 /** The scheduler places an instance within this time, unless the instance has to wait for a machine. */
 const placementMsMax = 1000
-/** Longer than a boot. Machines for the starts of a longer time would be idle for long, because the rate still applies. */
+/**
+ * `countHeldBack` covers at most this time, which is longer than a boot. Machines that are woken for even more starts
+ * would sit idle, because the start rate still applies.
+ */
 const dueMsMax = 300_000
 
 /** Spaces starts evenly. All times are monotonic. */
@@ -71,7 +79,10 @@ export class StartRate {
     return unplaced * this.#intervalMs < placementMsMax
   }
 
-  /** The number of starts that have become due, but that `allowsMore` refuses, `waitedMs` after the last start. */
+  /**
+   * The number of starts that the rate would have allowed in the `waitedMs` since the last start, but that `allowsMore`
+   * refuses.
+   */
   countHeldBack(counts: Pick<InstanceCounts, 'unplaced'>, waitedMs: number): number {
     if (this.allowsMore(counts)) return 0
     return Math.floor(Math.min(waitedMs, dueMsMax) / this.#intervalMs)

@@ -1,4 +1,7 @@
-/** Computes the progress of a job: when it ends, its history, its rate and the time left. Times are on the wall clock. */
+/**
+ * Computes the progress of a job: whether it ends, its history, its rate and the time left. A job runs once for each
+ * row of its table. Times are on the wall clock.
+ */
 import type {
   JobHistoryRecord,
   JobRecord,
@@ -24,7 +27,7 @@ export function startingStatus(
   }
 }
 
-/** How a job ends, once it has no instances. */
+/** The final state of a job. It takes effect when the job has no instances left. */
 export interface Ending {
   readonly state: Exclude<JobState, 'running'>
   readonly message: string

@@ -1,4 +1,6 @@
-/** Turns the report about an instance that has ended into the results of its rows. */
+/**
+ * Turns the report about an ended job instance into one result for each row (set of parameters) that the instance ran.
+ */
 import * as Type from 'typebox'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import {

@@ -1,4 +1,4 @@
-/** Sets of rows, and packs: blobs that each hold the results of several rows. */
+/** Sets of row numbers of a job's table, and packs. A pack is a stored file (blob) with the results of several rows. */
 import type { JobPackRecord, RowRanges } from '../records/schemas/job.ts'
 
 /** `rows` may be in any order. */
@@ -16,7 +16,10 @@ export function* rowsIn(ranges: RowRanges): Generator<number> {
   for (const [first, last] of ranges) for (let row = first; row <= last; row += 1) yield row
 }
 
-/** The rows that `round` need not run: those that are done, and those that have failed in this round. */
+/**
+ * The rows that the job skips in `round` (each rerun is a new round): those that are done, and those that have failed
+ * in this round.
+ */
 export class FinishedRows {
   /** Indexed by row number: 1 for a finished row. */
   readonly #flags: Uint8Array
@@ -63,8 +66,8 @@ const smallPacksMax = 32
 export const isSmallPack = ({ bytes }: JobPackRecord): boolean => bytes < largePackBytes
 
 /**
- * Returns the leading small packs to merge into the next pack, or none if there are not enough yet. A job stores one
- * pack of results per second. Without merging, a job that runs for a day would have 86,400 packs.
+ * Returns the first few of `smallPacks` to merge into the next pack, or none if there are not enough yet. A job stores
+ * one pack of results per second. Without merging, a job that runs for a day would have 86,400 packs.
  */
 export function packsToMerge(smallPacks: readonly JobPackRecord[]): readonly JobPackRecord[] {
   let bytes = 0

@@ -2,11 +2,11 @@
 import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 
-/** One attempt asks at most this many machines with a disk, and this many without. */
+/** One attempt to store the copy tries at most this many machines with a disk, and this many without. */
 const candidatesMax = 2
 
 export type SecondCopy =
-  /** The machines to ask, in this order. The list is not empty. */
+  /** The machines to try, in this order. The list is not empty. */
   | { readonly kind: 'copy'; readonly candidates: readonly string[] }
   /** No machine can take the copy now. `reason` names an unavailable machine and the operator's next step. */
   | { readonly kind: 'wait'; readonly reason: string }

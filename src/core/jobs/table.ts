@@ -1,4 +1,6 @@
-/** The table of a job: which rows are valid, and how they are cut into blocks. */
+/**
+ * A job's table of parameters, with one row for each run. Validates the rows, and splits them into blocks for storage.
+ */
 import { utf8 } from '../../base/encoding/bytes.ts'
 import { jobLimits, type JobRow } from '../../base/units/jobs.ts'
 import type { JobSpec } from '../records/schemas/job.ts'
@@ -6,7 +8,7 @@ import { isVariableName } from '../units/syntax/environment.ts'
 import { placeholders } from '../units/syntax/words.ts'
 
 const blockRowsMax = 1000
-/** A block ends with the row that reaches this size. */
+/** A block ends with the row that brings it to this size or more. */
 export const blockBytesMax = 256 * 1024
 
 type CountedTable =

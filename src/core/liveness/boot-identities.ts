@@ -2,7 +2,8 @@
  * Finds two machines that use one identity: a machine and a copy of its disk. Each kernel has its own boot
  * id. When two kernels send heartbeats with one identity at the same time, the leader acknowledges only the first
  * kernel's heartbeats, so that units with `Fencing=stop` run once. The second kernel is accepted once the first
- * kernel's agent announces a shutdown, or once its fencer is guaranteed to have stopped its units.
+ * kernel's agent announces a shutdown, or once the first kernel's fencer (a watchdog process) is guaranteed to have
+ * stopped those units.
  */
 import type { MachineId } from '../../base/ids.ts'
 import { trackedMachinesMax } from './heartbeat-table.ts'

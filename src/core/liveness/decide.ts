@@ -24,7 +24,10 @@ export interface MachineLiveness {
   readonly agentSilenceMs: number
 }
 
-/** A machine with a history of pauses or silences is lost after this multiple of the longest of them. */
+/**
+ * A machine with a history of pauses or silences is lost only after it has been silent for this many times as long as
+ * the longest of them.
+ */
 const silenceFactor = 3
 /** The longest time until a machine is lost, in multiples of `hungMs`. */
 const silenceLimitMax = 15

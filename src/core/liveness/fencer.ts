@@ -15,7 +15,8 @@
  */
 export const guardedMax = 4096
 /**
- * Time between two kills of the fenced containers: a container may have forked, or may only be starting now.
+ * Time between two kills of the fenced containers. The kill is repeated because a container might have forked, or might
+ * only be starting now.
  */
 const killEveryMs = 50
 
@@ -88,7 +89,10 @@ export class FencerState {
     return { guarded: this.#guarded.size, fenced }
   }
 
-  /** The machine was suspended for `forMs`, and this clock did not advance meanwhile. */
+  /**
+   * Moves the deadline earlier by `forMs`, the time for which the machine was suspended. The monotonic clock did not
+   * advance meanwhile.
+   */
   addSuspendedTime(forMs: number): void {
     this.#deadlineMs -= forMs
   }

@@ -18,7 +18,7 @@ export interface HeartbeatPosition {
   readonly sequence: number
 }
 
-/** The part of a heartbeat that a later heartbeat may change. */
+/** The data that is kept from a machine's newest heartbeat, besides its time. */
 export interface HeartbeatStatus {
   /** Undefined for an agent that does not number its heartbeats. */
   readonly position: HeartbeatPosition | undefined
@@ -102,8 +102,8 @@ export class HeartbeatTable {
   }
 
   /**
-   * Merges the table of another voter. Network latency makes a heartbeat look newer, never
-   * older.
+   * Merges the table of another voter. Network latency makes a heartbeat look newer, never older, so a machine is never
+   * declared lost too early.
    */
   merge(ages: readonly HeartbeatAge[], nowMs: number): void {
     for (const { machine, ageMs, last, silentForMs = 0 } of ages) {

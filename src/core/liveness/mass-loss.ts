@@ -36,7 +36,7 @@ export function hadMassLoss(lostAtMs: readonly number[], machines: number): bool
   })
 }
 
-/** Limits the starts of units: `perSecond` on average, and at most that many in one moment. */
+/** Limits the starts of units: `perSecond` on average, with bursts of at most that many. */
 export class ReplacementBudget {
   #tokens: number
   #atMs: number

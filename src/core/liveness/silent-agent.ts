@@ -1,6 +1,6 @@
 /**
- * After a machine has left the cluster, decides whether its agent is still sending heartbeats. While it does, it
- * may still be stopping units.
+ * After a machine has left the cluster, decides whether its agent is still sending heartbeats. If so, the agent might
+ * still be stopping its units.
  */
 
 /** A live agent is never silent for this long. The time is short because an operator is waiting for the result. */

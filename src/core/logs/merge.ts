@@ -2,7 +2,7 @@
 
 interface Cursor<T> {
   readonly items: readonly T[]
-  /** The earlier sequence comes first when two items have the same time. */
+  /** The index of this sequence in the input. The lower index comes first when two items have the same time. */
   readonly sequence: number
   at: number
   /** The time of `items[at]`; `Infinity` after the last item. */
@@ -22,7 +22,7 @@ export function* mergeByTime<T>(
 ): Generator<T> {
   const timeAt = (items: readonly T[], at: number): number =>
     at < items.length ? timeOf(items[at] as T) : Infinity
-  // A sorted array is a binary heap.
+  // Sorting builds the initial heap, because a sorted array is a valid binary heap.
   const heap = Array.from(sequences, (items, sequence): Cursor<T> => {
     return { items, sequence, at: 0, time: timeAt(items, 0) }
   }).toSorted((a, b) => (isBefore(a, b) ? -1 : 1))

@@ -1,4 +1,7 @@
-/** The frames of one table at one resolution, like an archive of RRDtool. */
+/**
+ * Stores the frames of one metrics table at one resolution, like an RRDtool archive. A frame has the table's values for
+ * one time step.
+ */
 import type { Frame } from './frame.ts'
 import type { Resolution, TableName } from './series.ts'
 
@@ -65,7 +68,7 @@ export class Archive {
   /**
    * Adds a frame unless there is already one for its time, and returns whether the archive has kept it. To make room,
    * it drops the frames that are farthest from `nowMs`. No frame is dropped for its age, so a wall clock that is wrong
-   * for a minute costs a minute of history (`docs/decisions/wrong-wall-clocks.md`).
+   * for a minute loses only a minute of history (`docs/decisions/wrong-wall-clocks.md`).
    */
   add(frame: Frame, nowMs: number): boolean {
     if (this.#frames.has(frame.atMs)) return false

@@ -1,9 +1,10 @@
 /**
- * A frame holds the values of one table for one step of time. It never changes, and has the same bytes in memory, on
- * disk and on the network.
+ * A frame holds the values of one metrics table (cluster, machines or units) for one time step. It never changes, and
+ * has the same bytes in memory, on disk and on the network.
  *
  * The rows are sorted by key. A row is its key (float64) and a value for each series, all big-endian. A key is a
- * fingerprint of the subject's name, as in Prometheus, so that a frame needs no dictionary and has no long names.
+ * fingerprint of the name of the row's subject (a machine or a unit), as in Prometheus, so that a frame needs no
+ * dictionary and has no long names.
  */
 import { forEachYielding, sortYielding } from '../../base/concurrency/parts.ts'
 import { type TableName, tables, type Values } from './series.ts'

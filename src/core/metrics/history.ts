@@ -1,4 +1,7 @@
-/** Keeps a day of metrics in memory, in an archive for each table and resolution. All times are on the wall clock. */
+/**
+ * Keeps a day of metrics in memory, in an archive for each table and resolution. An archive consists of frames, each
+ * with the table's values for one time step. All times are on the wall clock.
+ */
 import { assertPresent } from '../../base/assert.ts'
 import { Archive, type ArchiveContents } from './archive.ts'
 import { findRow, type Frame, hasValidLength, type RowKey, RowsBuilder } from './frame.ts'
@@ -48,7 +51,7 @@ export class History {
     return this.#archive(place)?.get(place.atMs)
   }
 
-  /** The newest of the finest frames that are at most `ageMsMax` old. */
+  /** The newest frame at the finest resolution. Undefined if it is older than `ageMsMax`. */
   latest(table: TableName, nowMs: number, ageMsMax: number): Frame | undefined {
     const stepMs = finestStepMs
     for (let atMs = stepStart(nowMs, stepMs); atMs >= nowMs - ageMsMax; atMs -= stepMs) {

@@ -32,8 +32,8 @@ export type ClusterSeries = (typeof clusterSeries)[number]
 export type Values = readonly (number | null)[]
 
 /**
- * A table has a row for each subject: the cluster, a machine or a unit. `valueBytes` is the precision: counts must be
- * exact, while usage may be off by
+ * A table has a row for each subject: the cluster, a machine or a unit. A frame stores a table's rows for one time
+ * step. `valueBytes` sets the precision: counts must be exact, while usage may be off by
  * 0.05 %. `rowsMax` bounds the size of a frame, and so the memory of the history. `absentIsZero`: a
  * subject without a row in a frame used nothing, because it did not run.
  */

@@ -1,5 +1,5 @@
 /**
- * How long a client keeps its address without using it.
+ * Decides how long a DHCP client keeps its binding (its assigned address) without using it.
  *
  * Each node answers renewals from its own copy of the bindings, without a write. It only records from time to time
  * that a client still uses its address, so a record may be four lease times older than the client's last renewal. No
@@ -12,7 +12,7 @@
  * | less than 6 leases ago | is answered after the use is recorded | |
  * | earlier | the same, unless another machine has taken the address | may get the address |
  *
- * After an operator has shortened the lease time, the old, longer lease time applies until the client has renewed it.
+ * After an operator has shortened the lease time, the old, longer time applies until the client renews its lease.
  *
  * Admitted machines and reservations keep their addresses forever.
  */
@@ -69,7 +69,10 @@ export const isUnusedAfter = (
   leaseSeconds: number,
 ): boolean => unchangedMs >= freeAfterLeases * Math.max(leaseSeconds, recordedSeconds) * 1000
 
-/** Whether the client of the record may use its address. A client that an operator has moved still has its old lease. */
+/**
+ * Whether the client of the record may use its address. If an operator has moved the client to another address, the
+ * lease of the old address is still valid.
+ */
 export const isLeased = ({ declinedMs, moved }: BindingRecord): boolean =>
   declinedMs === undefined || moved === true
 
@@ -80,6 +83,9 @@ export const isQuarantineOver = (
   nowMs: number,
 ): boolean => ageInLeases(declinedMs, leaseSeconds, nowMs) >= 1
 
-/** A date far in the future was written under a wrong clock. It counts as equally far in the past. */
+/**
+ * A date far in the future was written by a node with a wrong clock. It is treated as being equally far in the past, so
+ * that the binding can still expire.
+ */
 const ageInLeases = (atMs: number, leaseSeconds: number, nowMs: number): number =>
   Math.abs(nowMs - atMs) / (leaseSeconds * 1000)

@@ -1,4 +1,4 @@
-/** Decides which boot files a node stores, and how long. */
+/** Decides which files a boot node (a node that serves network boot) stores, and for how long. */
 import type { ImageFile, ImageManifest } from '../../base/machines/image-manifest.ts'
 import type { BootFilesRecord } from '../records/schemas/boot.ts'
 import { nonceLifetimeSeconds } from './nonce.ts'
@@ -16,8 +16,9 @@ export const otherBinariesMax = 3
 export const keepUnusedMs = (nonceLifetimeSeconds + 60) * 1000
 
 /**
- * All files of the images, and then the binaries that most other boot nodes run. Each file occurs once. The list does
- * not contain the binary that this node runs, which has the digest `runningBinary`.
+ * The files that this node should store: all files of the images, and then the binaries that are most common among the
+ * other boot nodes. Each file occurs once. The list does not contain the binary that this node runs, which has the
+ * digest `runningBinary`.
  */
 export function wantedFiles(
   images: readonly ImageManifest[],

@@ -17,9 +17,9 @@ export interface BootOrigin {
 }
 
 /**
- * Returns the link whose subnet contains the boot node. That link may be a VLAN or a bond, so the network card that
- * booted is only the fallback. If neither is found, there is no boot link: this machine must not serve DHCP on an
- * arbitrary network.
+ * Returns the link whose subnet contains the boot node. If there is none, returns the network card that booted. The
+ * subnet is tried first because the right link may be a VLAN or a bond on top of that card. If neither is found, there
+ * is no boot link: this machine must not serve DHCP on an arbitrary network.
  */
 export function findBootLink<L extends LinkWithAddress>(
   links: readonly L[],

@@ -28,8 +28,8 @@ export interface NonceSubject {
 /** A boot node's request for a nonce. */
 export interface NonceRequest extends NonceSubject {
   /**
-   * Another DHCP server gave the machine its address, so the cluster has no record of it. The boot node has seen
-   * the machine's own request for the address.
+   * True if another DHCP server gave the machine its address, so the cluster has no record of the address. The boot
+   * node has seen the machine's own request for the address.
    */
   readonly hasForeignAddress: boolean
 }
@@ -76,8 +76,8 @@ export function makeNonce(
 
 /**
  * Checks whether a boot node of this cluster created the nonce. It does not check whether the nonce
- * may still be redeemed: a machine that waits for its admission continues to send the nonce that it
- * redeemed in time (`core/trust/redemption`). `keys` are all keys that are still valid. The caller
+ * may still be redeemed: a machine that redeemed its nonce in time keeps sending it, even after it has expired, while
+ * the machine waits for admission (`core/trust/redemption`). `keys` are all keys that are still valid. The caller
  * compares the claims with what it knows about the peer.
  */
 export function verifyNonce(

@@ -38,14 +38,14 @@ export function defaultPool(subnet: Subnet): Pool {
 /** The number of pool addresses held by unadmitted clients. */
 export interface UnadmittedClients {
   readonly all: number
-  /** Those that did not boot over the network: management controllers, phones and laptops. */
+  /** Only the clients that did not boot over the network: management controllers, phones and laptops. */
   readonly notBooting: number
 }
 
 /**
- * The limits for unadmitted clients are fractions of the pool size, and a larger pool is treated as having this size.
- * Each binding takes memory in the store of every member, and anybody on the link can send requests with made-up MAC
- * addresses.
+ * The limits for unadmitted clients are fractions of the pool size, but of at most this many addresses. The cap is
+ * needed because each assigned address takes memory in the store of every member, and anybody on the link can send
+ * requests with made-up MAC addresses.
  */
 const sharedPoolMax = 4096
 

@@ -38,7 +38,7 @@ export interface NodeNetwork {
 }
 
 export const defaultLeaseSeconds = 3600
-/** Clients renew after half of the lease. A shorter lease would add traffic and free few addresses. */
+/** A shorter lease would add renewal traffic (clients renew after half of it), and would free few addresses. */
 const leaseSecondsMin = 60
 const leaseSecondsMax = 30 * 86_400
 const serversMax = 8
@@ -60,7 +60,7 @@ export function effectiveSettings(
     dhcp = relayTexts.length === 0 ? 'auto' : 'full',
   } = record ?? {}
   const relays = parseAddresses(relayTexts)
-  // Normally the router of a subnet is its relay.
+  // The DHCP relay of a subnet is normally also its router.
   const defaultRouter = [node.router, ...relays].find(
     (address) => address !== undefined && isHostIn(subnet, address),
   )
@@ -214,8 +214,8 @@ export const subnetSettings: readonly SubnetSetting[] = [
 ]
 
 /**
- * Why the settings cannot be in force, although each value is valid by itself. `others` are the records of all
- * other subnets.
+ * Returns the reason why the settings cannot be used, if any. Assumes that each value is valid by itself. `others` are
+ * the records of all other subnets.
  */
 export function findSubnetFault(
   record: SubnetRecord,

@@ -12,9 +12,9 @@ import type { EncryptionRecord } from '../records/schemas/service.ts'
 type Report = Pick<Stored<Pick<MachineRecord, 'id' | 'encryption'>>, 'value' | 'modRevision'>
 
 /**
- * Returns the accepted reports by machine. `current` contains the reports accepted so far. An accepted key never moves
- * to another machine. If several machines report the same new key, the first writer gets it. A machine whose report is
- * refused keeps its earlier report.
+ * Each machine reports its public key, or the reason why it has none. Returns the accepted reports by machine.
+ * `current` contains the reports accepted so far. An accepted key never moves to another machine. If several machines
+ * report the same new key, the first writer gets it. A machine whose report is refused keeps its earlier report.
  */
 export function acceptEncryption(
   machines: readonly Report[],
@@ -32,7 +32,7 @@ export function acceptEncryption(
   return accepted
 }
 
-/** `peer`: the accepted report of the other machine. */
+/** How this machine sends overlay traffic to another machine. `peer` is the accepted report of that machine. */
 export function transportTo(
   peer: EncryptionRecord | undefined,
   ownKey: string | undefined,

@@ -1,6 +1,7 @@
 /**
- * Decides the endpoints of a unit on one machine. The agent reports only addresses. The names and ports come from the
- * unit's file, so a machine cannot attract the traffic of units that are not placed on it.
+ * Computes the endpoints (overlay address, names and ports) of a unit on one machine. The agent reports only addresses.
+ * The names and ports come from the unit's file, so a machine cannot attract the traffic of units that are not placed
+ * on it.
  */
 import { type OverlaySettings, portKey, type ServicePort } from '../../base/network/overlay.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -29,9 +30,9 @@ export type PortOwners = ReadonlyMap<string, string | undefined>
 
 /**
  * Assigns ports from the files of all units, whether they run or not. So a port never moves to another service because
- * its owner is down. A service port takes precedence over a forwarded port. Among service ports, the first service in
- * alphabetical order wins. If several services forward the same port, the port answers only on the machines that run
- * them.
+ * its owner is down. A service port (`settings.ports`) takes precedence over a forwarded port (`ForwardPorts=true`). If
+ * several services have the same service port, the first in alphabetical order wins. If several services forward the
+ * same port, the port answers only on the machines that run them.
  */
 export function portOwners(
   units: readonly Pick<PlacedOverlayUnit, 'service' | 'settings' | 'forwardedPorts'>[],
@@ -68,7 +69,7 @@ export function endpointsOf(
   })
 }
 
-/** Whether the container of the state may get traffic if it runs. */
+/** Whether a container with this unit state is allowed to get traffic, provided that it runs. */
 export const mayGetTraffic = ({
   health = 'healthy',
   isNotReady,
@@ -108,7 +109,7 @@ function containerEndpoints(
   subnet: string,
   current: (address: string) => EndpointRecord | undefined,
 ): readonly EndpointRecord[] {
-  // After a reboot, the store still has the unit states of the previous boot.
+  // After a reboot, the store still has the unit states of the previous boot. Their addresses are no longer valid.
   if (state?.addresses === undefined || state.bootId !== machine.bootId) return []
   return state.addresses.flatMap(({ address, isReady }) => {
     if (!isContainerAddress(subnet, address)) return []

@@ -1,4 +1,4 @@
-/** The names of the containers in the overlay. */
+/** Resolves the DNS names of containers in the overlay, the network that connects containers across machines. */
 import type { EndpointRecord } from '../records/schemas/service.ts'
 
 type Endpoint = Pick<EndpointRecord, 'address' | 'isReady' | 'isLost' | 'networks'>

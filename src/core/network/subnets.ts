@@ -123,7 +123,8 @@ export interface AddressRequest {
 
 /**
  * Chooses an address, and the engine network that contains it. Undefined when all addresses are used. The addresses of
- * the shared bridge are assigned round-robin, so that a client with an old DNS response rarely reaches another container.
+ * the shared bridge are assigned round-robin, so that a client with a stale DNS response rarely reaches the wrong
+ * container.
  */
 export function chooseAddress(
   request: AddressRequest,
@@ -133,7 +134,8 @@ export function chooseAddress(
   // A bridge has a network address, a gateway and a broadcast address.
   const count = isPrivate ? sharedOffset / privateSize - 1 : sharedOffset - 3
   for (let index = 0; index < count; index += 1) {
-    // Internal bridges are taken from the other end, so that a bridge rarely has to be replaced by one of the other kind.
+    // Internal bridges are allocated from the top of the private range, and the others from the bottom. So a bridge
+    // rarely has to be recreated as the other kind.
     const bridge = isPrivate ? (isInternal ? count - index : index + 1) * privateSize : sharedOffset
     const address = addressAt(subnet, bridge + 2 + (isPrivate ? 0 : (sequence + index) % count))
     if (isUsed(address)) continue

@@ -1,4 +1,7 @@
-/** Computes the overlay's peer and service-port tables for one machine from the records of the cluster. */
+/**
+ * Computes one machine's tables for the overlay (the container network across machines): its peers, and the backends of
+ * each service port. The input comes from the records of the cluster.
+ */
 import { overlap, parseIpv4, parseSubnet, type Subnet } from '../../base/network/ipv4.ts'
 import {
   type OverlayMachine,
@@ -26,8 +29,8 @@ export interface TablesInput {
  * The subnets of the overlay that would hide another network from this machine: they overlap one of its `routes`, or
  * contain its `address`. The tables must leave them out.
  *
- * The addresses of other machines are not checked here. Each machine reports its own address, so it could otherwise
- * remove any subnet from the overlay by reporting an address in it. `assignSubnets` avoids those addresses instead.
+ * The addresses of other machines are deliberately not checked here. If they were, a machine could remove any subnet
+ * from the overlay by reporting an address in that subnet as its own. `assignSubnets` avoids those addresses instead.
  */
 export function findOverlaps(
   subnets: readonly OverlaySubnetRecord[],
@@ -48,10 +51,10 @@ export function findOverlaps(
 export function tablesFor(input: TablesInput): OverlayTables | undefined {
   const subnets = new Set(input.subnets.map(({ subnet }) => subnet))
   const toMachine = ({ machine, subnet }: OverlaySubnetRecord): OverlayMachine | undefined => {
-    // Validate the address: a machine reports it itself, and it becomes part of a command on all other machines.
+    // Validate the address: it is self-reported, and becomes part of a command on all other machines.
     const address = input.addressOf(machine) ?? ''
     if (!/^[\d.]+$/.test(address) || parseIpv4(address) === undefined) return undefined
-    // The tunnel to such an address would lead into the overlay itself.
+    // Skip a machine whose address lies in an overlay subnet: the tunnel to it would lead into the overlay itself.
     if (!subnetsContaining([address]).isDisjointFrom(subnets)) return undefined
     return { subnet, overlayAddress: overlayAddressOf(subnet), address }
   }
@@ -82,7 +85,7 @@ function portRoutes({ ownSubnet, endpoints, listeningPorts }: TablesInput): read
   return [...Map.groupBy(uses, ({ port }) => portKey(port))]
     .toSorted(byText(([key]) => key))
     .flatMap(([, all]) => {
-      // The engine of this machine publishes a forwarded port itself.
+      // If a container on this machine has the port as a forwarded port, Docker publishes it, and no route is needed.
       if (
         all.some(
           ({ endpoint: { networks, machine } }) =>
@@ -94,7 +97,7 @@ function portRoutes({ ownSubnet, endpoints, listeningPorts }: TablesInput): read
       const ready = all.filter(({ endpoint }) => endpoint.service === owner && endpoint.isReady)
       if (ready[0] === undefined) return []
       const { protocol, port } = ready[0].port
-      // While an update moves a port to or from the loopback address, the port is closed to the network.
+      // During a rolling update, only some backends might have the port on loopback. The port then stays loopback-only.
       const isLoopback = ready.some((use) => use.port.isLoopback)
       const backends = ready.map((use) => ({
         address: use.endpoint.address,

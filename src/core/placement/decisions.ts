@@ -28,7 +28,7 @@ export type Decision =
       readonly from: MachineId
       readonly machine: MachineId
       /**
-       * The old placement stays until the unit runs on the new machine: the lost machine may come back before
+       * True if the old placement stays until the unit runs on the new machine: the lost machine may come back before
        * that, with its container intact. False if the old copy is certainly dead: the old placement is then
        * removed immediately.
        */
@@ -69,10 +69,10 @@ export type ObstacleCounts = Readonly<Partial<Record<ObstacleKind, number>>>
 
 export interface Plan {
   readonly decisions: readonly Decision[]
-  /** The wanted units that no machine may run now. */
+  /** The units that should be placed, but that no machine accepts now. */
   readonly unplaced: ReadonlyMap<UnitName, ObstacleCounts>
   /**
-   * Whether a unit in `unplaced` waits for units that may be preempted later. They cannot leave now, because
+   * Whether a unit in `unplaced` waits until it can preempt other units. Those units cannot be evicted now, because
    * too few instances of their templates run (`MinAvailable=`).
    */
   readonly waitsForCapacity: boolean

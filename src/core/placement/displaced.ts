@@ -1,7 +1,7 @@
 /**
- * A placement is *displaced* when a rolling update gives its unit a file that the machine may not run. The old container
- * keeps running there, and keeps the reservation of the old file. For all other rules the unit has left the machine.
- * At its turn in the update, the unit is placed like a new one. The displaced placement is removed last.
+ * A placement is *displaced* when a rolling update gives its unit a new file whose rules its machine does not meet. The
+ * old container keeps running there, and keeps the reservation of the old file. For all other rules the unit has left
+ * the machine. At its turn in the update, the unit is placed like a new one. The displaced placement is removed last.
  * See docs/decisions/updates-move-replicas-in-turn.md.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'

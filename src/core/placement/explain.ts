@@ -1,5 +1,5 @@
 /**
- * The texts of `jangada why` and `jangada plan`: why each machine may or may not run a unit, and why a unit leaves
+ * The texts of `jangada why` and `jangada plan`: why each machine accepts or refuses a unit, and why a unit leaves
  * its machine or is not placed.
  */
 import { assertNever } from '../../base/assert.ts'
@@ -66,8 +66,8 @@ export class Explainer {
   }
 
   /**
-   * A unit waits for its own earlier container. A group without a home waits for the earlier containers of all its
-   * units.
+   * A unit with `Fencing=stop` waits until its earlier container has stopped. A group that needs a new machine waits
+   * for the earlier containers of all its units.
    */
   #oldCopyObstacle(unit: SchedulerUnit): Obstacle | undefined {
     const obstacleFor = (each: SchedulerUnit): Obstacle | undefined => {

@@ -30,7 +30,7 @@ export interface QueueEntry<T> {
   readonly name: string
   /** The name of the unit's template, or of the unit itself if it is not an instance. */
   readonly template: string
-  /** False once the unit needs no machine, or has a newer entry. */
+  /** Becomes false when the unit no longer needs a machine, or gets a newer entry. */
   isWaiting: boolean
 }
 

@@ -1,6 +1,6 @@
 /**
  * The placements that a plan checks before it places anything, in the order in which it checks them. There
- * may be very many, so they are sorted in parts.
+ * may be very many, so the sorting yields often and does not block the event loop.
  */
 import { firstYielding, forEachYielding, sortYielding } from '../../base/concurrency/parts.ts'
 import type { Needs } from '../../base/units/resources.ts'
@@ -76,13 +76,17 @@ export function* placementsUnderOlderFile(
   return yield* sortYielding(found, (a, b) => byPlacementOrder(b.unit, a.unit))
 }
 
-/** The displaced placements that are no longer needed: their container has ended, or its replacement has taken over. */
+/**
+ * A displaced placement keeps an old container running during a rolling update (`displaced.ts`). Returns those that are
+ * no longer needed: the container has ended, or its replacement has taken over.
+ */
 export function finishedDisplacements(
   cluster: SchedulerState,
 ): Generator<undefined, SchedulerPlacement[]> {
   const finished = [...cluster.displacedPlacements].filter(({ unit: name, displaced }) => {
     const unit = cluster.unit(name)
-    // The replacement may have failed, or its machine may have been lost, since it took over.
+    // The replacement may have failed, or its machine may have been lost, since it took over. The old container is then
+    // kept.
     const hasReplacement = unit !== undefined && !cluster.needsMachine(unit)
     return displaced === 'stopped' || (displaced === 'replaced' && hasReplacement)
   })

@@ -1,7 +1,7 @@
 /**
  * Makes the placement plan: on which machine each unit runs. Planning repeats fleet's two passes (fleet
- * `engine/reconciler.go`) until nothing changes, so that one plan places a unit and the peer that it follows.
- * Planning is pure: the same snapshot gives the same plan.
+ * `engine/reconciler.go`) until nothing changes, so that a single plan can place both a unit and the peer that it must
+ * run next to (`MachineOf=`). Planning is pure: the same snapshot gives the same plan.
  *
  * Differences from fleet:
  * - A unit on a lost machine keeps its placement until another machine can run it. A machine that comes back
@@ -45,9 +45,8 @@ const maxRounds = 64
 /** After this many machines have refused a unit, the scheduler checks whether all machines refuse it. */
 const refusalsBeforeFullCheck = 16
 /**
- * The share of `Snapshot.decisionsMax` that may be spent on removing unwanted placements. The units of a lost
- * machine are handled after these removals, and without this cap they could have to wait until 100,000 units
- * had been told to stop.
+ * The share of `Snapshot.decisionsMax` that may be spent on removing the placements of units that should no longer run.
+ * These removals come first. Without the cap, the units of a lost machine might have to wait behind 100,000 removals.
  */
 const unwantedShare = 1 / 16
 
@@ -217,14 +216,17 @@ class PlanBuilder {
     const runsOnDestination =
       destination !== undefined && this.#retention.isRunning(unit, destination)
     for (const machine of machineIds) {
-      // The unit may run on a lost machine, and that machine may come back.
+      // Keep a placement on a lost machine: the unit might still be running there, and the machine might come back.
       const mayComeBack = !runsOnDestination && this.#retention.statusOf(machine) === 'lost'
       if (machine === keptMachine || machine === beingReplaced || mayComeBack) continue
       this.#unplace(unit, machine, { kind: this.#retention.removalReason(unit, machine) })
     }
   }
 
-  /** After a rollback in the middle of a move, the placement that stays must be one that the file allows. */
+  /**
+   * Evicts the unit from the machines that its new file does not allow. This runs before duplicates are removed, so
+   * that after a rollback in the middle of a move, the placement that is kept is a valid one.
+   */
   #displaceWhereRefused(unit: SchedulerUnit): void {
     for (const id of [...this.#cluster.machinesOf(unit.name)].toSorted()) {
       const changed = this.#cluster.changedPlacements.get(`${id}/${unit.name}`)
@@ -259,7 +261,7 @@ class PlanBuilder {
   }
 
   /**
-   * Removes units that were placed under an older unit file and could not be placed there under the new one.
+   * Removes units whose file has changed since they were placed, and whose machine does not accept the new file.
    * If several such units are on a machine, those of lowest priority leave first, and no more than necessary.
    */
   *#removeAfterChange(): Generator<undefined> {
@@ -310,7 +312,10 @@ class PlanBuilder {
     return false
   }
 
-  /** Both passes are repeated, because a replaced unit frees capacity that global units can use too. */
+  /**
+   * Places global units, then all other units. Both passes are repeated, because a replaced unit frees capacity that
+   * global units can use too.
+   */
   *place(): Generator<undefined> {
     for (let round = 0; round < maxRounds; round += 1) {
       const hasPlacedGlobals = yield* this.#placeGlobals()
@@ -379,8 +384,8 @@ class PlanBuilder {
   }
 
   /**
-   * Returns true when the plan has placed or stopped a unit of the group. The first unit chooses the home. The others
-   * follow immediately, so that no other unit takes their capacity.
+   * Returns true when the plan has placed or stopped a unit of the group. The first unit chooses the group's machine
+   * (its *home*). The others follow immediately, so that no other unit takes their capacity.
    */
   *#placeWithGroup(unit: SchedulerUnit, group: string): Generator<undefined, boolean> {
     const { groups } = this.#cluster
@@ -403,9 +408,10 @@ class PlanBuilder {
   }
 
   /**
-   * Whether a unit whose group has no home must wait for another member with `Fencing=stop`. The fenced units stop
-   * first, and only if all of them may. Then one plan places the group. A unit that has left its machine does not wait
-   * for those that are still there, because `MinAvailable=` may keep them there until it runs again.
+   * Whether a unit whose group has no home must wait for another member with `Fencing=stop`. Such members stop before
+   * the group moves, and only when all of them are allowed to stop. A single plan then places the whole group.
+   * Exception: a unit that has already left its machine does not wait for members that are still there, because
+   * `MinAvailable=` might keep them there until this unit runs again.
    */
   #waitsForFencedMember(unit: SchedulerUnit, group: string): boolean {
     const { groups, oldCopies } = this.#cluster
@@ -455,8 +461,8 @@ class PlanBuilder {
       return false
     }
     this.#unplaced.delete(unit.name)
-    // A unit that must never run twice only stops now. A later plan places its replacement, and preempts
-    // other units if necessary. For all other units the replacement comes first.
+    // For a unit that must never run twice, this plan only stops the old copy. A later plan places its replacement, and
+    // preempts other units if necessary. For all other units the replacement comes first.
     if (!stopsFirst) this.#place(unit, best)
     else {
       this.#unplace(unit, oldMachine, { kind: this.#retention.removalReason(unit, oldMachine) })
@@ -549,7 +555,10 @@ class PlanBuilder {
     if (unit.rules.replaces.length > 0) runWithoutYielding(this.#removeAllBroken())
   }
 
-  /** Takes the unit off a machine that may no longer run it. In a rolling update, its old container keeps running. */
+  /**
+   * Takes the unit off a machine that is no longer allowed to run it. In a rolling update, its old container keeps
+   * running.
+   */
   #evict(unit: SchedulerUnit, state: MachineState, obstacle: Obstacle): void {
     const [machine, reason] = [state.machine.id, { kind: 'obstacle', obstacle } as const]
     if (makesRoom(reason) || !this.#canDisplace(unit, state)) {
@@ -561,7 +570,10 @@ class PlanBuilder {
     this.#cluster.displacedPlacements.set({ unit: unit.name, machine }, 'waitsForTurn')
   }
 
-  /** A unit with `MachineOf=` followers leaves immediately, because they cannot stay behind with its old container. */
+  /**
+   * Whether the old container can keep running until the rolling update replaces it. False if other units follow this
+   * unit (`MachineOf=`), because they cannot stay behind with the old container.
+   */
   #canDisplace({ name }: SchedulerUnit, { machine }: MachineState): boolean {
     const { changedPlacements, colocatedDependents } = this.#cluster
     if (changedPlacements.get(`${machine.id}/${name}`)?.isRollingUpdate !== true) return false

@@ -1,7 +1,7 @@
 /**
  * Preemption: finds the units that a unit with a high `Priority=` may remove from a machine that lacks
- * capacity for it. Preemption only frees capacity. It breaks no rule, and a priority that is only a little
- * higher is not enough.
+ * capacity for it. Preemption only frees capacity. It never overrides a placement rule, and it requires a difference in
+ * priority of at least `preemptionGap`.
  */
 import type { UnitName } from '../../base/ids.ts'
 import type { Availability } from './availability.ts'
@@ -30,7 +30,7 @@ export interface Preemption {
  * Finds the preemption among `candidates` that removes the lowest priorities, and then the fewest units.
  * Returns undefined if no preemption would help. Returns `waits` if capacity will become free without a preemption, or
  * if units that cannot leave now may leave later. Global units are never preempted, because no other machine could run
- * them. Nor are the units of a group, which cannot move one by one.
+ * them. The units of a group are never preempted either, because they cannot move one by one.
  */
 export function* preemptionFor(
   unit: SchedulerUnit,

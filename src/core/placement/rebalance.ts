@@ -17,7 +17,7 @@ export interface Move {
   readonly unit: UnitName
   readonly from: MachineId
   readonly to: MachineId
-  /** The ranking of the new machine and of the current one. */
+  /** A text for the operator that compares the ranking of the new machine with that of the current one. */
   readonly why: string
 }
 
@@ -111,9 +111,10 @@ function findBetterMachine(unit: SchedulerUnit, cluster: SchedulerState): Move |
 }
 
 /**
- * The share of the machine that units with `Strategy=pack` reserve. If they reserve nothing, their number breaks the
- * tie, scaled to stay below any real share. A unit with `Strategy=pack` moves only to a machine with a larger share.
- * Otherwise it would chase units with `Strategy=spread` forever, because they would keep moving away from it.
+ * The share of the machine that units with `Strategy=pack` reserve. If they reserve nothing, the result is their count,
+ * scaled to be smaller than any real share. A unit with `Strategy=pack` moves only to a machine with a larger share.
+ * Other units are left out of the share. Otherwise a packed unit would move towards units with `Strategy=spread`, which
+ * would move away from it, without end.
  */
 function packedShare({ units, machine: { capacity } }: MachineState): number {
   const packed = [...units.values()].filter(({ rules }) => rules.strategy === 'pack')

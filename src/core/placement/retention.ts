@@ -52,8 +52,9 @@ export class Retention {
 
   /**
    * The machine that the unit leaves once it runs on `destination`. Undefined if the unit runs on `destination`
-   * already, or no longer runs on the machine that it leaves. A group leaves when all its units run on `destination`.
-   * A unit with `MachineOf=` also waits for its peers, because it could not return if their replacements failed.
+   * already, or no longer runs on the machine that it leaves. The units of a group leave their old machine only when
+   * all of them run on `destination`. A unit with `MachineOf=` also waits for its peers, because it could not return if
+   * their replacements failed.
    */
   placementToReplace(
     unit: SchedulerUnit,
@@ -73,7 +74,7 @@ export class Retention {
     const peers: SchedulerUnit[] = []
     for (const name of names) {
       const peer = this.#cluster.unit(name as UnitName)
-      // A global unit never leaves a draining machine.
+      // A global unit never leaves a draining machine, so there is no need to wait for it.
       if (peer === undefined || peer.rules.global) continue
       peers.push(peer)
       for (const further of peer.rules.machineOf) names.add(further)
@@ -100,8 +101,8 @@ export class Retention {
   }
 
   /**
-   * The machine on which a group stays. A group has several homes after a cancelled drain, after the return of a lost
-   * machine, or when a placed unit joins it.
+   * The machine on which a group stays. A group can be split over several machines (*homes*) after a cancelled drain,
+   * after the return of a lost machine, or when an already placed unit joins the group.
    */
   bestHome(group: string): MachineId | undefined {
     const { groups, changedPlacements, movingPlacements } = this.#cluster

@@ -67,7 +67,7 @@ export class SchedulerState implements SchedulerView {
   /** The `Replaces=` relations between units. Undefined until they are computed again. */
   #replacesRelation: ReplacesRelation | undefined
   /**
-   * The unit that `waitingUnits` returned last. Placing a unit reads its state several times, and a lookup among
+   * Caches the unit that `waitingUnits` returned last. Placing a unit reads its state several times, and a lookup among
    * 100,000 names is slow. Invariant: undefined, or a value of `#units`.
    */
   #current: UnitState | undefined
@@ -128,9 +128,9 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Whether the unit has ended permanently and no other unit needs it on its machine: no unit that should be placed
-   * names it in `MachineOf=`, and its whole group has ended. An ended job instance is always finished: it must stay on the
-   * machine that holds its result.
+   * Whether the unit has ended permanently and no other unit needs it on its machine: its whole group has ended, and it
+   * is not in the `MachineOf=` of any unit that should be placed. An ended job instance is always finished: it must
+   * stay on the machine that holds its result.
    */
   isFinished({ name, endedOnMachine, rules, isJobInstance }: SchedulerUnit): boolean {
     if (endedOnMachine === undefined) return false
@@ -445,8 +445,8 @@ export class SchedulerState implements SchedulerView {
 
   /**
    * Adds the placement to the counts of template instances and volume users, or removes it from them.
-   * Units on a lost machine are not counted. Only a volume record ties units to a lost machine, and an
-   * operator can remove that record (`jangada volumes forget`).
+   * Units on a lost machine are not counted. So a volume stays tied to a lost machine only by its volume record, which
+   * an operator can remove (`jangada volumes forget`).
    */
   #updateTemplateAndVolumeCounts(
     { unit, template }: UnitState,
@@ -583,8 +583,8 @@ class UnitState implements Instance, UnitSetMember<UnitState> {
   unitSetFlags = 0
   queueEntry: QueueEntry<UnitState> | undefined
   /**
-   * Most units have exactly one placement. Such units share one set for each machine, which holds only that
-   * machine's id. A set for each unit would take much memory.
+   * Most units are on exactly one machine. To save memory, they all use that machine's `singletonIdSet` instead of a
+   * set of their own.
    */
   #machineIds = noMachines
   #ownSet: Set<MachineId> | undefined

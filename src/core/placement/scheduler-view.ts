@@ -20,7 +20,7 @@ export interface SchedulerView {
     holdersOf(volume: string): ReadonlyMap<MachineId, number>
   }
   readonly groups: {
-    /** The wanted units with this `Group=`, sorted by name. */
+    /** The units with this `Group=` that are wanted (should be on a machine), sorted by name. */
     membersOf(group: string): readonly SchedulerUnit[]
     /** The units with this `Group=` that are not wanted and have volumes, sorted by name. */
     unloadedWithVolumes(group: string): readonly SchedulerUnit[]

@@ -39,7 +39,7 @@ export class Scheduler {
   readonly #obstacleCache = new ObstacleCache(this.#cluster)
   readonly #unplaced = new Map<UnitName, ObstacleCounts>()
 
-  /** Items that have not changed have no effect. */
+  /** Applies the changes. Passing an item that has not changed is harmless. */
   update(changes: Changes): void {
     for (const unit of changes.unitsGone ?? []) this.#cluster.removeUnit(unit)
     for (const machine of changes.machinesGone ?? []) this.#cluster.removeMachine(machine)

@@ -1,7 +1,7 @@
 /**
  * Finds the best machine for a unit without checking every machine. Machines that are equal in the unit's
- * first criterion form a group. The groups are searched from the best to the worst, until a machine may run
- * the unit. The result is the same as with the order of `rankingFor`.
+ * first criterion form a group. (These groups of machines are unrelated to `Group=`.) They are searched from best to
+ * worst, until a machine accepts the unit. The result is the same as with the order of `rankingFor`.
  */
 import { matchesMachineId, isMachineId, type MachineId } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
@@ -70,7 +70,10 @@ function readyAmong(ids: Iterable<MachineId>, { machines }: SchedulerState): Mac
   return states
 }
 
-/** Undefined for a unit without a group, and for a unit that may choose the machine of its group. */
+/**
+ * The machines that the unit's `Group=` is on. Undefined if the unit has no group, or if the group has no machine yet
+ * and this unit can choose one.
+ */
 function homesOfGroup(
   { rules: { group }, endedOnMachine }: SchedulerUnit,
   cluster: SchedulerState,

@@ -1,4 +1,4 @@
-/** Counts the instances of each template by the labels of their machines. */
+/** Counts the instances of each template unit (`web@.service`) by the label values of their machines, for `Spread=`. */
 import { spreadValueOf } from '../../base/units/placement-rules.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { SchedulerMachine } from './types.ts'

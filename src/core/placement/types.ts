@@ -20,10 +20,11 @@ export interface SchedulerMachine {
   readonly power?: 'switchingOff' | 'off' | 'waking'
   readonly capacity: Capacity
   /**
-   * The Jangada release on the machine has no fencer, so units with `Fencing=stop` are not placed there.
+   * The Jangada release on the machine has no fencer (the process that kills containers during a partition), so units
+   * with `Fencing=stop` are not placed there.
    */
   readonly cannotFence?: true
-  /** The machine can run host units. */
+  /** The machine can run host units: units that its systemd runs outside a container. */
   readonly hasSystemd?: true
   /** The container engine does not answer; see `constraints/engine-ready.ts`. */
   readonly engineDown?: true
@@ -57,13 +58,14 @@ export interface SchedulerUnit {
   readonly wanted: boolean
   readonly rules: PlacementRules
   readonly needs: Needs
-  /** The unit runs rows of a job. It ends by itself, and a move discards its work. */
+  /** The unit runs a part of a batch job. It ends by itself, and a move discards its work. */
   readonly isJobInstance?: true
   /** Set if the unit was in a crash loop recently. */
   readonly crashes?: Crashes
   /**
-   * The machine where the unit ended permanently. The unit stays there and is not placed again, unless other
-   * units follow it (`MachineOf=`): then its placement moves with them, unless it is a job instance. No agent starts it.
+   * The machine where the unit ended permanently. No agent starts the unit again, and its placement normally stays
+   * there. If other units follow it (`MachineOf=`), its placement moves with them. The placement of a job instance
+   * never moves.
    */
   readonly endedOnMachine?: MachineId
 }
@@ -78,11 +80,11 @@ export interface ChangedPlacement {
 }
 
 /**
- * The stages of a displaced placement (`displaced.ts`):
+ * A placement is *displaced* when a rolling update must move its unit to another machine (`displaced.ts`). Its stages:
  * - `waitsForTurn`: other instances are updated first.
  * - `hasTurn`: the unit may be placed on another machine.
  * - `replaced`: the new container has taken over.
- * - `stopped`: the old container has ended before that.
+ * - `stopped`: the old container has ended before the new one took over.
  */
 export type Displacement = 'waitsForTurn' | 'hasTurn' | 'replaced' | 'stopped'
 

@@ -341,7 +341,7 @@ function put<T extends ReservingUnit>(
 }
 
 /**
- * Where volumes are: on the machines that volume records name, and on ready machines with units that use
+ * Where volumes are: on the machines given in volume records, and on ready machines with units that use
  * them.
  */
 class VolumeLocations {
@@ -378,9 +378,15 @@ class VolumeLocations {
 /** The units of each group, and the machines on which they can stay. */
 class GroupLocations {
   readonly #members = new Map<string, SchedulerUnit[]>()
-  /** Lists the units that give their group a home: those that are wanted and have not ended. */
+  /**
+   * Has entries only for the units that determine their group's machine: those that should be placed and have not
+   * ended.
+   */
   readonly #staysOn = new Map<UnitName, Set<MachineId>>()
-  /** A partial snapshot includes all machines that hold a volume only if it includes a record of that volume. */
+  /**
+   * The volumes that have a record in the snapshot. Only these are checked for a group, because for other volumes a
+   * partial snapshot might lack some of the machines that have them.
+   */
   readonly recordedVolumes = new Set<string>()
 
   add(unit: SchedulerUnit): void {

@@ -1,7 +1,7 @@
 /**
  * Decides which machines to wake for waiting units. Like Kubernetes' Cluster Autoscaler, it runs the scheduler on a
- * copy of the cluster, and adds the machines that are off one by one. A machine is woken only if adding it leaves fewer
- * units waiting.
+ * copy of the cluster, and adds the powered-off machines one at a time. A machine is woken only if adding it leaves
+ * fewer units waiting.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
@@ -27,7 +27,10 @@ const triesMax = 4 * wakesMax
  */
 const kindsMax = 1024
 
-/** Instances that a job with a rate creates only when its waiting instances have a machine. */
+/**
+ * Instances of a rate-limited job that do not exist yet. The job creates them only after its waiting instances are
+ * placed.
+ */
 export interface HeldBackUnits {
   /** A waiting instance of the job. The plan assumes that the others have the same rules and needs. */
   readonly like: UnitName
@@ -104,7 +107,7 @@ function withHeldBackUnits(snapshot: Snapshot, heldBack: readonly HeldBackUnits[
   const units = new Map(snapshot.units.map((unit) => [unit.name, unit]))
   for (const { like, names } of heldBack) {
     const example = units.get(like)
-    // Copies would join the example's group, which might then fit on no machine.
+    // Skip a unit with `Group=`: its copies would all join that group, which might then fit on no machine.
     if (example === undefined || example.rules.group !== undefined) continue
     for (const name of names) if (!units.has(name)) units.set(name, { ...example, name })
   }

@@ -1,9 +1,9 @@
 /**
  * Measures how long machines have been idle, on the leader's monotonic clock. A new leader starts from zero, so an
- * election only delays a shutdown.
+ * election can delay the shutdown of an idle machine, but never causes an early one.
  */
 
-/** After a machine could not be switched off, its idle time does not start for this long. */
+/** After a failed attempt to switch a machine off, the machine is treated as in use for this long. */
 export const failureBackoffMs = 3_600_000
 
 export class IdleTimes {

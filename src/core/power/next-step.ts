@@ -3,7 +3,10 @@ import { assertNever } from '../../base/assert.ts'
 import type { PowerRecord } from '../records/schemas/power.ts'
 import { type PowerFacts, whyClusterNeedsMachine, whyStaysOn } from './stays-on.ts'
 
-/** Exceeds the time that a machine allows for stopping its units and shutting down. */
+/**
+ * How long the leader waits for a shutdown. It is longer than the machine's own timeouts for stopping its units and
+ * shutting down.
+ */
 export const shutdownMsMax = 16 * 60_000
 
 export type PowerStep =
@@ -26,7 +29,7 @@ export function nextShutdownStep(
 ): PowerStep {
   switch (state) {
     case 'draining': {
-      // A placement may have been committed just before the machine's state became `draining`.
+      // Check again, because a placement may have been committed just before the machine's state became `draining`.
       const why = cause === 'idle' ? whyStaysOn(facts) : whyClusterNeedsMachine(facts)?.text
       if (why !== undefined) return { kind: 'cancel', why, isFailure: false }
       return facts.unit === undefined ? { kind: 'record-shutdown' } : { kind: 'wait' }

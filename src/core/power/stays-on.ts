@@ -10,7 +10,7 @@ export const staysOnLabel = { name: 'power-off', value: 'never' } as const
 
 export interface PowerFacts {
   readonly machine: MachineRecord
-  /** The machine runs a voter or a standby. */
+  /** The machine runs a Raft member: a voter, or a standby (a learner that can replace a voter). */
   readonly isMember: boolean
   /** The name of a running job that needs this machine: without it, fewer than two machines could store results. */
   readonly job?: string | undefined
@@ -49,7 +49,7 @@ export interface Reason {
   readonly hint: string
 }
 
-/** Why the cluster needs the machine. No option overrides these reasons. */
+/** Why the cluster needs the machine. An operator cannot override these reasons. */
 export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
   const { machine, isMember, job, upgrade, isUpgraded } = facts
   if (isMember) {
@@ -87,7 +87,7 @@ export function whyStaysOn(facts: PowerFacts): string | undefined {
   if (unit !== undefined) return `${unit} is placed there`
   if (usedVolume !== undefined) return `a unit uses its volume ${usedVolume}`
   if (machine.metadata[name] === value) return `it has the label ${name}=${value}`
-  // An operator who drains a machine is probably working on it.
+  // A drained machine stays on, because an operator is probably working on it.
   if (machine.drain !== undefined) return 'it is drained'
   // A machine with these conditions is empty only because it cannot get units. If it were switched off, the leader
   // would wake it for waiting units and switch it off again, in an endless loop.
@@ -98,8 +98,9 @@ export function whyStaysOn(facts: PowerFacts): string | undefined {
 }
 
 /**
- * Why this machine, or another one that is off, could not be woken and booted afterwards. A machine that is being
- * switched off does not count as a sender or a boot node, so two machines never rely on each other.
+ * Why this machine, or another one that is off, could not be woken and booted once this machine is off. A machine that
+ * is being switched off does not count as a Wake-on-LAN sender or a boot node, so two machines never rely on each
+ * other.
  */
 export function whyNotWakeable(
   machine: MachineRecord,

@@ -1,10 +1,10 @@
 /**
- * Pauses Wake-on-LAN after repeated failures. A machine that fails to wake becomes lost. Without the pause, a common
- * cause such as a dead boot node would turn every machine that is off into a lost one. Times are on the leader's
- * monotonic clock.
+ * Pauses Wake-on-LAN after repeated failures. A machine that fails to wake is marked as lost. Without the pause, a
+ * shared cause such as a dead netboot server would get every powered-off machine marked as lost. Times are on the
+ * leader's monotonic clock.
  */
 
-/** A single failure is probably the fault of that machine. */
+/** More than one, because a single failure is probably specific to that machine. */
 const failuresBeforePause = 2
 const firstPauseMs = 10 * 60_000
 const pauseMsMax = 6 * 3_600_000

@@ -2,12 +2,12 @@
 import { type Ipv4, parseIpv4 } from '../../base/network/ipv4.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 
-/** A node's record contains its announced address and its addresses on boot links. */
+/** A node's announced address, and its addresses on the interfaces where it serves network boot. */
 type NodeAddresses = Pick<MachineRecord, 'address' | 'bootAddresses' | 'roleCeiling'>
 
 /**
- * Returns the IP addresses at which the node serves network boot. A restricted worker has none, even if its record lists
- * some: the worker writes that record itself, so it is not trusted.
+ * Returns the IP addresses at which the node serves network boot. A restricted worker (a machine that is not allowed to
+ * vote) has none, even if its record lists some: the worker writes that record itself, so it is not trusted.
  */
 export const bootAddressesOf = ({
   roleCeiling,

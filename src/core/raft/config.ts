@@ -37,8 +37,8 @@ export const isVoter = (config: ConfState, id: MemberId): boolean =>
 export const isLearner = (config: ConfState, id: MemberId): boolean => config.learners.includes(id)
 
 /**
- * The new configuration, or the reason why the change is invalid. Operators and test scripts read
- * the reason.
+ * The new configuration, or the reason why the change is invalid. The reason is shown to operators, and test scripts
+ * compare its exact text.
  */
 export type ChangeResult =
   | { readonly ok: true; readonly config: ConfState }

@@ -1,5 +1,5 @@
 /**
- * Describes the messages and the state of the core as text, for logs, operators and test scripts.
+ * Describes the messages and the state of the Raft core as text, for logs, operators and test scripts.
  * The wording and the names are those of etcd-io/raft, so that its test scripts run here and its
  * users find familiar terms.
  */

@@ -1,7 +1,7 @@
 /**
- * Collects the effects that follow from changes of the Raft state. Each write to the disk has a token. The
- * votes and acknowledgements that this member gives to itself wait here until the write that they depend on
- * is durable.
+ * Collects the effects that follow from changes of the Raft state: the sends, writes and applies that the driver must
+ * carry out (like `Ready` in etcd). Each write to the disk has a token, a sequence number. The votes and
+ * acknowledgements that this member gives to itself wait here until the write that they depend on is durable.
  */
 import { assert } from '../../base/assert.ts'
 import { flushReads } from './reads.ts'

@@ -32,8 +32,8 @@ export function startCampaign(state: RaftState, campaign: Campaign): void {
     state.trace('warn', () => `${id} is unpromotable and can not campaign`)
     return
   }
-  // A change of membership that is committed but not applied here may have removed this member, or may have changed the
-  // quorum.
+  // Do not campaign while a committed change of membership is not applied here: it might have removed this member, or
+  // changed the quorum.
   if (hasUnappliedConfig(state)) {
     state.trace(
       'warn',
@@ -119,7 +119,8 @@ export function ignoresVoteRequest(
   message: VoteRequest | PreVoteRequest,
 ): boolean {
   if (message.kind === 'voteRequest' && message.transfer) return false
-  // On a leader, the lease lasts from one quorum check to the next.
+  // The lease is the period in which vote requests are ignored. On a leader, it lasts from one quorum check to the
+  // next.
   const leaseMs = state.role === 'leader' ? state.electionTimeoutMs : state.voteRefusalMs
   const inLease =
     state.options.checkQuorum && state.leader !== noMember && state.electionElapsedMs < leaseMs

@@ -8,7 +8,7 @@ import { restoreConfig } from './membership.ts'
 import type { RaftState } from './state.ts'
 import type { AppendMessage, HeartbeatMessage, Session, SnapshotMessage } from './types.ts'
 
-/** `message` belongs to the current term, so its sender is the leader. */
+/** `message` must belong to the current term. Its sender is therefore the current leader. */
 export function receiveFromLeader(
   state: RaftState,
   message: AppendMessage | HeartbeatMessage | SnapshotMessage,

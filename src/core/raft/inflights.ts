@@ -34,8 +34,8 @@ export class Inflights {
   }
 
   /**
-   * Adds a sent message that ends at `last`. The message that exceeds the byte bound is still
-   * accepted.
+   * Adds a sent message that ends at `last`. The queue must not be full before the call, but this message is allowed to
+   * take it over the byte limit.
    */
   add(last: Index, bytes: number): void {
     assert(!this.full, 'no message is sent at the limit')

@@ -25,7 +25,10 @@ interface PendingWrite {
    * to 0.
    */
   upto: Index
-  /** The driver's report also means that the state machine has been restored from this snapshot. */
+  /**
+   * The snapshot in this batch, if any. When the driver reports the batch durable, it has also restored the state
+   * machine from the snapshot.
+   */
   readonly snapshot: SnapshotRef | undefined
 }
 
@@ -211,8 +214,7 @@ export class RaftLog {
 
   /**
    * Returns the last index at or before `index` whose term is at most `term` or is not known here.
-   * If another log has `term` at `index`, it contains none of this log's entries after the returned
-   * index, up to `index`.
+   * This is the highest index at which this log can match another log that has `term` at `index`.
    */
   conflictByTerm(index: Index, term: Term): { readonly index: Index; readonly term: Term } {
     for (let at = index; at > 0; at = (at - 1) as Index) {
@@ -314,8 +316,7 @@ export class RaftLog {
   }
 
   /**
-   * The entries after the last applied one up to `upto`. The driver reports these entries as
-   * applied.
+   * Returns the entries that the driver is now reporting as applied: those after the last applied entry, up to `upto`.
    */
   applyingEntries(upto: Index): readonly Entry[] {
     assert(upto >= this.#applied, 'the applied index does not go back')
@@ -342,7 +343,8 @@ export class RaftLog {
    * memory.
    */
   compact(snapshot: SnapshotRef, upto: Index): void {
-    // A newer snapshot arrived before this report. The log begins after that snapshot already.
+    // A newer snapshot arrived before this report. The log already begins after that snapshot, so there is nothing to
+    // compact.
     if (this.restoring || snapshot.index < this.#snapshot.index) return
     assert(
       upto <= snapshot.index && snapshot.index <= this.#applied,

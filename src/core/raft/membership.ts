@@ -16,7 +16,7 @@ import { becomeFollower } from './roles.ts'
 import type { RaftState } from './state.ts'
 import type { ConfState, DropReason, Entry, MemberChange } from './types.ts'
 
-/** Returns why `change` may not enter the log now, or undefined when it may. */
+/** Returns why `change` must not be appended to the log now, or undefined if it is allowed. */
 export function reasonToRefuseChange(
   state: RaftState,
   change: MemberChange,
@@ -83,12 +83,12 @@ function switchToConfig(state: RaftState, config: ConfState, index: Index): void
   state.check()
   if (state.role !== 'leader') return
   if (!isVoter(config, state.id)) {
-    // Otherwise the leader would go on counting a quorum to which it does not belong.
+    // The leader is no longer a voter. Unless it steps down, it keeps leading a quorum to which it does not belong.
     if (state.options.stepDownOnRemoval) becomeFollower(state, state.term, noMember)
     return
   }
   replicateToNewConfig(state)
-  // A member that is no longer a voter cannot be elected.
+  // Cancel a leadership transfer whose target is no longer a voter, because the target cannot be elected.
   if (state.transferTarget !== noMember && !isVoter(config, state.transferTarget)) {
     state.transferTarget = noMember
   }
@@ -122,7 +122,8 @@ function progressOfNewMember(state: RaftState, id: MemberId): Progress {
   // Probing starts at the end of the log. If the new member does not have that entry, it rejects
   // the append and reports what its log contains.
   const progress = state.newProgress(id, Math.max(state.log.lastIndex, 1) as Index)
-  // Otherwise the leader might step down at the next quorum check, before it has contacted the new member.
+  // Treat the new member as active. Otherwise the leader might step down at the next quorum check, before it has
+  // contacted the new member.
   progress.recentlyActive = true
   return progress
 }

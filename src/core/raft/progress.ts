@@ -16,7 +16,8 @@ import type { ProgressState, ProgressStatus, RaftConfig, Session } from './types
 export class Progress {
   readonly id: MemberId
   /**
-   * See `Session`. Invariant: no two `Progress` objects of one leader's term have the same session.
+   * Tells responses apart from those sent before the member was removed and added again (see `Session`). Invariant: no
+   * two `Progress` objects of one leader's term have the same session.
    */
   readonly session: Session
   readonly inflights: Inflights

@@ -60,8 +60,8 @@ export class Raft {
       () => `${state.id} switched to configuration ${describeConfig(state.config)}`,
     )
     becomeFollower(state, state.term, noMember)
-    // The snapshot may have raised the commit index. This alone is no reason to write the hard
-    // state.
+    // The snapshot may have raised the commit index above the one on disk. Pass the raised hard state as already
+    // written, so that this alone causes no write.
     this.#effects = new EffectQueue(state, state.hardState)
     state.trace('info', () => describeStart(state))
   }
@@ -214,7 +214,7 @@ export class Raft {
 
 function handleApplied(state: RaftState, upto: Index): void {
   const { log } = state
-  // A newer snapshot arrived before this report. It contains everything that was applied.
+  // A newer snapshot arrived before this report. It contains everything that was applied, so the report is ignored.
   if (log.restoring || upto <= log.applied) return
   applyChanges(state, log.applyingEntries(upto))
   log.appliedTo(upto)
@@ -225,7 +225,7 @@ function forgetLeader(state: RaftState): void {
   const { id, term, leader } = state
   if (state.role !== 'follower' || leader === noMember) return
   if (state.options.readOnly === 'leaseBased') {
-    // The leader's lease requires that this member ignores candidates.
+    // Lease-based reads are safe only while this member ignores candidates, which it does only while it knows a leader.
     state.trace('error', () => 'ignoring MsgForgetLeader due to ReadOnlyLeaseBased')
     return
   }

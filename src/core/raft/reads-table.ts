@@ -14,7 +14,7 @@ export interface Read {
   readonly readId: ReadId
   /** The member that asked: this member, or a follower that sent a message. */
   readonly from: MemberId
-  /** The nonce of the member that asked. */
+  /** The nonce of the member that asked. It distinguishes reads with the same id from before and after a restart. */
   readonly nonce: number
 }
 

@@ -76,7 +76,7 @@ function answerReadsConfirmedByRequest(state: RaftState): void {
       reads.add(read)
       continue
     }
-    // The follower serves the read only when it knows that the index is committed.
+    // Send the commit index first: the follower serves the read only when it knows that the index is committed.
     const progress = state.progressOf(read.from)
     if (progress.canBumpCommit(log.committed)) sendAppend(state, progress)
     respond(state, read, log.committed)

@@ -33,13 +33,13 @@ import type {
 
 /** Handles a message from another member. A message that is not for this member is ignored. */
 export function receive(state: RaftState, message: Message): void {
-  // After a machine has lost its disk, its new member still gets messages for the old member id, which had
-  // the same address.
+  // A machine that has lost its disk rejoins with a new member id at the same address. It may then still get messages
+  // for its old id.
   if (message.to !== state.id || message.from === state.id) return
   if (message.term > state.term) {
     if (isVoteRequest(message) && ignoresVoteRequest(state, message)) return
     // A pre-vote is about a term that its candidate has not entered yet, so this member does not enter it
-    // either. Only a refusal carries the sender's actual term.
+    // either. The exception is a refused pre-vote, which carries the sender's actual term.
     const preVote =
       message.kind === 'preVoteRequest' || (message.kind === 'preVoteResponse' && message.granted)
     if (!preVote) enterTerm(state, message)

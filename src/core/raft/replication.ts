@@ -214,8 +214,8 @@ export function sendCommitIndex(state: RaftState): void {
 function updateProgressState(state: RaftState, progress: Progress, match: Index): void {
   if (progress.state === 'replicate') progress.inflights.freeUpTo(match)
   else if (progress.state === 'probe') progress.becomeReplicate()
-  // The member can continue from the log in memory, even if it does not have all of the pending
-  // snapshot.
+  // In the state `snapshot`: the member can continue from the leader's log in memory, even if its own log ends before
+  // the index of the pending snapshot.
   else if (progress.match + 1 >= state.log.firstIndex) {
     state.trace(
       'debug',
@@ -270,7 +270,7 @@ export function handleHeartbeatResponse(state: RaftState, progress: Progress): v
 
 export function handleSnapshotSent(state: RaftState, id: MemberId, ok: boolean): void {
   const progress = state.role === 'leader' ? state.progress.get(id) : undefined
-  // The member's own response may have arrived before the driver's report.
+  // The member's own response may have arrived before the driver's report, and ended the state `snapshot` already.
   if (progress?.state !== 'snapshot') return
   progress.endSnapshot(ok)
   state.trace(

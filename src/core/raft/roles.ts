@@ -70,7 +70,7 @@ export function becomeLeader(state: RaftState): void {
   const ownProgress = state.progressOf(state.id)
   ownProgress.becomeReplicate()
   ownProgress.recentlyActive = true
-  // The entries that are not applied yet may contain a member change of an earlier leader. No other
+  // The entries that are not applied yet may contain a membership change that an earlier leader proposed. No other
   // change may begin until they are all applied: two parallel changes can have majorities that do
   // not overlap.
   state.pendingConfigIndex = state.log.lastIndex

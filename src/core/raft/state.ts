@@ -46,7 +46,7 @@ export class RaftState {
   progress = new Map<MemberId, Progress>()
   /** The vote responses in this member's current campaign: true for a granted vote. */
   votes = new Map<MemberId, boolean>()
-  /** No member change enters the log until all entries up to this index are applied. */
+  /** No membership change enters the log until all entries up to this index are applied. */
   pendingConfigIndex = 0 as Index
   /** The member that leadership is being transferred to; `noMember` when there is no transfer. */
   transferTarget: MemberId = noMember
@@ -62,15 +62,14 @@ export class RaftState {
   voteRefusalMs: number
   heartbeatMs: number
   /**
-   * The random election timeout of the current wait. Invariant: in [electionTimeoutMs, 2 x
+   * The randomized timeout that the election timer currently uses. Invariant: in [electionTimeoutMs, 2 x
    * electionTimeoutMs - 1].
    */
   randomizedTimeoutMs = 0
   /** When the election timer was last restarted. On a leader, when the current quorum check interval began. */
   electionSinceMs = 0
   /**
-   * When the current heartbeat interval began. A pre-candidate repeats its requests at the same
-   * interval.
+   * When the current heartbeat interval began. A pre-candidate uses this timer to repeat its pre-vote requests.
    */
   heartbeatSinceMs = 0
 
@@ -173,7 +172,7 @@ export class RaftState {
   /** Creates the progress of a member whose log is still unknown. */
   newProgress(id: MemberId, next: Index): Progress {
     const self = id === this.id
-    // As for any other member, `match` covers only durable entries, not those that are merely written.
+    // This member's own `match` covers only entries that are synced to disk, just like the `match` of a follower.
     const match = self ? this.log.durable : (0 as Index)
     const learner = isLearner(this.config, id)
     const from = Math.max(next, match + 1) as Index

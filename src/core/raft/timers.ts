@@ -20,9 +20,8 @@ export function tick(state: RaftState, nowMs: number): void {
 }
 
 /**
- * Returns the time until which this member needs no ticks: the election timeout of a follower, or a leader's next
- * heartbeat or quorum check. Candidates need every tick, because any tick may resend their
- * requests.
+ * Returns the time at which this member needs its next tick: a follower's election timeout, or a leader's next
+ * heartbeat or quorum check. Candidates need every tick, because any tick may resend their requests.
  */
 export function needsNoTickUntilMs(state: RaftState): number {
   const { role, electionSinceMs, electionTimeoutMs, randomizedTimeoutMs } = state
@@ -75,7 +74,8 @@ const heartbeatIsDue = ({ nowMs, heartbeatSinceMs, heartbeatMs }: RaftState): bo
   nowMs - heartbeatSinceMs >= heartbeatMs
 
 /**
- * Returns whether the leader heard from a quorum since the last check, and begins the next check.
+ * Returns whether the leader heard from a quorum since the last check, and resets the activity flags for the next
+ * check.
  */
 function quorumIsActive(state: RaftState): boolean {
   assert(state.role === 'leader', 'only a leader checks its quorum')
@@ -88,8 +88,8 @@ function quorumIsActive(state: RaftState): boolean {
 }
 
 /**
- * Sets the timers. If the election timeout or the heartbeat interval changed, the current wait gets
- * a new random timeout.
+ * Sets the timers. If the election timeout or the heartbeat interval changed, the running election timer gets a new
+ * randomized timeout.
  */
 export function setTimers(state: RaftState, timers: Timers): void {
   assertTimers(timers)

@@ -1,4 +1,4 @@
-/** Transfers leadership to another member (thesis, 3.10). */
+/** Transfers leadership to another member (Ongaro's Raft thesis, section 3.10). */
 import { assert } from '../../base/assert.ts'
 import { noMember, type MemberId } from '../../base/ids.ts'
 import { isVoter } from './config.ts'
@@ -17,7 +17,7 @@ export function startTransfer(state: RaftState, to: MemberId): void {
     return
   }
   state.transferTarget = to
-  // The time limit runs from now.
+  // The election timer also measures the time limit of the transfer.
   state.restartElectionTimer()
   state.trace('info', () => `${id} [term ${term}] starts to transfer leadership to ${to}`)
   const progress = state.progressOf(to)

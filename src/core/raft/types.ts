@@ -28,7 +28,7 @@ export type Session = Branded<number, 'Session'>
 // ---------------------------------------------------------------- members
 
 /**
- * The members of a group. All lists are sorted in ascending order and contain no id twice.
+ * The members of a Raft group. All lists are sorted in ascending order and contain no id twice.
  *
  * Invariants: `outgoing` is empty exactly when the configuration is not joint; `learners` shares no
  * id with `voters` or `outgoing`; `learnersNext` is a subset of `outgoing` and is empty unless
@@ -36,7 +36,7 @@ export type Session = Branded<number, 'Session'>
  */
 export interface ConfState {
   readonly voters: readonly MemberId[]
-  /** The voters before a joint change; a decision needs a majority of both lists. */
+  /** The voters from before a joint change. Elections and commits need a majority of both `outgoing` and `voters`. */
   readonly outgoing: readonly MemberId[]
   readonly learners: readonly MemberId[]
   /** Voters of `outgoing` that become learners when the joint configuration is left. */
@@ -46,7 +46,9 @@ export interface ConfState {
 }
 
 export interface MemberStep {
-  /** `update` changes nothing. It exists only because the test scripts of etcd contain it. */
+  /**
+   * `update` changes nothing. It exists only because etcd's Raft test scripts, which this core also runs, contain it.
+   */
   readonly kind: 'addVoter' | 'addLearner' | 'remove' | 'update'
   readonly id: MemberId
 }
@@ -168,7 +170,10 @@ export interface HeartbeatMessage extends Envelope {
   readonly session: Session
   /** The commit index, but at most the last index that this follower has acknowledged. */
   readonly commit: Index
-  /** The newest read round, or 0 before the first one. The response echoes it. */
+  /**
+   * The number of the newest read round: a round of heartbeats that confirms leadership for linearizable reads. 0
+   * before the first round. The response echoes the number.
+   */
   readonly readRound: number
 }
 
@@ -191,8 +196,8 @@ export interface SnapshotMessage extends Envelope {
 
 /**
  * The sender's commit index and the term of that entry. Vote messages contain them, because without
- * a leader no other message spreads the commit index. If only some members know that a change of
- * membership is in force, the election may deadlock, with all members waiting for each other's votes.
+ * a leader no other message spreads the commit index. Otherwise only some members might know that a membership change
+ * is committed, and the election could deadlock, with all members waiting for each other's votes.
  */
 interface Committed {
   readonly commit: Index
@@ -383,7 +388,7 @@ export interface AppendEffect {
   /** Present when earlier appends contained entries at or after this index. The driver must discard those entries. */
   readonly truncateFrom?: Index
   /**
-   * Consecutive entries. The first one is at `truncateFrom`, or follows the last entry handed out.
+   * Consecutive entries. The first one is at `truncateFrom`, or follows the last entry of the earlier `append` effects.
    */
   readonly entries: readonly Entry[]
   /** Replaces the whole log and the state machine. `entries`, if any, follow the snapshot. */
@@ -437,12 +442,12 @@ export type Effect =
       readonly leader: MemberId
       readonly term: Term
     }
-  /** The configuration in force here changed, by an applied entry or a snapshot. */
+  /** An applied entry or a snapshot changed this member's active configuration. */
   | { readonly kind: 'configChanged'; readonly config: ConfState; readonly index: Index }
 
 // ---------------------------------------------------------------- configuration
 
-/** A uniform integer in [min, max]; `ports/Entropy` and `SeededRandom` both fit. */
+/** A uniform integer in [min, max]; `ports/Entropy` and `SeededRandom` both implement this interface. */
 export interface RandomIntegers {
   integer(min: number, max: number): number
 }
@@ -454,8 +459,8 @@ export type TraceSink = (level: 'debug' | 'info' | 'warn' | 'error', line: strin
 export interface RaftConfig {
   readonly id: MemberId
   /**
-   * Each wait draws a new random timeout, uniformly from [T, 2 x T - 1], where T is this value. Must exceed
-   * `heartbeatMs`.
+   * The actual election timeout is random: it is drawn uniformly from [T, 2 x T - 1], where T is this value. Must
+   * exceed `heartbeatMs`.
    */
   readonly electionTimeoutMs: number
   /**
@@ -471,7 +476,8 @@ export interface RaftConfig {
   /**
    * A pre-candidate repeats its request in every heartbeat interval to the voters that have not responded.
    * Voters that have just heard from a leader ignore the request, but may be willing to respond well before
-   * the pre-candidate's next election timeout. External test scripts expect one request per campaign.
+   * the pre-candidate's next election timeout. Disabled for external test scripts, which expect one request per
+   * campaign.
    */
   readonly repeatPreVote: boolean
   /**
@@ -496,19 +502,19 @@ export interface RaftConfig {
   /**
    * The leader sends a new commit index with the next append or heartbeat, or on `sendCommitIndex`,
    * instead of in a separate append. Under load, separate appends would be half of all messages. The
-   * leader still sends committed changes of membership immediately. External test scripts expect an
+   * leader still sends committed changes of membership immediately. Disabled for external test scripts, which expect an
    * append for every new commit index.
    */
   readonly delayCommitIndex: boolean
   /**
    * The leader sends no heartbeats to a member that is receiving and acknowledging appends, because those
-   * messages already show each side that the other is alive. External test scripts expect that all members
-   * get a heartbeat at the same time.
+   * messages already show each side that the other is alive. Disabled for external test scripts, which expect all
+   * members to get a heartbeat at the same time.
    */
   readonly skipHeartbeatsWhileAppending: boolean
   /** The limit for the `data` of one proposal. */
   readonly maxEntryBytes: number
-  /** The limit for the entries in one append message, in bytes; one entry always fits. */
+  /** The limit for the entries in one append message, in bytes. A single entry may exceed it. */
   readonly maxAppendBytes: number
   /** The limit for the number of append messages in flight to one follower. */
   readonly maxInflightMessages: number
@@ -518,15 +524,16 @@ export interface RaftConfig {
    */
   readonly maxInflightBytes: number
   /**
-   * The limit for the entries that were proposed here and are not committed yet, in bytes; the first one
-   * always fits.
+   * The limit for the entries that were proposed here and are not committed yet, in bytes. A single entry may exceed
+   * it.
    */
   readonly maxUncommittedBytes: number
   /**
-   * The limit for the entries that were handed out and are not applied yet, in bytes; one entry always fits.
+   * The limit for the entries that were returned in `apply` effects and are not applied yet, in bytes. A single entry
+   * may exceed it.
    */
   readonly maxApplyingBytes: number
-  /** The limit for the number of reads that wait here. Further reads fail immediately. */
+  /** The limit for the number of pending reads on this member. Further reads fail immediately. */
   readonly maxPendingReads: number
   readonly trace?: TraceSink
 }
@@ -558,7 +565,7 @@ export interface RaftStatus {
   readonly leader: MemberId
   readonly commit: Index
   readonly applied: Index
-  /** The oldest index whose entry is still in memory, or one past the last. */
+  /** The oldest index whose entry is still in memory; `lastIndex + 1` if no entry is in memory. */
   readonly firstIndex: Index
   readonly lastIndex: Index
   /** The last index known to be durable here. */

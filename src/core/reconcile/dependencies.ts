@@ -16,12 +16,15 @@ export type DependencyState =
   | 'active'
   /** The unit has run or has failed to start, and is not about to start again. */
   | 'ended'
-  /** The unit is a host unit, and systemd does not answer. Other units neither start nor stop because of it. */
+  /**
+   * The unit is a host unit (run by systemd, not in a container), and systemd does not answer. Other units neither
+   * start nor stop because of it.
+   */
   | 'unknown'
 
 export interface LocalUnits {
   readonly states: ReadonlyMap<string, DependencyState>
-  /** The rules of the units that are meant to run on this machine. */
+  /** The dependency and restart settings of the units that are meant to run on this machine. */
   readonly rules: ReadonlyMap<string, UnitRules>
   readonly views: readonly UnitView[]
 }
@@ -80,8 +83,8 @@ export function launchedUnitsMatching(unit: string, { views }: LocalUnits): read
 }
 
 /**
- * Whether `from` depends on `to`, directly or through other units. Units that depend on each other start
- * together.
+ * Whether `from` depends on `to`, directly or through other units. Callers use this to detect cycles: units in a cycle
+ * start together instead of waiting for each other.
  */
 export function dependsOn(from: string, to: string, localUnits: LocalUnits): boolean {
   const visited = new Set<string>()

@@ -40,9 +40,9 @@ export const isRunning = ({ state }: ObservedContainer): boolean =>
   state === 'running' || state === 'paused' || state === 'restarting'
 
 /**
- * Chooses the container to keep: a running container with the desired hash. Its generation may be older or
- * newer than the placement's, because a healthy container is never stopped only for its generation. If there
- * are several, the newest is kept, so that the next agent process chooses the same one.
+ * Chooses the container to keep: a running container that was created from the desired unit file (same hash). Its
+ * generation may be older or newer than the placement's, because a healthy container is never stopped only for its
+ * generation. If there are several, the newest is kept, so that the next agent process chooses the same one.
  */
 export function chooseCurrentContainer(
   desired: DesiredUnit | undefined,
@@ -57,8 +57,8 @@ export function chooseCurrentContainer(
 }
 
 /**
- * Returns the updated history. Undefined when the unit is not placed on this machine and has no container
- * here.
+ * Returns the updated history. Undefined when the unit is not placed on this machine and has neither a container nor an
+ * action in progress here.
  */
 export function updateHistory(
   view: Omit<UnitView, 'current'>,
@@ -99,8 +99,9 @@ export function updateHistory(
 /**
  * Rebuilds the history after an agent restart, from the last report of the previous agent process. It handles three
  * cases. (1) That process was stopping the container because a required unit was stopped. (2) It was stopping the old
- * container of a start-first update. (3) A unit with `RemainAfterExit=` has exited: as in systemd, it stays active
- * until the next boot, even if its container no longer exists.
+ * container of a start-first update, in which the new container starts before the old one stops. (3) A unit with
+ * `RemainAfterExit=` has exited: as in systemd, it stays active until the next boot, even if its container no longer
+ * exists.
  */
 function restoreHistory(
   { reported, containers }: Pick<UnitView, 'reported' | 'containers'>,
@@ -163,7 +164,7 @@ function resetIfStartedAfterEnd(history: UnitHistory, desired: DesiredUnit): Uni
   }
 }
 
-/** Records that the engine does not answer. */
+/** Records that the container engine stopped answering while the unit was running. */
 export function markEngineDown(history: UnitHistory): UnitHistory {
   const { running } = history
   if (running === undefined || running.engineWasDown === true) return history
@@ -197,7 +198,8 @@ function withRunningContainer(
   const wasHealthy =
     current.health?.status === 'healthy' ||
     (isSameContainer && history.running?.wasHealthy === true) ||
-    // The previous agent may have begun to replace the container.
+    // The previous agent process reported it as healthy, or was already stopping it, possibly because it had become
+    // unhealthy.
     (reported?.containerId === current.id &&
       (reported.health === 'healthy' || reported.active === 'deactivating'))
   return {
@@ -240,7 +242,10 @@ function endIfUnhealthy(
   }
 }
 
-/** Starts the restart delay once the unhealthy container has stopped. A crash loop is reported only during that delay. */
+/**
+ * Makes the restart delay begin when the unhealthy container has stopped. A crash loop is reported only during that
+ * delay, so a slow stop must not use the delay up.
+ */
 function withStopTime(
   lastRun: UnitHistory['lastRun'],
   { containers, work }: Pick<UnitView, 'containers' | 'work'>,

@@ -1,4 +1,6 @@
-/** Builds the reported state of a host unit from its status in systemd. */
+/**
+ * Builds the reported state of a host unit (a unit that systemd runs, instead of a container) from its systemd status.
+ */
 import type { HostUnitStatus } from '../../base/units/host-units.ts'
 import type { FinalState, UnitState } from './types.ts'
 
@@ -61,7 +63,7 @@ export const unknown: UnitState = {
   message: 'systemd does not answer',
 }
 
-/** The unit is leaving this machine, and nothing of it runs here any more. */
+/** The unit is leaving this machine, and none of its processes or containers runs here any more. */
 export const released: UnitState = { ...neverRun, released: true }
 
 /** The state of a unit that is loaded but not launched. If systemd ran it anyway and it failed, reports the failure. */

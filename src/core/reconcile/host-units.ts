@@ -1,6 +1,7 @@
 /**
- * Compares the host units that are placed on a machine with those that its systemd has. systemd runs the commands of
- * a unit and restarts it. The agent installs a unit, starts it once for each placement, and removes it.
+ * Reconciles host units: units that the machine's systemd runs, instead of a container. Compares the host units that
+ * are placed on the machine with those installed in systemd. systemd runs and restarts a unit's commands. The agent
+ * installs a unit, starts it once for each placement, and removes it.
  *
  * As under fleet, a unit that is only `loaded` is installed too, and systemd may start it: for a timer, or because
  * another unit requires it.
@@ -10,7 +11,7 @@
  * - The agent has started it, and its desired state is now `loaded`.
  * - A user has stopped a unit that it requires (`stop-propagation.ts`).
  * - It is bound to a unit that has ended.
- * - It was fenced.
+ * - It was fenced: it has `Fencing=stop`, and its machine was partitioned from the cluster.
  */
 import {
   containerServiceMessage,
@@ -38,11 +39,16 @@ export interface HostUnitRules {
   readonly required: readonly string[]
   /** The unit that this timer, path, socket or automount starts. */
   readonly activates: string | undefined
-  /** The unit is meant to be active all the time: it is not a service, or has `Restart=always`. */
+  /**
+   * The unit is meant to be active all the time: it has `Restart=always`, or is not a service (a timer, for example).
+   */
   readonly staysActive: boolean
   /** `Restart=` restarts the unit after an exit code other than 0. */
   readonly restartsOnFailure: boolean
-  /** A oneshot service without `RemainAfterExit=`: it is never active, and has succeeded when it is inactive again. */
+  /**
+   * In this file, a job is a oneshot service without `RemainAfterExit=`. It is never active, and has succeeded when it
+   * is inactive again.
+   */
   readonly isJob: boolean
   readonly remainsAfterExit: boolean
   readonly usesEngine: boolean
@@ -63,7 +69,7 @@ export type HostUnitAction = { readonly unit: UnitName } & (
   | { readonly kind: 'stop-containers' }
 )
 
-/** The agent's memory of one unit. */
+/** The state that the agent keeps for one unit between reconciliations. */
 export interface HostUnitHistory {
   /** The generation, the hash and the desired state that this history belongs to. */
   readonly placement: string
@@ -81,7 +87,10 @@ export interface HostFacts {
   readonly desired: ReadonlyMap<string, DesiredHostUnit>
   /** Only the units of this cluster. */
   readonly installed: ReadonlyMap<string, InstalledHostUnit>
-  /** Whether the machine has its own unit with each name. A name is missing until systemd has been asked. */
+  /**
+   * By unit name: true if the machine has a systemd unit of that name that this cluster did not install. A name is
+   * missing until the agent has queried systemd for it.
+   */
   readonly machineUnits: ReadonlyMap<string, boolean>
   /** The action that is under way for each unit. */
   readonly work: ReadonlyMap<string, HostUnitAction['kind']>
@@ -89,7 +98,7 @@ export interface HostFacts {
 
 export interface HostReconcileInput extends HostFacts {
   readonly nowMs: number
-  /** The other units that are placed on this machine. */
+  /** The units that are placed on this machine and are not in `desired`. */
   readonly containerUnits: ReadonlySet<string>
   /** Those of `containerUnits` whose files are being read. They may turn out to be host units. */
   readonly unread: ReadonlySet<string>
@@ -140,7 +149,7 @@ const waitsForEngine = 'waits for the container engine'
 export const isBusy = ({ active, hasJob }: HostUnitStatus): boolean =>
   hasJob || (active !== 'inactive' && active !== 'failed')
 
-/** The record of the start under this placement. */
+/** The agent's record of having started the unit under the current placement; undefined if there is none. */
 const startOf = (
   { owner }: InstalledHostUnit,
   { generation }: DesiredHostUnit,
@@ -158,7 +167,8 @@ export function hostDependencies(facts: HostFacts): Pick<LocalUnits, 'states' | 
     dependencyStates.set(name, dependencyStateOf(desired, facts))
     if (desired.rules === undefined) continue
     const { dependencies, required } = desired.rules
-    // systemd starts these units itself if they are not running.
+    // The agent need not wait for these required units to be launched: systemd starts them itself if they are not
+    // running.
     const known = required.filter(
       (other) => facts.desired.has(other) || facts.machineUnits.get(other),
     )
@@ -283,7 +293,10 @@ function decide(unit: UnitName, history: HostUnitHistory, input: HostReconcileIn
   return decideWhileNotRunning(view, input)
 }
 
-/** Undefined until systemd has been asked about all required units. */
+/**
+ * The required units that systemd itself should treat as dependencies. Undefined until the agent has queried systemd
+ * about all required units.
+ */
 function systemdRequiresOf(
   { required, activates }: HostUnitRules,
   { desired, containerUnits, machineUnits }: HostReconcileInput,
@@ -312,7 +325,7 @@ function decideBeforeInstall(
   }
   if (desired?.rules === undefined || input.containerStates.has(unit))
     return { unitState: undefined }
-  // A container of the unit's previous file may still run.
+  // Without the engine, the agent cannot rule out that a container of the unit's previous file still runs.
   if (input.localUnits === undefined) return { unitState: states.waiting(waitsForEngine) }
   if (desired.isLeaving === true) return { unitState: states.released }
   const isTaken = input.machineUnits.get(unit)
@@ -333,8 +346,8 @@ function decideWhileRunning(view: View, { localUnits }: HostReconcileInput): Dec
   }
   const rules = localUnits?.rules.get(unit)
   const ended = localUnits && rules && findInactiveBoundUnit(unit, rules, localUnits)
-  // A running job is allowed to finish despite a `stopReason`: a timer may have started it, and if it were stopped it
-  // would run again later.
+  // A running job is allowed to finish despite a `stopReason`. A timer may have started it, and stopping it would make
+  // it run a second time later.
   const stopReason = view.rules.isJob ? undefined : desired.stopReason
   const message = stopReason ?? (ended && `it is bound to ${ended}, which has ended`)
   if (message === undefined) return { unitState }
@@ -385,8 +398,8 @@ function decideWhileNotRunning(view: View, input: HostReconcileInput): Decision 
 }
 
 /**
- * Whether systemd has stopped restarting the unit because of its start limit. systemd's `Result` property is not enough
- * to detect this, because it may still show the cause of the last failure.
+ * Whether systemd has given up restarting the unit because of its start limit. systemd's `Result` property is not
+ * enough to detect this, because it may still show the cause of the last failure.
  */
 const hasHitStartLimit = ({ status, rules }: View): boolean =>
   status.active === 'failed' &&

@@ -25,10 +25,14 @@ export interface Ownership {
   readonly engineInstance?: string
   /** The number of previous starts under the same placement. */
   readonly restarts: number
-  /** How to stop the container. Kept in the labels because the unit may no longer exist when the agent needs it. */
+  /**
+   * How to stop the container. Kept in the labels because the unit may have been deleted by the time the agent stops
+   * it.
+   */
   readonly stop: StopRule
   /**
-   * The grace period for stopping the container when it is fenced. Present when the unit must never run twice.
+   * The grace period for stopping the container when its machine is partitioned from the cluster (fencing). Present
+   * only if the unit must never run on two machines at once.
    */
   readonly fenceGraceMs?: number
   /** The container's address in the overlay, and the networks on which it may look up names. */
@@ -41,7 +45,9 @@ const forEver = 'infinity'
 /** This label is written just before the container is created, possibly long after the other labels. */
 export const engineInstanceLabel = 'jangada.engine-instance'
 
-/** The label with the `--name` of a container unit. Host units find the container by it. */
+/**
+ * The label with the `--name` of a container unit. Host units, which systemd runs, find the container by this label.
+ */
 export const givenNameLabel = 'jangada.name'
 
 /** On the container of a job instance, this label has the name of the job. */
@@ -151,8 +157,9 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
 }
 
 /**
- * Changes a host unit's request to create a container. The labels let the agent stop the container with its unit.
- * With `Fencing=stop`, the container gets a cgroup in which the fencer finds it, and the engine must not restart it.
+ * Adds labels to a host unit's request to create a container. The labels let the agent stop the container with its
+ * unit. With `Fencing=stop`, it also disables the engine's restart policy, and puts the container into a cgroup in
+ * which the fencer process finds it.
  */
 export function containerOfHostUnit(
   request: { readonly Labels?: object | null; readonly HostConfig?: object | null },
@@ -175,7 +182,7 @@ export function hostUnitOf(
   container: LabelledContainer,
 ): Pick<Ownership, 'clusterId' | 'unit'> | undefined {
   const { [hostUnitLabel]: unit, 'jangada.cluster': clusterId } = container.labels
-  // The container of a container unit may have the label from its file or its image.
+  // Ignore the label on a container that an agent created: there it comes from the unit file or the image.
   if (unit === undefined || clusterId === undefined || ownerOf(container) !== undefined)
     return undefined
   return { clusterId, unit: unit as UnitName }
@@ -188,7 +195,7 @@ function readCount(text: string | undefined): number | undefined {
 }
 
 /**
- * The new name of a container that the engine cannot remove. The unit's next container needs the old name.
+ * A container that the engine cannot remove is renamed to this, because the unit's next container needs the old name.
  */
 export const leftoverName = (name: string, id: string): string => `${name}-left-${id.slice(0, 12)}`
 

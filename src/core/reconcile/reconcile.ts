@@ -9,12 +9,12 @@
  * - Its unit file has changed.
  * - Its unit is bound to a unit that has ended.
  * - It is a duplicate: another running container of the same unit is the current one.
- * - It was fenced, or the agent has already tried to stop it, and it is still running.
+ * - It is still running although the fencer (`Fencing=stop`) or the agent has already tried to stop it.
  *
  * With `RestartUnhealthy=true`, a container that has become unhealthy is stopped too (`history.ts`). The agent also stops the
  * instance of a job that exceeds the job's limits (`node/agent/job-instances.ts`).
  *
- * The caller makes sure that the placements are at least as new as any that it has seen before.
+ * The caller must never pass placements that are older than those it has seen before.
  */
 import type { UnitName } from '../../base/ids.ts'
 import * as unitStates from './unit-states.ts'
@@ -65,7 +65,10 @@ export interface ContainerReconcileResult extends ReconcileResult {
   readonly localUnits?: LocalUnits
 }
 
-/** `hostUnits` are the launched host units of the machine, for dependencies. They are not in `input.desired`. */
+/**
+ * `hostUnits` are the launched units that systemd runs on this machine, needed only to check dependencies. They are not
+ * in `input.desired`.
+ */
 export function reconcile(
   input: ReconcileInput,
   hostUnits?: Pick<LocalUnits, 'states' | 'rules'>,
@@ -229,8 +232,8 @@ function withBefore(rules: ReadonlyMap<string, UnitRules>): ReadonlyMap<string, 
 }
 
 /**
- * If a unit links to a container, adds the unit of that container to `requires`. `ofHostUnits` has the names of
- * existing containers that host units created. A link to one of them adds no requirement.
+ * If a unit links to a container (`--link`), adds the unit of that container to `requires`. `ofHostUnits` has the names
+ * of existing containers that host units created. A link to one of them adds no requirement.
  */
 function withLinks(
   rules: ReadonlyMap<string, UnitRules>,
@@ -316,12 +319,15 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
 }
 
 /**
- * Keeps a failing unit on this machine: the leader moves a unit to another machine when its agent reports a crash loop.
+ * Hides a crash loop from the leader, which would otherwise move the failing unit to another machine.
  */
 const withoutCrashLoop = ({ crashLoop: _crashLoop, ...unitState }: UnitState): UnitState =>
   unitState
 
-/** Keeps the old container of a displaced unit running, unless it is unhealthy. The leader then removes the placement. */
+/**
+ * Handles a displaced unit: one whose new file is not allowed to run on this machine. Its old container keeps running
+ * until the leader has moved the unit. An unhealthy one is stopped, and the leader then removes the placement.
+ */
 function waitForMove(view: UnitView, running: readonly OwnedContainer[]): Decision | undefined {
   if (view.desired?.isDisplaced !== true || view.current !== undefined) return undefined
   const reason = 'waits until another machine runs the new file'
@@ -413,8 +419,8 @@ function decideDuringWork(view: UnitView, rules: UnitRules | undefined): Decisio
 }
 
 /**
- * If an old container is still running, the reported state must show that. Otherwise the leader would immediately
- * permit the unit's update.
+ * If an old container is still running, the reported state must show that. Otherwise the leader would consider the unit
+ * to be down already, and permit its update immediately.
  */
 function stateDuringWork(view: UnitView, rules: UnitRules | undefined): UnitState {
   const { work, desired, current } = view
@@ -443,7 +449,7 @@ function decideWhileRunning(
       unitStates.stopping(view, `it is bound to ${endedUnit}, which has ended`),
     )
   }
-  // The containers of earlier runs are removed once the new container is running.
+  // Remove the containers of earlier runs, now that the new container is running.
   const leftovers = view.containers.filter((each) => each !== view.current && isRemovable(each))
   return leftovers.length === 0 ? { unitState } : removeContainers(view, leftovers, unitState)
 }
@@ -524,7 +530,8 @@ function removeContainers(
 
 /**
  * Adds the removed containers to `stoppedOnPurpose`, except those that never ran. A hung engine may start one of those
- * late, after the agent has given up removing it. That container then becomes the unit's current container.
+ * late, after the agent has given up removing it. Because it is not on the list, that container can then become the
+ * unit's current container.
  */
 function historyAfterAction(
   { containers }: UnitView,

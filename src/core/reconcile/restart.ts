@@ -17,9 +17,9 @@ const delayMsMin = 100
 const delayMsMax = 60_000
 
 /**
- * Wait this long before reporting that a unit has ended permanently. A shutdown of the machine may stop
- * containers and the agent at the same time, while the engine is still running. Such an exit must not prevent the
- * unit from starting after the next boot.
+ * Wait this long before reporting that a unit has ended permanently, so that exits during a shutdown are not reported.
+ * A shutdown of the machine may stop containers and the agent at the same time, while the engine is still running. Such
+ * an exit must not prevent the unit from starting after the next boot.
  */
 export const finalStateDelayMs = 3000
 
@@ -74,7 +74,8 @@ export const isFailedPull = (result: RunResult): boolean =>
 
 /**
  * Whether the unit starts again. A failed pull is always repeated, whatever `Restart=` says, as in kubelet
- * (ImagePullBackOff). An unhealthy container is stopped only in order to replace it.
+ * (ImagePullBackOff). A unit that was stopped as unhealthy always starts again too, because the purpose of the stop was
+ * to replace its container.
  */
 export const shouldRestart = (
   result: RunResult,
@@ -114,7 +115,8 @@ export function restartDelayMs(
 
 /**
  * Docker reports `OOMKilled` when the kernel killed any process of the container during the run, even if the
- * main process continued and ended later by itself.
+ * main process continued and ended later by itself. So the exit itself is blamed on memory only if the signal was
+ * SIGKILL.
  */
 function describeOutOfMemory(
   signal: number | undefined,

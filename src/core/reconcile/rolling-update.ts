@@ -11,8 +11,8 @@ export interface UpdateWait {
   /** The instance that has to become available first. */
   readonly unit: string
   /**
-   * The earliest time at which an updated instance will have run for `delayMs`. Undefined if no instance is only
-   * waiting for that delay.
+   * The earliest time at which an updated instance will have run for `delayMs`. Undefined if no updated instance is
+   * healthy and still within that delay.
    */
   readonly reconcileAtMs: number | undefined
 }
@@ -22,8 +22,8 @@ const instancesOfSameTemplate = ({ name }: UnitView, localUnits: LocalUnits): re
   launchedUnitsMatching(name.replace(/@.*/s, '@.service'), localUnits)
 
 /**
- * Whether this failing unit is holding back the update of other instances on this machine. Their update would continue
- * if the unit were moved away.
+ * Whether this failing unit is holding back the update of other instances on this machine. If so, the unit must stay
+ * here: moving it away would let the faulty update continue.
  */
 export function pausesUpdate(view: UnitView, localUnits: LocalUnits): boolean {
   const { update, orderScope } = localUnits.rules.get(view.name) ?? {}

@@ -19,8 +19,8 @@ const keptContainers = ({ containers, history }: UnitView): readonly OwnedContai
   )
 
 /**
- * The container that serves until the new one takes over: the oldest healthy one. After a rollback, the oldest may be
- * the current container itself. Then there is nothing to wait for.
+ * The old container that serves traffic until the new one takes over: the oldest healthy one. Undefined if that
+ * container already runs the desired unit file, as after a rollback.
  */
 export function earlierContainer(
   view: UnitView,

@@ -1,9 +1,9 @@
 /**
- * When a user stops a unit, the units that require it stop too. They start again with it. A crash or a move of the
- * required unit stops nothing here. Source: `Requires=` in systemd.unit(5).
+ * When a user stops a unit, the units that require it stop too. They start again when it does. A crash or a move of the
+ * required unit does not propagate. Source: `Requires=` in systemd.unit(5).
  *
- * A unit that was started after the stop is not affected by it. It waits for the stopped unit, or starts that unit if it is
- * a host unit.
+ * A unit that was started after the stop is not affected by it. It waits for the stopped unit, or starts the stopped
+ * unit if that is a host unit (run by systemd).
  */
 import { stoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { DesiredUnit } from './types.ts'
@@ -18,7 +18,10 @@ export function propagateStops(placed: readonly DesiredUnit[]): readonly Desired
     placed.flatMap((unit) => requirementsOf(unit).map((required) => ({ required, unit }))),
     ({ required }) => required,
   )
-  /** A loaded unit counts as started when a unit that requires it is launched. */
+  /**
+   * Whether `first` was started after `revision`. Launching a unit also counts as starting the loaded units that it
+   * requires.
+   */
   const wasStartedAfter = (first: DesiredUnit, revision: number): boolean => {
     const starters = new Set([first])
     for (const { name, desiredState } of starters) {

@@ -41,7 +41,10 @@ export interface UnitRules {
   readonly startConditions?: readonly StartCondition[]
   /** If undefined, all instances are replaced at once. */
   readonly update?: UpdateRule | undefined
-  /** With `cluster`, the leader applies `startConditions` and `update.parallelism`, and the unit needs a permit. */
+  /**
+   * With `cluster`, the leader enforces `startConditions` and `update.parallelism`: the unit starts only with the
+   * leader's permission (`DesiredUnit.permit`).
+   */
   readonly orderScope?: OrderScope
   /** The settings that the unit requires of the networks that it creates, by name; see `network-change.ts`. */
   readonly networks?: ReadonlyMap<string, string>
@@ -54,8 +57,8 @@ export interface UnitRules {
   /** A container that has been healthy is replaced when it becomes unhealthy. */
   readonly restartsUnhealthy?: boolean
   /**
-   * The agent never reports a job instance as `final`. The leader's job controller decides that, because it tracks
-   * where the result is stored.
+   * The agent never reports a job instance as `final`. The leader's job controller decides when an instance has ended
+   * permanently, because it tracks where the result is stored.
    */
   readonly isJobInstance?: boolean
 }
@@ -80,17 +83,22 @@ export interface DesiredUnit {
   /** Why the unit must not run now, even if it is launched; see `stop-propagation.ts`. */
   readonly stopReason?: string
   /**
-   * The unit must stop on this machine permanently. Its placement is deleted afterwards. This is never undone.
+   * The unit must stop on this machine permanently. Its placement is deleted afterwards. Once set, this flag is never
+   * cleared.
    */
   readonly isLeaving?: boolean
-  /** This machine may not run the file with `hash`. An old container keeps running, but no new one is started. */
+  /**
+   * This machine is not allowed to run the file with `hash`. An old container keeps running, but no new one is started.
+   */
   readonly isDisplaced?: boolean
   /**
    * The unit has ended permanently, under this placement or an earlier one. It runs again only when a user
    * starts it.
    */
   readonly ended?: FinalState | undefined
-  /** The leader's permit for this `hash`; see `UnitRules.orderScope`. */
+  /**
+   * The leader's decision on starting this `hash`: the unit may start unless `wait` is set. See `UnitRules.orderScope`.
+   */
   readonly permit?: Pick<PermitRecord, 'wait'>
   readonly fileState:
     | { readonly kind: 'ready'; readonly rules: UnitRules }
@@ -265,7 +273,7 @@ export interface UnitState {
   readonly health?: Health
   /** The container must get no traffic. Used in states without `health`. */
   readonly isNotReady?: true
-  /** The last run ran out of memory. Stays set after the unit has restarted. */
+  /** The last run ended with an OOM kill. Stays set after the unit has restarted. */
   readonly outOfMemory?: true
   /**
    * The unit is in a crash loop, and another machine should try it. `run`: its runs or starts fail. `image`:

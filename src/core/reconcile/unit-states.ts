@@ -1,6 +1,6 @@
 /**
- * Builds the state of a unit in systemd's words, plus `pulling` and `waiting` while the unit prepares to
- * start.
+ * Builds the reported state of a container unit. It uses systemd's state names, plus sub states such as `pulling` and
+ * `waiting` while the unit prepares to start.
  */
 import { resultLostSubState } from '../../base/units/jobs.ts'
 import { chooseCurrentContainer, type OwnedContainer, isRunning, type UnitView } from './history.ts'
@@ -51,7 +51,9 @@ export const unknown = (history: UnitHistory): UnitState => ({
   message: 'the container engine does not answer',
 })
 
-/** The unit must start again, but the container engine does not answer. Another machine may take the unit. */
+/**
+ * The unit must start again, but the container engine does not answer. The leader may move the unit to another machine.
+ */
 export const exitedWhileEngineDown = (history: UnitHistory): UnitState => ({
   ...unknown(history),
   containerId: '',
@@ -91,8 +93,8 @@ export const unreadable = (
 })
 
 /**
- * The unit runs, but this release cannot read its file. An operator must learn of this before the container
- * ends.
+ * The unit runs, but this release cannot read its file. The error is reported now, because the unit cannot start again
+ * once its container exits.
  */
 export const runningUnreadable = (unitState: UnitState, why: string): UnitState => ({
   ...unitState,
@@ -250,7 +252,7 @@ export function duringWork(view: UnitView): UnitState {
       message: work.message,
     }
   }
-  // The agent may remove old containers while the unit's container runs.
+  // The unit is not stopping if the agent is only removing old containers while the current one runs.
   const current = chooseCurrentContainer(view.desired, view.containers, view.history)
   if (current !== undefined) return ofCurrentContainer({ ...view, current }) as UnitState
   return stopping(view, view.desired?.stopReason ?? '')

@@ -10,7 +10,7 @@
  * into one key range, inside the range of all its descendants.
  *
  * A node exists only while all its parents exist. Deleting one key therefore removes a directory of any size. The keys
- * of its contents are deleted later, but before a node is created at its path again.
+ * of its contents are deleted later, and always before a new node is created at the same path.
  */
 import { maxKeyLength } from '../store/types.ts'
 import { etcdV2Nodes, etcdV2Prefix } from './keyspace.ts'

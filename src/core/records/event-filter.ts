@@ -1,4 +1,4 @@
-/** Selects the events about a unit or a machine, or from a time on. */
+/** Selects the events about a unit or a machine, or since a given time. */
 import { globMatcher } from '../../base/text/glob.ts'
 import type { EventRecord } from './schemas/event.ts'
 
@@ -16,7 +16,7 @@ export type EventMatcher = (event: EventRecord) => boolean
 
 export function eventMatcher({ unit, machine, sinceMs = 0 }: EventFilter): EventMatcher {
   const matchesPattern = globMatcher(unit ?? '*')
-  // A name such as `a\x2db.service` does not match itself as a pattern.
+  // Also compare literally, because a name such as `a\x2db.service` does not match itself when read as a pattern.
   const isUnit = (name: string): boolean =>
     name !== '' && (name === unit || matchesPattern?.(name) === true)
   return (event) =>

@@ -61,7 +61,10 @@ export const features = {
   projects: 5,
   /** `ExcludeMachineID=` and `ExcludeMetadata=` in unit files. */
   exclusions: 5,
-  /** The variables, user and directory of `agent.exec`. An agent of an earlier release would ignore them. */
+  /**
+   * The environment variables, user and working directory of `agent.exec`. An agent of an earlier release would ignore
+   * them.
+   */
   execSettings: 5,
   /** The setting `etcd`, and `lease.timeToLive` between machines. */
   etcd: 5,
@@ -77,7 +80,10 @@ export const features = {
   autoscalers: 5,
   /** Units that the systemd of a machine runs, and `RunAs=`. */
   hostUnits: 5,
-  /** `/jangada/alerts/RULE/SUBJECT`, their timers and the receivers. A leader of an earlier release would never resolve an alert. */
+  /**
+   * `/jangada/alerts/RULE/SUBJECT`, the timers of alerts, and the alert receivers. A leader of an earlier release would
+   * never resolve an alert.
+   */
   alerts: 5,
   /** `/jangada/jobs/NAME`, and the section `[X-JobInstance]` in unit files. */
   jobs: 5,

@@ -201,7 +201,10 @@ export const caCertificate = defineRecords<typeof caCertificateSchema, [name: 'a
   'trust',
   caCertificateSchema,
 )
-/** The range that contains only the record of the CA. Other records have the same prefix. */
+/**
+ * The range that contains only the record of the CA. The prefix `trust/` would also match other records, such as
+ * secrets.
+ */
 export const caRange = {
   key: caCertificate.key('authority'),
   rangeEnd: `${caCertificate.key('authority')}\0`,

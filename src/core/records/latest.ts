@@ -31,13 +31,16 @@ export function* latestPages(
 
 /** How many events of each kind are kept. */
 export interface EventQuotas {
-  /** Unauthenticated clients can cause these events, so they must not displace the others. */
+  /**
+   * Events about refused access. They have their own quota because unauthenticated clients can cause them, and must not
+   * be able to push out other events.
+   */
   readonly refusals: number
   readonly nonRefusals: number
   /**
    * Routine events say that a unit or job was started, placed or stopped. They count towards `nonRefusals`. When that
-   * quota is full, routine events beyond this number are deleted first. So starting 50,000 units does not push out the
-   * events about machines.
+   * quota is full, the oldest routine events are deleted first, until this many are left. So starting 50,000 units does
+   * not push out the events about machines.
    */
   readonly routine: number
 }

@@ -19,7 +19,7 @@ export const defaults = {
   resultsQuotaMib: 2048,
   /** The quota for job tables: enough for eight tables of a million short rows. */
   tablesQuotaMib: 2048,
-  /** The time that a woken machine has to become ready. A server's self-test can take minutes. */
+  /** The time within which a woken machine must become ready. A server's self-test can take minutes. */
   powerOnTimeoutSeconds: 300,
 } as const
 
@@ -29,7 +29,10 @@ export const defaults = {
  */
 const rateMin = 0.1
 const rateMax = 10_000
-/** Bounds the number of keys in the store: each blob of job results has a key, and may be as small as 128 KiB. */
+/**
+ * The largest allowed quota. It bounds the number of keys in the store, because each stored batch of job results needs
+ * a key and may be as small as 128 KiB.
+ */
 const quotaMibMax = 16_384
 
 export interface Setting {

@@ -1,9 +1,9 @@
 /**
- * The permissions of a restricted worker in the store. This is a machine that was admitted as a worker: it runs
- * units and nothing else. An attacker with root on a worker must control only that machine and its units. So a
- * worker writes only facts about itself, and reads only the records that it needs to run its units. The
- * leader checks this with its own copy of the records. A worker forwards the requests of users to a voter,
- * with their tokens.
+ * The permissions of a restricted worker in the store. A restricted worker is a machine that was admitted without the
+ * right to vote: it only runs units. An attacker with root on a worker must control only that machine and its units. So
+ * a worker writes only facts about itself, and reads only the records that it needs to run its units. The leader checks
+ * this with its own copy of the records. A worker forwards the requests of users to a voter, together with the users'
+ * own tokens.
  */
 import type { MachineId, Revision } from '../../base/ids.ts'
 import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
@@ -49,8 +49,8 @@ const operationsMax = 8
 const recordBytesMax = 65_536
 
 /**
- * Whether a worker may watch this range. A worker may not watch unit files or container descriptions, because the watch
- * would keep delivering them after the unit has moved to another machine.
+ * Whether a worker may watch this range. A worker is not allowed to watch unit files or container descriptions, because
+ * the watch would keep delivering them after the unit has moved to another machine.
  */
 export const mayWatch = (machine: MachineId, range: KeyRange, records: CurrentRecords): boolean =>
   [keyspace.units, keyspace.descriptions].every(({ prefix }) => !range.key.startsWith(prefix)) &&
@@ -254,8 +254,8 @@ function mayRegister(
 }
 
 /**
- * The peer port calls that a worker may make to a voter. Each handler checks the arguments against the
- * sender. All other calls are for machines that may vote.
+ * The calls that a worker may make on a voter's peer port. Each handler checks that the sender is allowed to use the
+ * given arguments. All other calls are restricted to machines that are allowed to vote.
  */
 export const workerCalls: ReadonlySet<string> = new Set([
   'heartbeat.send',

@@ -1,6 +1,7 @@
 /**
- * `OrderScope=cluster`: decides which units may start, based on the states of units on all machines. A unit waits for its
- * `DependsOn=`, and then for its turn in a rolling update. `core/reconcile` has the same rules for units on one machine.
+ * `OrderScope=cluster`: decides which units may start, based on the states of units on all machines. Each decision is a
+ * permit record: it allows the start, or gives the reason to wait in `wait`. A unit waits for its `DependsOn=`, and
+ * then for its turn in a rolling update. `core/reconcile` has the same rules for units on one machine.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
@@ -23,7 +24,7 @@ export interface Instance {
   /** How long the caller has observed `isReady` to be true. Undefined while it is false. */
   readonly readyForMs: number | undefined
   readonly hasCompleted: boolean
-  /** The machine may not run the new file, so the replacement is an instance on another machine. */
+  /** The machine is not allowed to run the new file, so the replacement is an instance on another machine. */
   readonly isDisplaced?: boolean
 }
 
@@ -38,7 +39,7 @@ export interface OrderedUnit extends LaunchedUnit {
   readonly permits: readonly PermitRecord[]
 }
 
-/** The launched units that a name in `DependsOn=` stands for. A template stands for its instances. */
+/** Returns the launched units that match a name in `DependsOn=`. A template name matches all of its instances. */
 export type FindUnits = (name: string) => readonly LaunchedUnit[]
 
 type Wait = PermitRecord['wait']
@@ -112,7 +113,7 @@ export function decidePermits(
       ...replaced,
     }
   })
-  // A unit that is moving and has no machine keeps its permit, so that it does not wait for its dependencies again.
+  // A unit that is between two machines keeps its permit, so that it does not wait for its dependencies again.
   const kept = unplaced.flatMap(({ hash, permits }) => permits.filter((each) => each.hash === hash))
   return [...decided, ...kept]
 }
@@ -145,8 +146,8 @@ function isReplaced({ instances, update }: OrderedUnit, wait: Wait): boolean {
 }
 
 /**
- * Whether the scheduler has taken the instance off its machine since its turn, as it does after a crash loop. Such an
- * instance pauses the update. An instance that waits on a lost machine does not.
+ * Whether the scheduler has taken the instance off its machine after permitting its update, as happens after a crash
+ * loop. Such an instance pauses the update. An instance that is still placed on a lost machine does not pause it.
  */
 const wasRemovedAfterTurn = ({ isPlaced, permits }: OrderedUnit, hash: string): boolean =>
   !isPlaced && permits.some((permit) => permit.hash === hash && permit.wait === undefined)
@@ -162,8 +163,10 @@ const turnAfter = (other: string | undefined): Wait => ({
 })
 
 /**
- * With start-first, the agent has watched the new container for `delayMs` before it reports it as active. An instance that
- * has completed is not available: the instances that wait for it still run, so the new version should keep running too.
+ * Whether the instance has been ready for `delayMs`. With start-first, being ready is enough, because the agent has
+ * already waited for `delayMs` before it reports the new container as active. An instance that has exited successfully
+ * is not ready, and so pauses the update. This is intended: the old instances still run, so an exit of the new version
+ * indicates a fault.
  */
 const isAvailable = ({ update }: OrderedUnit, { readyForMs, isDisplaced }: Instance): boolean =>
   isDisplaced !== true &&
@@ -180,8 +183,10 @@ export class Dependencies {
   }
 
   /**
-   * `isServing`: the waiting unit still runs its old container. If it does not, even a dependency's old container
-   * satisfies `started` and `healthy`. So the unit can recover while the update of the dependency is paused.
+   * Returns the reason to wait for the first unmet condition. `isServing`: the waiting unit still runs its old
+   * container, so it can afford to wait for the new version of each dependency. A unit that is down accepts a
+   * dependency's old version for `started` and `healthy`. It can then start again even while the dependency's update is
+   * paused.
    */
   waitFor(conditions: readonly StartCondition[], isServing: boolean): Wait {
     for (const condition of conditions) {

@@ -18,7 +18,10 @@ export type UpdateOutcome =
   | { readonly kind: 'running' | 'complete' | 'stalled' }
   | { readonly kind: 'failed'; readonly unit: string; readonly reason: string }
 
-/** An update has stalled when no container has passed for this long. A much later failure must not roll it back. */
+/**
+ * An update has stalled when no container has passed for this long. Monitoring then ends, so that a much later failure
+ * does not roll the update back.
+ */
 const stallMs = 3_600_000
 
 export class UpdateMonitor {

@@ -1,6 +1,6 @@
 /**
- * Decides which run of a schedule is due. The clock may jump in both directions: no scheduled time is handled twice,
- * and no jump stops the schedule from running for more than `stepBackMsMax`.
+ * Decides which run of a cron schedule must start now. The clock may jump in both directions. Even then, no scheduled
+ * time is handled twice, and no jump stops the schedule from running for more than `stepBackMsMax`.
  */
 import type {
   ScheduleRecord,
@@ -17,8 +17,8 @@ export interface Calendar {
 }
 
 /**
- * Runs that lie further in the future than this were recorded by a wrong clock, and are forgotten. The bound covers a
- * clock that was set to the local time of any zone, or to the wrong day.
+ * Handled runs that are further in the future than this must have been recorded with a wrong clock, and are forgotten.
+ * The bound covers a clock that was set to the local time of any zone, or to the wrong day.
  */
 export const stepBackMsMax = 25 * 3_600_000
 const rangesMax = 16

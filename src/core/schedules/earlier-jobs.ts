@@ -10,7 +10,7 @@ export interface EarlierJob {
 
 const isRunning = ({ state }: EarlierJob): boolean => state === 'running'
 
-/** Why the run that is due is skipped. Undefined if it may start. */
+/** The reason to skip the new run because of jobs that are still running. Undefined if it may start. */
 export function findOverlap(
   { overlap }: Pick<ScheduleSettings, 'overlap'>,
   jobs: readonly EarlierJob[],
@@ -24,7 +24,9 @@ export function findOverlap(
 /** How many jobs a schedule can have if its runs do not overlap: `keep`, its last success, and its latest job. */
 export const jobsHeldMax = ({ keep }: Pick<ScheduleSettings, 'keep'>): number => keep + 2
 
-/** `jobs`: all jobs of the schedule, oldest first. Running jobs and the newest that has succeeded are never removed. */
+/**
+ * `jobs`: all jobs of the schedule, oldest first. Running jobs and the newest successful job are never in `toRemove`.
+ */
 export function outdatedJobs<Job extends EarlierJob>(
   { overlap, keep }: Pick<ScheduleSettings, 'overlap' | 'keep'>,
   jobs: readonly Job[],

@@ -1,6 +1,6 @@
 /**
- * Encodes commands as the bytes of a log entry: a format version, the kind, the fields. One command
- * has one encoding. Bytes that are not a command give a typed failure, never a crash.
+ * Encodes commands as the bytes of a log entry: a format version, the kind, the fields. Each command has exactly one
+ * encoding. Bytes that are not a command give a typed failure, never a crash.
  */
 import { assertNever } from '../../base/assert.ts'
 import { type ByteReader, MalformedBytesError, readWhole } from '../../base/encoding/byte-reader.ts'
@@ -29,8 +29,8 @@ const rangeFlags = { end: 1, limit: 2, revision: 4, keysOnly: 8 } as const
 
 /**
  * Larger than `maxValueBytes` in `types.ts`, so that a command with an oversized value can still be decoded. Every
- * member then refuses the command (`faultOfCommand`). An entry that cannot be
- * decoded would stop every member, and entries of a log cannot be corrected.
+ * member then refuses the command (`faultOfCommand`). Otherwise the entry could not be decoded. That would stop every
+ * member, and entries of a log cannot be corrected.
  */
 const maxValueBytesRead = maxTransactionBytes
 
@@ -44,8 +44,9 @@ export type DecodedCommand =
   | { readonly kind: 'newerFormat'; readonly format: number }
 
 /**
- * A pool suits commands, because those allocated together are freed together: the leader drops them from its log in the
- * order of their creation, and other machines keep them only until they are sent.
+ * Encoded commands share the buffers of a pool. That wastes little memory, because commands that are allocated together
+ * are freed together: the leader drops them from its log in the order of their creation, and other machines keep them
+ * only until they are sent.
  */
 const commandPool = new BytePool()
 

@@ -32,8 +32,8 @@ const noBytes = new Uint8Array(0)
 
 /**
  * Reads a range at one revision, in as many steps as the caller chooses. The result has at most `maxBytes` of
- * keys, values and row overhead. `isFirst`: no earlier range of the same request has returned anything. Then
- * the first item is included even if it is larger, so that a caller that reads page by page makes progress.
+ * keys, values and per-item overhead. `isFirst`: no earlier range of the same request has returned anything. In that
+ * case the first item is included even if it is larger, so that a caller that reads page by page makes progress.
  */
 export class RangeReading {
   readonly #request: RangeRequest
@@ -84,7 +84,7 @@ export class RangeReading {
     if (this.#from === undefined) return
     const { rangeEnd, revision } = this.#request
     this.#readRevision ??= versions.pendingRevision
-    // The latest version of a single key is found without a scan, so it needs no limit.
+    // The latest version of a single key is found without a scan, so it needs no scan budget.
     const bound = rangeEnd === undefined && revision === undefined ? undefined : budget
     const at = revision ?? this.#readRevision
     this.#from = versions.scan(this.#from, rangeEnd, at, (item) => this.#addItem(item), bound)

@@ -10,7 +10,10 @@ import type { LeaseId } from './types.ts'
 
 interface HeapEntry {
   readonly id: LeaseId
-  /** Never after the lease's deadline. A keep-alive moves the deadline and leaves this time unchanged. */
+  /**
+   * When to check the lease next; never after its deadline. A keep-alive moves the deadline and leaves this time
+   * unchanged.
+   */
   readonly wakeAtMs: number
 }
 

@@ -13,7 +13,7 @@ export interface LeaseState extends Lease {
   readonly keys: OrderedMap<true>
 }
 
-/** Invariant: a live key's lease is here, and lists the key. */
+/** Invariant: if an existing key is attached to a lease, that lease is in this collection and has the key in `keys`. */
 export class Leases {
   readonly #leases = new OrderedMap<LeaseState>()
 

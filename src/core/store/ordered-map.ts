@@ -120,7 +120,8 @@ export class OrderedMap<V> {
     const chunk = this.#chunks[chunkAt] as Chunk<V>
     assert(chunk.keys.length === chunkLength, 'only a full chunk is split')
     if (at === chunkLength) {
-      // Keys that arrive in order (a restore, a log of events) leave full chunks behind them.
+      // Start a new chunk instead of halving, so that keys that arrive in order (a restore, a log of events) fill their
+      // chunks.
       this.#chunks.splice(chunkAt + 1, 0, { keys: [key], values: [value] })
       return
     }

@@ -4,7 +4,7 @@
  *
  * The quota is not part of applying a command. The leader checks the quota before it proposes a command, so
  * members with different versions or settings still reach the same state. Commands that are in progress when
- * the quota is reached may exceed it by their size. History is not counted: it has bounds of its own
+ * the quota is reached may exceed it by their size. Old revisions of keys are not counted: they have their own bounds
  * (`HistoryLimits`).
  */
 import type { Store } from './store.ts'

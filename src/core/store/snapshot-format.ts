@@ -4,8 +4,9 @@
  *     header  lease*  (key older*)*  end
  *
  * Keys ascend; a `key` record carries the key's newest version and its `older` records follow it, newest first. A
- * snapshot is stored and sent in pieces, which may end anywhere, even inside a record. The disk format and the wire
- * protocol check integrity. Nevertheless, `snapshot-restore.ts` checks order, bounds and invariants.
+ * snapshot is stored and sent in pieces, which may end anywhere, even inside a record. The snapshot has no checksum,
+ * because the disk format and the wire protocol detect corruption. Nevertheless, `snapshot-restore.ts` checks order,
+ * bounds and invariants.
  */
 import { MalformedBytesError, type ByteReader } from '../../base/encoding/byte-reader.ts'
 import type { ByteWriter } from '../../base/encoding/byte-writer.ts'

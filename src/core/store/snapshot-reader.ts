@@ -1,6 +1,6 @@
 /**
- * Reads the state of the store at one revision, piece by piece, while the store keeps changing.
- * This needs no copy of the keys: later writes are newer than the revision that is read, and are
+ * Produces a snapshot: serializes the state of the store at one revision, chunk by chunk, while the store keeps
+ * changing. This needs no copy of the keys: later writes are newer than the revision that is read, and are
  * skipped. Leases have no versions, so their list is copied at the start.
  *
  * The compact revision is the oldest revision that can still be read (see `versions.ts`).
@@ -150,7 +150,10 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
     this.#older = version.revision >= this.#pin.compactRevision ? version.older : undefined
   }
 
-  /** Returns false for a deletion below the compact revision, because it means the same as a missing key. */
+  /**
+   * Whether the version belongs in the snapshot. A deletion below the compact revision does not, because it means the
+   * same as a missing key.
+   */
   #isKept(version: Version): boolean {
     return version.revision >= this.#pin.compactRevision || version.item !== undefined
   }

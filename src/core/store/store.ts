@@ -2,8 +2,8 @@
  * The replicated state machine: a multi-version key-value store with leases.
  *
  * Pure and synchronous. The same commands at the same log positions give the same state and the same results
- * on every member. Nothing here depends on the time, on the member, or on the progress of a snapshot or a
- * sweep.
+ * on every member. Nothing here depends on the time, on the member, or on the progress of a snapshot or of the removal
+ * of compacted versions (`sweep`).
  */
 import { assert, assertNever } from '../../base/assert.ts'
 import type { Index, Revision, Term } from '../../base/ids.ts'
@@ -112,9 +112,9 @@ export class Store {
   }
 
   /**
-   * Several commands may share a position, as when one log entry carries a batch. If `isWatched` is false for all keys that a
-   * transaction changes, the returned `EventBatch` has no events, which saves copying their values. The history is
-   * always complete.
+   * Applies a command. Several commands may share a log position, as when one log entry carries a batch. If `isWatched`
+   * is false for all keys that a transaction changes, the returned `EventBatch` has no events, which saves copying
+   * their values. The history records the changes either way.
    */
   apply(
     command: Command,
@@ -140,7 +140,10 @@ export class Store {
     }
   }
 
-  /** Records that the log passed an entry without a command, such as a new leader's first entry. */
+  /**
+   * Advances the applied position. Call it directly for a log entry without a command, such as a new leader's first
+   * entry.
+   */
   advance(position: LogPosition): void {
     assert(position.index >= this.#applied.index, 'the applied index never goes back')
     assert(position.term >= this.#applied.term, 'the applied term never goes back')
@@ -148,7 +151,7 @@ export class Store {
   }
 
   /**
-   * Starts the revisions of a recovered cluster after `revision`: no revision up to this one is used again,
+   * Jumps ahead to `revision`, for a cluster that is being recovered. No revision up to this one is used again,
    * and no earlier one can be read. `revision` itself has no changes, and a snapshot cannot be restored if its history
    * contains a revision without changes. So before the next snapshot, apply a write transaction and compact at its
    * revision.
@@ -371,7 +374,7 @@ export class Store {
   }
 }
 
-/** Limits the rows of a range in a transaction, because a transaction's result is not paginated. */
+/** Limits the number of keys that a range in a transaction returns, because a transaction's result is not paginated. */
 function withRowsBounded(range: RangeRequest): RangeRequest {
   const { maxRowsPerRange } = bounds
   const isBounded = range.limit !== undefined && range.limit > 0 && range.limit <= maxRowsPerRange

@@ -16,8 +16,8 @@ export type StoredValue = string | Uint8Array
 export type StoredItem = Omit<KeyValue, 'value'> & { readonly value: StoredValue }
 
 /**
- * Converts a value to the form that the store keeps. A value that is part of a log entry is copied,
- * because it would keep the whole entry, or segment, in memory.
+ * Converts a value to the form that the store keeps. A value that is a view into a larger buffer is copied. Otherwise
+ * it would keep the whole log entry or log segment in memory.
  */
 export function toStoredValue(value: Uint8Array): StoredValue {
   if (value.length <= textBytesMax) return toLatin1(value)

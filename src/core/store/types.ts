@@ -15,28 +15,29 @@ export const maxLeaseIdLength = 64
 /** Ten years. A longer TTL means that the caller used the wrong time unit. */
 export const maxLeaseTtlMs = 10 * 366 * 86_400_000
 /**
- * The maximum bytes of keys, values and row overhead in the results of one request. `more` says that
- * keys were left out. Each UTF-16 unit of a key counts as one byte. It may take up to three bytes, but even
- * then the results fit into one peer frame.
+ * The maximum bytes of keys, values and `rowOverheadBytes` in the results of one request. Keys beyond it are left out,
+ * and the result has `more` set. Each UTF-16 unit of a key counts as one byte. It may take up to three bytes, but even
+ * then the results fit into one frame of the protocol between machines.
  */
 export const maxRangeBytes = 4 * 1_048_576
 /**
- * The overhead charged for each row on top of its key and value: enough for its revisions, lease and field names in
- * every encoding except JSON, which takes more.
+ * The overhead charged for each row (returned item) on top of its key and value: enough for its revisions, lease and
+ * field names in every encoding except JSON, which takes more.
  */
 export const rowOverheadBytes = 128
 /**
- * The maximum number of rows for one range in a transaction, even if `RangeRequest.limit` is higher. `more`
- * says that rows were left out.
+ * The maximum number of rows for one range in a transaction, even if `RangeRequest.limit` is higher. If rows are left
+ * out, the result has `more` set.
  */
 export const maxRowsPerRange = 1000
 /**
  * The maximum number of keys that the ranges of one transaction examine together, returned or not. Newer versions that
- * are skipped to reach an old one also count towards this limit. `more` says that keys were left out. A read outside of
- * a transaction pauses after this many keys, so that the event loop can do other work, and then continues.
+ * are skipped to reach an old one also count towards this limit. If keys are left out, the result has `more` set. A
+ * read outside of a transaction pauses after this many keys, so that the event loop can do other work, and then
+ * continues.
  */
 export const maxKeysExamined = 20_000
-/** The maximum number of leases in one response. `more` says that leases were left out. */
+/** The maximum number of leases in one response. If leases are left out, the response has `more` set. */
 export const maxLeasesListed = 1000
 /**
  * The maximum number of keys that one transaction may delete. A transaction that would delete more is refused,
@@ -99,8 +100,7 @@ export interface LeaseGrantCommand {
 }
 
 /**
- * Deletes at most `maxOperationsPerTransaction` keys. The proposer repeats it until the result says that none
- * are `left`.
+ * Deletes at most `maxOperationsPerTransaction` keys. The proposer repeats it until `left` in the result is 0.
  */
 export interface LeaseRevokeCommand {
   readonly kind: 'leaseRevoke'
@@ -173,7 +173,10 @@ export interface RangeRequest {
 }
 
 export interface RangeResult {
-  /** The store's revision at the read; inside a transaction, with that transaction's writes. */
+  /**
+   * The store's revision at the time of the read. Inside a transaction that has already written, it is that
+   * transaction's revision.
+   */
   readonly revision: Revision
   readonly items: readonly KeyValue[]
   /** More keys are in the range than were returned. */

@@ -65,7 +65,7 @@ const changeOverheadBytes = 128
 /** Each commit sweeps more changes than it writes, so that the sweep catches up. */
 const sweptPerChange = 2
 const sweptPerCommit = 64
-/** Sweeping this many keys takes a few milliseconds. */
+/** The maximum number of deleted keys that one scan removes. This many take a few milliseconds. */
 const sweptPerScan = 10_000
 /** One read of the history examines no more than about this many changes. */
 const maxChangesRead = 1024
@@ -74,7 +74,7 @@ const maxBytesRead = 1_048_576
 
 export class Versions {
   readonly #limits: HistoryLimits
-  /** Keyed by key: the newest version, which refers to the older ones. */
+  /** The newest version of each key. It links to the older ones. */
   readonly #heads: OrderedMap<Version>
   #revision: Revision
   /** The oldest readable revision; 0 until something is compacted. Invariant: at most `#revision`. */
@@ -194,8 +194,8 @@ export class Versions {
 
   /**
    * Visits the live keys of [key, end) at `revision`, until `visit` returns false. If `budget` is used up
-   * before that, returns the key to continue from. Compacted keys do not use the budget, so that the result
-   * does not depend on the progress of the sweep.
+   * before that, returns the key to continue from. Keys that were deleted before the compact revision do not use the
+   * budget, so that the result does not depend on whether the sweep has removed them yet.
    */
   scan(
     key: string,
@@ -361,7 +361,7 @@ export class Versions {
 export interface RestoredVersions {
   readonly revision: Revision
   readonly compactRevision: Revision
-  /** Keyed by key: the newest version. */
+  /** The newest version of each key. */
   readonly heads: OrderedMap<Version>
   /** The changes of each revision that can still be read, oldest first. Revision 0 has no element. */
   readonly history: RevisionChanges[]

@@ -1,7 +1,7 @@
 /**
  * Decides whether a machine joins the cluster, waits for an operator, or is refused. A machine is identified
- * by its key. A machine with a new key must show a join token or a boot nonce. If a live machine has the same
- * id under another key, the new key is refused.
+ * by its key. A machine with a new key must show a join token, or the nonce that it received during a network boot. If
+ * a live machine has the same id under another key, the new key is refused.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId } from '../../base/ids.ts'
@@ -19,7 +19,7 @@ export type Proof =
   | {
       readonly kind: 'nonce'
       readonly policy: AdmissionPolicy
-      /** The profile of the machine lets it vote if an operator admits it. */
+      /** The machine's boot profile allows it to become a voter once an operator admits it. */
       readonly mayVote: boolean
     }
 
@@ -236,9 +236,9 @@ export interface DiskSettings {
 }
 
 /**
- * Whether a machine that boots over the network may use a disk: when an operator has allowed it, or when it has
- * an empty disk and the settings allow that. The settings never grant the permission to vote, because the list of disks is
- * self-reported.
+ * Grants a netbooted machine the permission to use a disk if an operator has allowed it, or if it has an empty disk and
+ * the settings allow that. Unlike an operator, the settings never also allow the machine to vote, because the machine
+ * itself reports its disks.
  */
 export function grantDisk(
   admission: AdmissionRecord | undefined,
@@ -257,8 +257,9 @@ export function grantDisk(
 
 /**
  * Narrows an earlier permission to use a disk, for a machine that joins again with a new key. If the machine had its
- * state on a disk, that disk may merely be slow to appear, or need repair. Once the machine has prepared another
- * disk, it would never use the earlier one again. So only an operator can allow another disk.
+ * state on a disk, and now comes with a new key, that disk may merely be slow to appear, or need repair. Once the
+ * machine has prepared another disk, it would never use the earlier one again. So only an operator can allow another
+ * disk.
  *
  * `byProfile` is the setting `disk` of the machine's profile. `false` withdraws the permission to prepare a disk.
  */

@@ -2,7 +2,7 @@
  * The contents and the checks of certificates. A machine is identified by its key, and the admission records
  * list the valid keys. A certificate only says which machine a key belongs to. So its dates matter only to
  * clients such as browsers and curl, and for renewal. Between machines an expired certificate causes a
- * warning, but a listed key stays valid.
+ * warning, but the key stays valid while an admission record lists it.
  */
 import { isMachineId, type ClusterId, type MachineId } from '../../base/ids.ts'
 import { refuse, type Refusal } from './refusal.ts'

@@ -6,8 +6,8 @@ import type { MachineId } from '../../base/ids.ts'
 import { type HardwareFacts, uuidOfMachineId, usableUuid } from './machine-id.ts'
 
 /**
- * Returns the hardware that a machine id describes. It is used for state directories of older releases, which
- * do not record the hardware.
+ * Derives the hardware facts from a machine id: at most the SMBIOS UUID. This is used for state directories of older
+ * releases, which do not record the hardware.
  */
 export const hardwareOf = (id: MachineId): HardwareFacts => ({
   smbiosUuid: uuidOfMachineId(id),

@@ -1,6 +1,6 @@
 /**
  * Derives a machine's stable id from its SMBIOS UUID or, if that is not usable, from its lowest permanent MAC
- * address. Some boards have zeros, ones or the BIOS vendor's sample as their UUID. Some manufacturers give
+ * address. On some boards the UUID is all zeros, all ones or the BIOS vendor's sample value. Some manufacturers give
  * one UUID to a whole batch. So a machine has up to two candidate ids.
  */
 import { machineId, type MachineId } from '../../base/ids.ts'

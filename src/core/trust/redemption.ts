@@ -1,7 +1,8 @@
 /**
- * Decides whether a key may redeem a boot nonce. The caller has already verified the nonce's HMAC. The first
- * key that redeems a nonce may do so again, because the response can be lost. Any other key is refused: the
- * nonce was copied on the network.
+ * Decides whether a key may redeem a boot nonce: the one-time secret with which a netbooted machine joins the cluster.
+ * The caller has already verified the nonce's HMAC. The first key that redeems a nonce may do so again, because the
+ * response can be lost. Any other key is refused, because a second key means that someone copied the nonce from the
+ * network.
  */
 import type { NonceRecord } from '../records/schemas/trust.ts'
 import { refuse, type Refusal } from './refusal.ts'

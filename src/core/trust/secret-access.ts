@@ -5,15 +5,16 @@ import { allowsUnit } from './token-limits.ts'
 
 type Secret = Pick<SecretRecord, 'name' | 'units' | 'project'>
 
-/** Returns an error if the unit may not use the secret. */
+/** Returns an error if the unit is not allowed to use the secret. */
 export const checkUnitMayUseSecret = (unit: string, secret: Secret): JangadaError | undefined =>
   allowsUnit(secret, unit) ? undefined : notAllowedError(unit, secret.name)
 
 /**
- * Like `checkUnitMayUseSecret`, for a unit that is submitted with a limited token. Such a token must not reach the
- * secrets of other teams, so the secret must exist, and an administrator must have put the unit on its `units`
- * allowlist. Otherwise a team could name a secret that does not exist yet, and read it once another team creates it.
- * The allowlist of a Compose project's secret is ignored, because no administrator wrote it.
+ * Like `checkUnitMayUseSecret`, for a unit that is submitted with a token that is limited to some units or machines.
+ * Such a token must not give access to the secrets of other teams. So the secret must exist, and an administrator must
+ * have put the unit on its `units` allowlist. Otherwise a team could name a secret that does not exist yet, and read it
+ * once another team creates it. The allowlist of a Compose project's secret is ignored, because no administrator wrote
+ * it.
  */
 export const checkLimitedTokenMayUseSecret = (
   unit: string,
@@ -41,7 +42,7 @@ export interface SecretRequestFacts {
   readonly record: Secret | undefined
 }
 
-/** Returns an error if the machine may not read the secret. */
+/** Returns an error if the machine is not allowed to read the secret. */
 export function checkMachineMayReadSecret({
   unit,
   name,
@@ -52,7 +53,7 @@ export function checkMachineMayReadSecret({
   if (!isPlaced) return new JangadaError('JGD_FORBIDDEN', `${unit} is not placed on this machine`)
   // The voter that handles this request parses the unit file, but cannot expand variables from the machine's
   // `EnvironmentFile=`. In `docker run $FLAGS --secret=key app` it stops at `$FLAGS`, which could contain the image
-  // name, and so misses the `--secret`.
+  // name, and so misses the `--secret`. The hint below is for that case.
   if (!unitSecrets.includes(name)) {
     return new JangadaError(
       'JGD_FORBIDDEN',

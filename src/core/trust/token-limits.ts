@@ -62,7 +62,7 @@ export interface SubmittedUnit {
   readonly blobs: readonly string[]
 }
 
-/** Why a token with these limits may not submit the unit, and what to write instead. */
+/** Why a limited token is not allowed to submit a unit, and what to write instead. */
 export interface LimitProblem {
   readonly message: string
   readonly hint: string

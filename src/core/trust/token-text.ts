@@ -1,7 +1,7 @@
 /**
  * The text form of tokens. `J1.<cluster>.<pin>.<id>.<secret>` lets a machine join. `A1.…` gives access to the
- * API. The pin is the SHA-256 of the CA's SubjectPublicKeyInfo. The client checks it before it sends the
- * secret. The id identifies the token's record, which contains only a hash of the secret.
+ * API. The pin is the SHA-256 of the CA's SubjectPublicKeyInfo. The client checks the server's CA against the pin
+ * before it sends the secret. The id identifies the token's record, which contains only a hash of the secret.
  */
 import { assert } from '../../base/assert.ts'
 import { clusterId, type ClusterId } from '../../base/ids.ts'
@@ -47,7 +47,7 @@ export function parseToken(text: string): TokenText | undefined {
 /** The text after `Bearer` in an Authorization header. It contains only what the server needs. */
 export const formatBearer = (token: TokenText): string => `${token.id}.${token.secret}`
 
-/** Parses the short form or, for requests with curl, a whole API token. */
+/** Parses the short form `<id>.<secret>` or, for requests with curl, a whole API token. */
 export function parseBearer(text: string): { id: string; secret: string } | undefined {
   const match = bearerShape.exec(text)
   if (match !== null) return { id: match[1] as string, secret: match[2] as string }

@@ -39,8 +39,8 @@ export function checkUser(
 export const userNameLengthMax = 64
 
 /**
- * Names also appear in certificates, files, record keys and the audit log, next to token ids and machine ids, so a
- * name must not look like such an id.
+ * Whether `text` is a valid user name. Names appear in certificates, files, record keys and the audit log. They must
+ * not look like token ids or machine ids, which appear next to them.
  */
 export const isUserName = (text: string): boolean =>
   text.length <= userNameLengthMax &&

@@ -1,8 +1,8 @@
 /**
- * The capacity of a machine: the memory and processors that units may reserve there. By default this is all that the
- * machine has. The labels `capacity.memory` and `capacity.cpus` override it, with an amount (`48g`, `12.5`) or a
- * share of what the machine has (`150%`). A lower value keeps room for other work. A higher value overcommits the
- * machine, which happens only with such a label.
+ * The capacity of a machine: the memory and processors that units may reserve there. By default this is the machine's
+ * total. The labels `capacity.memory` and `capacity.cpus` override it, with an amount (`48g`, `12.5`) or a share of
+ * what the machine has (`150%`). A lower value keeps room for other work. A higher value overcommits the machine.
+ * Without such a label, a machine is never overcommitted.
  */
 import type { Capacity } from '../../base/units/resources.ts'
 import { parseBytes, parseNanoCpus } from './docker-values.ts'
@@ -11,7 +11,7 @@ export const memoryLabel = 'capacity.memory'
 export const cpusLabel = 'capacity.cpus'
 
 const nanosPerCpu = 1e9
-/** In percent of what the machine has. */
+/** The largest share that a label may specify, in percent of the machine's total. */
 const percentMax = 10_000
 
 export interface MachineSize {

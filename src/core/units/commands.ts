@@ -1,8 +1,8 @@
 /**
- * The `Exec…=` lines. `ExecStart=` is one `docker run` command. The other lines are Docker commands for the
- * unit's own container or for an image. They are parsed here, so that the machines need no shell and no
- * Docker client. Any other command is left out with a warning if nothing depends on it. Otherwise it is refused here,
- * and the unit has to run as a host unit.
+ * Parses the `Exec…=` lines of a container unit. `ExecStart=` is one `docker run` command. The other lines are Docker
+ * commands for the unit's own container or for an image. They are parsed here, so that the machines need no shell and
+ * no Docker client. Any other command is left out with a warning if nothing depends on it. Otherwise it is refused
+ * here, and the unit has to run as a host unit, under the machine's systemd.
  */
 import { parseNetworkCreate } from './docker/network-create.ts'
 import { isImageReference } from './docker/run.ts'
@@ -40,7 +40,7 @@ export type CommandResult =
   | {
       readonly ok: true
       readonly line: CommandLine
-      /** Why a newly submitted unit is refused. Stored units stay valid. */
+      /** An error that applies only when the unit is submitted. Units that are already stored stay valid. */
       readonly errorOnSubmit?: string
     }
   | { readonly ok: false; readonly reason: string }
@@ -277,7 +277,8 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
     return typeof action === 'string' ? refuseCommand(action) : { kind: 'step', action }
   }
   if (subcommand === 'network' && words[0] === 'create') {
-    // The agent does not expand these words again, so `%m` and `%H` must not expand to the placeholder machine's values.
+    // At this point `%m` and `%H` would expand to a dummy machine's values, and the agent does not expand these words
+    // again. So mark both as unknown, which makes `parseNetworkCreate` refuse them.
     const specifier: typeof context.resolver.specifier = (letter) =>
       /[mH]/.test(letter) ? unknownValue : context.resolver.specifier(letter)
     const resolver = { ...context.resolver, specifier }

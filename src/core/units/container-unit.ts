@@ -72,7 +72,7 @@ const diagnosticsFor = (name: string, { file = name, isNew = false }: ParseOptio
   new Diagnostics({ file, isNew })
 
 /**
- * Makes the instance `name` (`hello@3.service`) from the text of its template. As `parseContainerUnit`, but fails
+ * Makes the instance `name` (`hello@3.service`) from the text of its template. Like `parseContainerUnit`, but fails
  * unless `name` is an instance.
  */
 export function instantiate(name: string, templateText: string): ContainerParseResult {
@@ -86,7 +86,10 @@ export function instantiate(name: string, templateText: string): ContainerParseR
   return parseContainerUnit(name, templateText, { file })
 }
 
-/** As `parseContainerUnit`, for the options that fleet's API transfers. Options without a line number get line 0. */
+/**
+ * Like `parseContainerUnit`, for a file that is already split into options (section, name, value), as in fleet's API.
+ * Options without a line number get line 0.
+ */
 export const parseContainerOptions = (
   name: string,
   given: readonly (UnitOption & { readonly line?: number })[],
@@ -138,9 +141,9 @@ function parseWith(
 }
 
 /**
- * Finds the first option at which the file exceeds `wordBudget`, once its specifiers are
- * expanded. `%n` has two characters and expands to the unit's name, which may have 256. This check comes first,
- * because reading a value already expands the specifiers for the unit's name.
+ * Finds the first option at which the file would exceed its size limit (`wordBudget`) with its specifiers expanded. The
+ * two characters `%n` expand to the unit's name, which may have 256 characters. This check must run before any value is
+ * read, because reading a value already expands such specifiers.
  */
 function firstTooLong(name: string, options: readonly LocatedOption[]): LocatedOption | undefined {
   const budget = wordBudget()
@@ -257,7 +260,8 @@ function reportRunLine(
   options: readonly LocatedOption[],
   diagnostics: Diagnostics,
 ): void {
-  // `errorsIfNew` mainly refuses shell syntax such as `$(…)`. In a unit from a Compose file, that is plain text.
+  // `errorsIfNew` mainly refuses shell syntax such as `$(…)`. In a unit from a Compose file, such syntax is meant as
+  // plain text, so skip those errors.
   const isFromCompose = options.some(({ section }) => section === 'X-Compose')
   for (const reason of [...(isFromCompose ? [] : run.errorsIfNew), ...run.unsafeEmptyVariables]) {
     diagnostics.errorOnSubmit(plan.line, reason)

@@ -34,7 +34,8 @@ export type PlannedUnit = Pick<
 >
 
 /**
- * The file in which CoreOS kept `machineVariables`. On a machine without this file, the variables are still set.
+ * The file in which CoreOS kept the machine's addresses (`machineVariables`). Jangada sets those variables even on a
+ * machine without this file.
  */
 const coreosEnvironment = '/etc/environment'
 
@@ -136,7 +137,7 @@ function possiblePasswords(
 }
 
 /**
- * Matches ports, addresses and paths. These stay visible, because error messages are useless without them.
+ * Matches ports, addresses and paths. These are not redacted, because error messages are useless without them.
  */
 const harmlessValue =
   /^(?:\d{0,5}|\d{1,3}(?:\.\d{1,3}){3}(?::\d{1,5})*|\/[\w.@-]{1,255}(?:\/[\w.@-]{1,255})*)$/
@@ -151,8 +152,8 @@ function addAddresses(text: string, addresses: ReadonlyMap<string, string>): str
 }
 
 /**
- * Looks up variables for `-e NAME` without a value. Each such flag copies the value, so it counts against the
- * budget.
+ * Looks up variables for `-e NAME` without a value. Each such flag copies the value, so the value counts against the
+ * size limit of the expanded line (`budget`).
  */
 const variableLookup =
   (variables: ReadonlyMap<string, string>, budget: Budget) =>

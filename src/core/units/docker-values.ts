@@ -72,7 +72,7 @@ export function parseDuration(text: string): number | undefined {
     term.lastIndex = at
     const match = term.exec(text)
     if (match === null) return undefined
-    // The small addend corrects rounding errors: 2.01 × 1,000 gives slightly less than 2,010.
+    // Adding 1e-6 corrects rounding errors: 2.01 × 1,000 gives slightly less than 2,010.
     total += Math.floor(Number(match[1]) * (nanosecondsOf[match[2] as string] as number) + 1e-6)
     at = term.lastIndex
   }

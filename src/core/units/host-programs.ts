@@ -54,7 +54,7 @@ const msBySuffix: Readonly<Record<string, number>> = { m: 60_000, h: 3_600_000 }
 
 /**
  * The duration of a `sleep` in milliseconds, if it is a constant of at most one day. Undefined for other commands, and
- * for a `sleep` after `||`, which may not run. Source: sleep(1).
+ * for a `sleep` after `||`, which runs only conditionally. Source: sleep(1).
  */
 export function sleepMsOf({ program, words, joinedBy }: HostCommand): number | undefined {
   if (program !== 'sleep' || joinedBy === '||') return undefined

@@ -3,12 +3,12 @@
  * host namespaces and others. Only a token with the permission `privileged` may submit such a unit.
  *
  * The rules follow the `baseline` level of the Kubernetes Pod Security Standards, with two differences.
- * Host ports other than Jangada's own are allowed, because a unit is reached through them, and the scheduler assigns them. The rules also
- * cover Docker options that have no equivalent in Kubernetes.
+ * Host ports other than Jangada's own are allowed, because a unit is reached through them, and the scheduler assigns
+ * them. The rules also cover Docker options that have no equivalent in Kubernetes.
  *
  * The rules apply to the request that the engine would get, so it does not matter how a file writes a
  * setting: as a flag, as a key of `[Container]`, or with variables. In the other `Exec…=` lines, only `docker network
- * create` needs a rule. The remaining commands only pull images or stop the unit's own container.
+ * create` needs a rule. All other commands in those lines only pull images or stop the unit's own container.
  */
 import type { ContainerSpec, HostConfig } from '../../base/units/container-spec.ts'
 import { machineId } from '../../base/ids.ts'
@@ -117,14 +117,13 @@ const none = (): readonly Use[] => []
 
 /**
  * Placeholder values that no real machine has. If one appears in a setting, that setting depends on the machine.
- * Every file reads as `{}`, which is valid both as an environment file (with no variables) and as a seccomp
- * profile.
  */
 const anyMachine = {
   machineId: machineId('0f'.repeat(16)),
   hostname: 'any-host-name',
   address: '192.0.2.254',
 } as const
+/** The content assumed for every file: valid as an environment file (with no variables) and as a seccomp profile. */
 const anyFile = '{}'
 /** The display text for a `--security-opt` value that contains a whole profile. */
 const seccompProfile = 'seccomp=…'
@@ -132,7 +131,10 @@ const seccompProfile = 'seccomp=…'
 const dependsOnMachine = (value: string): boolean =>
   Object.values(anyMachine).some((fact) => value.includes(fact))
 
-/** `hostPorts` is empty, a number, or a range from which the engine chooses. */
+/**
+ * Whether `hostPorts` includes one of Jangada's own ports. It is empty, a number, or a range from which the engine
+ * chooses.
+ */
 function hasReservedPort(hostPorts: string): boolean {
   const [first = 0, last = first] = hostPorts.split('-').map(Number)
   return first <= reservedPorts.last && last >= reservedPorts.first
@@ -220,7 +222,7 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
   Init: none,
   StorageOpt: (options) =>
     Object.keys(options).flatMap((key) => useIf(key !== 'size', 'storage-opt', key, confinement)),
-  // Docker accepts only settings of the container's own namespaces.
+  // Harmless, because Docker accepts only sysctls of the container's own namespaces.
   Sysctls: none,
   ShmSize: none,
   OomScoreAdj: (score) => useIf(score < 0, 'oom-score-adj', String(score), hostPriority),
@@ -255,7 +257,9 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
   BlkioDeviceWriteIOps: none,
 }
 
-/** Records which files a unit reads on its machine. */
+/**
+ * A stand-in for the machine's files. It records each path that the unit reads, and returns `anyFile` as the content.
+ */
 class ReadFiles extends Map<string, string> {
   readonly paths = new Set<string>()
 
@@ -341,8 +345,8 @@ export function namedNetworks({ spec, options }: ParsedFile): readonly string[] 
 }
 
 /**
- * A custom subnet can shadow the routes to other machines. Network drivers and their options can change the host's
- * interfaces.
+ * Finds the privileged flags of `docker network create`. A custom subnet can shadow the routes to other machines.
+ * Network drivers and their options can change the host's interfaces.
  */
 const privilegedNetworks = (spec: ContainerUnitSpec): readonly PrivilegedSetting[] =>
   createdNetworks(spec).flatMap(({ network: { Name, Driver, Options, IPAM } }) => {
@@ -366,7 +370,10 @@ function anyInstance(
   return instance.ok ? instance : undefined
 }
 
-/** An empty variable may remove a part of a value. The rest of the value is still checked. */
+/**
+ * Builds the engine request for the placeholder machine. Empty variables are tolerated here, so that the rest of a
+ * value that contains one is still checked.
+ */
 const engineRequest = (spec: ContainerUnitSpec, files: ReadFiles): ExpansionResult =>
   containerFor({ ...spec, allowsUnsafeEmptyVariables: true }, { ...anyMachine, files })
 
@@ -386,7 +393,7 @@ const usesOfField = <Field extends keyof Fields>(
   value: Fields[Field] | undefined,
 ): readonly Use[] => (value === undefined ? [] : rules[field](value))
 
-/** `EnvironmentFile=` in `[Service]`. The file may hold passwords of other units. */
+/** `EnvironmentFile=` in `[Service]` is privileged, because the file could contain passwords of other units. */
 const environmentFiles = (options: readonly LocatedOption[]): readonly PrivilegedSetting[] =>
   valuesOfKey(options, 'Service', 'EnvironmentFile').map(({ name, value, line }) => ({
     line,
@@ -394,7 +401,7 @@ const environmentFiles = (options: readonly LocatedOption[]): readonly Privilege
     ...hostFile,
   }))
 
-/** `--env-file` and `--label-file`. */
+/** Finds the uses of `--env-file` and `--label-file`, which are privileged because they read files of the machine. */
 function fileFlags(
   { container, environmentFiles: named }: ContainerUnitSpec,
   { paths }: ReadFiles,

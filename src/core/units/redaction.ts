@@ -5,7 +5,7 @@
 
 /**
  * Splits text into runs of letters and digits. A message may quote only part of a flag's value, but it never splits
- * such a run.
+ * such a run, so searching for the runs also finds partial quotes.
  */
 const piecesOf = (text: string): readonly string[] =>
   text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? []
@@ -25,7 +25,10 @@ export function redactSecrets(text: string, secrets: readonly string[]): string 
     .reduce((shown, line) => shown.replaceAll(line, '…'), text)
 }
 
-/** Limits the search. Only a mistake produces more pieces, such as a wrong file in `EnvironmentFile=`. */
+/**
+ * With more pieces than this, the whole message is replaced instead of searched. Only a mistake, such as a wrong file
+ * in `EnvironmentFile=`, produces that many.
+ */
 const piecesMax = 1000
 /** Pieces up to this length must match a whole word, because they occur within many words of any message. */
 const shortPieceMax = 2

@@ -39,7 +39,7 @@ const defaultMode = 0o444
 const idMax = 2 ** 31 - 1
 const options = ['type', 'target', 'uid', 'gid', 'mode']
 
-/** The name of a secret is also a valid file name, with room for a suffix. */
+/** Accepts only names that are also valid file names, even with a suffix appended. */
 export const isSecretName = (text: string): boolean => /^[a-zA-Z0-9][\w.-]{0,127}$/.test(text)
 
 /**

@@ -195,7 +195,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly runsAs: 'container'
   readonly description: string
   /**
-   * The image as written in the file, with variables not expanded. Only for display. The engine gets
+   * The image as written in the file, with variables not expanded. It is only for display. The engine gets
    * `ContainerSpec.Image`.
    */
   readonly image: string
@@ -255,7 +255,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly hasPerMachineVolume?: true
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]
-  /** The digests of the blobs that the unit mounts, and of the blob that holds its image. */
+  /** The digests of the blobs (archives that the cluster stores) that the unit mounts or that contain its image. */
   readonly blobs: readonly string[]
   /** Set if the unit is an instance of a job. */
   readonly job?: JobInstance
@@ -265,8 +265,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
    */
   readonly allowsUnsafeEmptyVariables?: true
   /**
-   * The user who submitted the file had the permission `host-units`. The unit may then start the host units that it
-   * requires. It also runs as a host unit if a timer, path or socket activates it.
+   * The user who submitted the file had the permission `host-units`. The unit is then allowed to start the host units
+   * that it requires. The unit also runs as a host unit if a timer, path or socket activates it.
    */
   readonly mayRunOnHost?: true
 }
@@ -324,8 +324,8 @@ export type ExpansionResult =
       /** The agent unpacks these blobs and adds their mounts to `container`. */
       readonly blobMounts: readonly BlobMount[]
       /**
-       * Values from environment files that may be passwords. Messages must not quote them (`redactValues`).
-       * Values in the image's name are left out, because everybody who may list units sees that name.
+       * Values from environment files, which could be passwords. Messages must not quote them (`redactValues`).
+       * The list omits values that are part of the image's name, because everybody who may list units sees that name.
        */
       readonly sensitiveValues: readonly string[]
       /**

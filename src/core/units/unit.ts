@@ -40,7 +40,7 @@ export function parseUnit(name: string, text: string, given: ParseOptions = {}):
 const isContainerSection = ({ section }: LocatedOption): boolean =>
   section === 'Container' || section === 'X-Compose'
 
-/** Parses the file as a host unit, even if it could run as a container. `whyNotContainer` says why. */
+/** Parses the file as a host unit, even if it could run as a container. `whyNotContainer` is the caller's reason. */
 export function parseHostUnit(
   nameText: string,
   text: string,

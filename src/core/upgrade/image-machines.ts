@@ -29,9 +29,9 @@ type BootingMachine = Pick<
 >
 
 /**
- * Why the machine might not get the image after a reboot. The machine may boot from any boot node, so all of them need
- * the image.
- * `startsFromDisk`: the machine has the image in a boot slot, so it needs no boot node.
+ * Why the machine might not get the image after a reboot. Any boot node (a node that serves network boot) could answer
+ * the machine, so all of them need the image. `startsFromDisk`: the machine has the image on its own disk, so it can
+ * boot even if there is no boot node.
  */
 export function findBootObstacle(
   { id, startsFromDisk }: { readonly id: string; readonly startsFromDisk: boolean },
@@ -55,7 +55,10 @@ export function findBootObstacle(
   return incomplete && `the boot node ${incomplete.name} does not have the image yet`
 }
 
-/** The scheduler's verdict on moving a unit to another machine, ignoring faults (`withoutFaults`). */
+/**
+ * The scheduler's verdict on moving a unit to another machine, ignoring crash loops, drains, and broken engines or
+ * disks (`withoutFaults`).
+ */
 interface OtherMachine {
   /** Undefined when the machine may run the unit. */
   readonly obstacle: { readonly kind: string } | undefined

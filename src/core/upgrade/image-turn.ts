@@ -1,20 +1,20 @@
 /**
- * Decides the next step for the machine whose turn it is to get a system image:
+ * A system image upgrade handles one machine at a time, in that machine's "turn". Decides the next step of a turn:
  *
- * 1. The boot nodes copy the image, and a machine with boot slots stores it on its disk.
+ * 1. The boot nodes copy the image, and a machine that can boot from its own disk stores the image there.
  * 2. The leader drains the machine, and waits until the units that can move run elsewhere.
- * 3. The leader records the machine's boot id, and then asks the machine to reboot if it still has that id.
+ * 3. The leader records the machine's boot id, and then sends a reboot request that is valid only for that boot id.
  * 4. The machine must come back with the image, its engine must answer, and its remaining units must be active.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { ImageTurn } from '../records/schemas/upgrade.ts'
 
-/** How long a machine may be unresponsive before its reboot. */
+/** The upgrade fails if a machine is unresponsive for this long before it is asked to reboot. */
 export const silentMsMax = 120_000
 /**
- * Generous because a server's memory test can take minutes, and UEFI can spend five minutes trying to boot over the
- * network.
+ * The time limit for a reboot. It is generous because a server's memory test can take minutes, and UEFI can spend five
+ * minutes trying to boot over the network.
  */
 export const rebootMsMax = 15 * 60_000
 
@@ -38,7 +38,7 @@ export interface TurnFacts {
   readonly report: MachineReport | undefined
   /** Why the state of other machines does not allow this machine to reboot now. Undefined if it may reboot. */
   readonly obstacle: string | undefined
-  /** Why the drain is not complete. */
+  /** Why the drain is not complete. Undefined once it is complete. */
   readonly drainObstacle: string | undefined
   /** The units that should run on the machine. */
   readonly placedUnits: readonly string[]
@@ -84,7 +84,7 @@ export function nextTurnStep(facts: TurnFacts): TurnStep {
   }
 }
 
-/** The report, if it comes from the boot that the machine's record describes. */
+/** The report, if the machine is ready and the report has the same boot id as the machine's record. */
 const currentReport = ({ machine, report }: TurnFacts): MachineReport | undefined =>
   machine.status === 'ready' && report?.bootId === machine.bootId ? report : undefined
 

@@ -7,7 +7,8 @@
  * | complete                    | new     |             | earlier         |
  * | rolling back or rolled back | earlier | new         |                 |
  *
- * Profiles refer to `NAME`. So a machine that reboots by accident before its turn boots the earlier image.
+ * Boot profiles refer to `NAME`. So if a machine reboots by accident before its turn in the upgrade, it gets the
+ * earlier image.
  */
 import { JangadaError } from '../../base/errors.ts'
 import { type ImageManifest, isImageName, rootImageOf } from '../../base/machines/image-manifest.ts'
@@ -29,7 +30,7 @@ export interface ImageRename {
 export const versionName = (image: string, kind: VersionKind): string =>
   kind === 'current' ? image : `${image}.${kind}`
 
-/** Whether upgrades replace and delete the image with this name. A profile must not name such an image. */
+/** Whether the name is reserved for upgrades, which replace and delete such images. A boot profile must not use it. */
 export const isVersionName = (name: string): boolean =>
   name.endsWith('.next') || name.endsWith('.previous')
 
@@ -69,7 +70,7 @@ export function requireUpgradeTarget(manifest: ImageManifest, current: ImageMani
 const isRelease = (manifest: ImageManifest | undefined, { sha256 }: Release): boolean =>
   manifest !== undefined && rootImageOf(manifest) === sha256
 
-/** The image that the machines get. Undefined when an operator has deleted or replaced it. */
+/** The image that the upgrade installs. Undefined when an operator has deleted or replaced it. */
 export const findTargetImage = (
   { to }: Pick<UpgradeRecord, 'to'>,
   { next, current }: ImageVersions,
@@ -101,8 +102,8 @@ export function renamesAtCompletion(
 }
 
 /**
- * As soon as a rollback starts, all machines boot the earlier image. `reverted` is the result of
- * `revertUpgrade`. Throws JGD_NOT_FOUND when the cluster no longer has this image.
+ * The renames at the start of a rollback. From then on, any machine that boots gets the earlier image. `reverted` is
+ * the result of `revertUpgrade`. Throws JGD_NOT_FOUND when the cluster no longer has the earlier image.
  */
 export function renamesForRollback(
   reverted: Pick<UpgradeRecord, 'to'>,

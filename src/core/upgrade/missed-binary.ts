@@ -1,6 +1,7 @@
 /**
- * The cluster records only the last upgrade. So the record of an image upgrade also lists the machines that were lost
- * or off during the last upgrade of the binary. They get that binary when they are back.
+ * Tracks the machines that missed the last upgrade of the binary because they were lost or off. They get that binary
+ * when they are back. The cluster keeps only one upgrade record, so a later system image upgrade carries this list over
+ * into its own record.
  *
  * A missed image needs no such list, because a machine gets the image with a later boot.
  */
@@ -14,7 +15,7 @@ export function inheritMissedBinary(replaced: UpgradeRecord): MissedBinary | und
   return keepAbsent({ to, attempt, source, absent, ...(machine && { machine }) }, () => true)
 }
 
-/** Undefined if no machine is left. */
+/** Filters the list of absent machines with `isKept`. Undefined if the list becomes empty. */
 export function keepAbsent(
   { machine, ...missed }: MissedBinary,
   isKept: (id: string) => boolean,
@@ -25,8 +26,9 @@ export function keepAbsent(
 }
 
 /**
- * The machine that gets the missed binary now, if any. It goes before the next machine of the image upgrade, but never
- * interrupts a turn. `machines`: as for `nextUpgradeStep` of the image upgrade.
+ * The machine that gets the missed binary now, if any. It takes precedence over the next machine of the image upgrade,
+ * but waits while a machine is in the middle of getting the image. `machines` is the list that `nextUpgradeStep` gets
+ * for the image upgrade.
  */
 export function nextForMissedBinary(
   upgrade: UpgradeRecord,
@@ -43,7 +45,7 @@ export function nextForMissedBinary(
     ({ id, status }) => id === missed.machine && status === 'ready',
   )
   const step = nextUpgradeStep(
-    // The image upgrade does not wait for its absent machines, so neither does the binary.
+    // The image upgrade does not wait for its absent machines, so the binary upgrade does not wait for them either.
     { ...missed, state: 'done', absent: [...missed.absent, ...upgrade.absent] },
     machines.map((each) => ({
       ...each,

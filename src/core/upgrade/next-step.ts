@@ -1,8 +1,8 @@
 /**
- * Decides which machine gets the new release next. Only one machine at a time restarts its node or reboots, and only while
- * all others are healthy. A machine that fails stops the upgrade (`node/leader/upgrade/upgrade.ts`).
+ * Decides which machine gets the new release next. Only one machine at a time restarts its node or reboots, and only
+ * while all others are healthy. A machine that fails stops the upgrade (`node/leader/upgrade/upgrade.ts`).
  *
- * Voters come first, because they check everything that workers write, and an older voter may refuse what a newer
+ * Voters come first, because they check everything that workers write, and an older voter might refuse what a newer
  * worker writes. In a rollback, voters come last for the same reason.
  */
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -39,8 +39,8 @@ export interface UpgradeTarget extends Pick<UpgradeRecord, 'state' | 'absent'> {
 
 /**
  * Whether the machine counts as running the binary of the upgrade. A netbooted machine gets its binary from a boot
- * node, which may not be upgraded yet. So a machine that has rebooted since its turn gets another turn, unless the
- * upgrade is complete and does not list the machine in `absent`.
+ * node, which might still serve the old one. So a machine that has rebooted since it was upgraded is upgraded again,
+ * unless the upgrade is complete and does not list the machine in `absent`.
  */
 export function hasTargetBinary(
   { to, state, absent }: UpgradeTarget,
@@ -80,8 +80,8 @@ export function nextUpgradeStep(
       !machine.isUpgraded &&
       machine.isSkipped !== true &&
       !isAbsent(upgrade, machine) &&
-      // A completed upgrade continues only for the machines that were lost at the time. Other machines may run any
-      // release.
+      // A completed upgrade continues only for the machines that were lost at the time. It ignores which release the
+      // other machines run.
       (upgrade.state === 'running' || upgrade.absent.includes(machine.id)),
   )
   // The machine whose turn it is may be restarting its node, so its health is not checked.
@@ -99,7 +99,10 @@ export function nextUpgradeStep(
   return next === undefined ? { kind: 'finish' } : { kind: 'upgrade', machine: next }
 }
 
-/** Why `machine` must not restart or reboot now. A drain can take long, so the leader checks this again until the reboot. */
+/**
+ * Why `machine` must not restart or reboot now. A drain can take long, so the leader checks this again until the
+ * reboot.
+ */
 export function findRebootObstacle(
   upgrade: Progress,
   machine: UpgradeMachine,
@@ -131,7 +134,10 @@ function findUnhealthyMachine(
   return undefined
 }
 
-/** A sole voter may always restart, because it could not be upgraded otherwise. */
+/**
+ * Returns a reason to wait if restarting `next` would cost the quorum. A sole voter may always restart, because it
+ * could not be upgraded otherwise.
+ */
 function findLostMajority(
   next: UpgradeMachine,
   machines: readonly UpgradeMachine[],

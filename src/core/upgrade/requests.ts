@@ -21,7 +21,7 @@ interface Start {
   readonly nowMs: number
 }
 
-/** How long the machines can return to the earlier release after the upgrade is complete. */
+/** How long a rollback to the earlier release stays possible after the upgrade is complete. */
 const rollbackWindowMs = 24 * 3_600_000
 
 /** Throws JGD_CONFLICT or JGD_FEATURE_LEVEL. */
@@ -81,7 +81,10 @@ export function requireMayStart(
   )
 }
 
-/** The commands for a stopped upgrade. After a rollback, `back` would install the rejected release again. */
+/**
+ * The commands to suggest for a stopped upgrade. A stopped rollback omits `back`, which would install the rejected
+ * release again.
+ */
 export const describeNextCommands = ({ isBack }: UpgradeRecord): string =>
   isBack === true
     ? '"jangada upgrade resume"'
@@ -128,14 +131,20 @@ function findReboot({ state, machine, turn, absent }: UpgradeRecord) {
   return state === 'done' && !absent.includes(machine) ? undefined : { machine, turn }
 }
 
-/** The machine that may be replacing its binary. It keeps its turn, or a second node would restart at the same time. */
+/**
+ * The machine that might be replacing its binary right now. It must remain the upgrade's current machine. Otherwise a
+ * second node would restart at the same time.
+ */
 function findReplacingMachine({ image, state, machine, absent, missedBinary }: UpgradeRecord) {
   if (image !== undefined) return missedBinary?.machine
   if (state === 'failed' || machine === undefined) return undefined
   return state === 'done' && !absent.includes(machine) ? undefined : machine
 }
 
-/** `image`: the name of the system image that is the new target; undefined for a binary. */
+/**
+ * The progress fields for an upgrade whose target changes. A machine that is restarting or rebooting keeps its turn.
+ * `image`: the name of the system image that is the new target; undefined for a binary.
+ */
 function progressForNewTarget(
   current: UpgradeRecord | undefined,
   image: string | undefined,
@@ -150,7 +159,7 @@ function progressForNewTarget(
   return { absent, machine, turn: { ...turn, hasNewTarget: true } }
 }
 
-/** Returns all machines to the release from before the upgrade. */
+/** Starts a rollback of all machines to the release from before the upgrade. */
 export function revertUpgrade(
   current: UpgradeRecord | undefined,
   { featureLevel, lost }: UpgradeConditions,
@@ -203,7 +212,10 @@ export function acceptUpgrade(current: UpgradeRecord | undefined): UpgradeRecord
   )
 }
 
-/** Whether the feature level must not rise, because the earlier release could not read newer records. */
+/**
+ * Whether the cluster's feature level is frozen to keep a rollback possible. The earlier release could not read the
+ * records of a higher level.
+ */
 export const holdsFeatureLevelForRollback = (
   upgrade: UpgradeRecord | undefined,
   nowMs: number,
@@ -223,7 +235,9 @@ const describeEnd = (upgrade: UpgradeRecord): string =>
     ? `to ${describeTarget(upgrade)} is complete`
     : `has failed: ${upgrade.reason}`
 
-/** An older binary could not read what the cluster has written since its feature level has risen. */
+/**
+ * Refuses a release whose feature level is below the cluster's, because it could not read the cluster's newer records.
+ */
 function requireLevel({ version, featureLevel }: Release, clusterLevel: number): void {
   if (featureLevel >= clusterLevel) return
   throw new JangadaError(

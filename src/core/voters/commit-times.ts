@@ -1,8 +1,8 @@
 /** Measures how far a follower is behind in time, from samples of the leader's commit index. */
 
 /**
- * At ten samples a second this covers one minute. For a follower that is further behind, `isLowerBound` is
- * true.
+ * The number of samples kept. At ten samples a second, they cover one minute. For a follower that is further behind,
+ * `isLowerBound` is true.
  */
 const samplesMax = 600
 

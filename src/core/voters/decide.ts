@@ -4,10 +4,10 @@
  *
  * The order of the steps matters:
  * - delete records of members that no longer exist, and remove learners that cannot catch up
- * - replace voters that are gone or demoted, and correct the number of voters
+ * - replace voters that are gone or that an operator has demoted, and correct the number of voters
  * - replace voters that have been lost for ten minutes
- * - distribute the voters better over disks and failure domains
- * - keep standbys
+ * - swap voters to prefer machines with a disk, and to spread over more failure domains
+ * - maintain the number of standbys (learners that are ready to become voters)
  *
  * A new voter is always a learner that has caught up. Every step leaves a configuration with a live majority.
  */
@@ -184,7 +184,7 @@ function replaceLostVoter(states: MemberStates): VotersStep | undefined {
   return changeVoters(states, { add: [learner], demote: [], remove: [removed], why })
 }
 
-/** Swaps one voter if the result matches the operator's settings better, or survives more failures. */
+/** Swaps one voter if the new set of voters matches the operator's settings better, or survives more failures. */
 function improveVoters(states: MemberStates): VotersStep | undefined {
   const { view } = states
   const { voters } = view
@@ -306,8 +306,8 @@ const waitFor = (states: MemberStates, learner: MemberId): VotersStep =>
   none(`${states.nameOf(learner)} is still catching up`)
 
 /**
- * Returns the learner that can vote soonest. Among equals, it returns the learner that gives the lowest `costOf`
- * together with the voters in `remaining`.
+ * Returns the learner that gives the lowest `costOf` together with the voters in `remaining`. Learners that have caught
+ * up take precedence over all others.
  */
 function bestLearner(states: MemberStates, remaining: readonly MemberId[]): MemberId | undefined {
   const ordered = sortByValue(states, states.learners, remaining)
@@ -338,8 +338,8 @@ function compareValue(
 }
 
 /**
- * Chooses the voter to remove: dead voters first, then the one whose removal costs least. Among equals, the newest
- * member is chosen first, and the leader last.
+ * Chooses the voter to remove: dead voters first, then the voter whose removal leaves the set with the lowest `costOf`.
+ * Among equals, the newest member is chosen first, and the leader last.
  */
 function leastValuableVoter(states: MemberStates, voters: readonly MemberId[]): MemberId {
   const { self } = states.view

@@ -13,7 +13,7 @@ import {
 
 export class MemberStates {
   readonly view: VotersView
-  /** The machines that an operator has promoted. */
+  /** The machines that an operator has promoted, that is, asked to be voters. */
   readonly promoted: readonly VoterMachine[]
   readonly #machines: ReadonlyMap<MachineId, VoterMachine>
   readonly #members: ReadonlyMap<MemberId, VoterMember>
@@ -66,7 +66,7 @@ export class MemberStates {
     return machine === undefined || machine.status === 'left' || this.hasLostDisk(id)
   }
 
-  /** An operator has demoted the machine. */
+  /** An operator has demoted the machine, that is, asked that it not vote. */
   isDemoted(id: MemberId): boolean {
     return this.machineOf(id)?.preference === 'worker'
   }
@@ -97,7 +97,7 @@ export class MemberStates {
     return this.isAlive(id) && this.#members.get(id)?.caughtUp === true
   }
 
-  /** Machines without a member on which a new member could start now. */
+  /** Machines that run no Raft member and could start one now. */
   get candidates(): VoterMachine[] {
     return this.possibleCandidates.filter(
       ({ status, inBackoff }) => status === 'ready' && !inBackoff,

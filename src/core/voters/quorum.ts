@@ -3,7 +3,7 @@ import { majorityOf } from './view.ts'
 
 export interface QuorumMember {
   readonly name: string
-  /** The member has answered the leader recently. The leader always answers itself. */
+  /** The member has answered the leader recently. Always true for the leader itself. */
   readonly isReachable: boolean
   /** How long the member has not answered; 0 if it answers, or if the time is unknown. */
   readonly silentMs: number
@@ -19,7 +19,7 @@ export interface Quorum {
   readonly majority: number
   /** Voters that answer. */
   readonly answering: number
-  /** The number of voters that may still be lost before writes block; negative if the quorum is already lost. */
+  /** How many more voters can fail without blocking writes; negative if the quorum is already lost. */
   readonly failureTolerance: number
   readonly summary: string
 }

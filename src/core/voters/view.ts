@@ -11,7 +11,10 @@ export interface VoterMachine {
   readonly status: 'ready' | 'lost' | 'left'
   /** When the caller first saw the machine in this status, on the caller's monotonic clock. */
   readonly sinceMs: number
-  /** The machine may vote: its role ceiling, its disk and its version allow it, and it is not switched off. */
+  /**
+   * The machine is allowed to vote: the role that it was admitted with, its disk and its version allow it, and it is
+   * not switched off.
+   */
   readonly eligible: boolean
   /**
    * The leader has just asked the machine to start a member, or the machine's last member failed. The machine is not
@@ -53,7 +56,7 @@ export interface VotersView {
   /** The previous voters, while a change of the voters is in progress. Otherwise empty. */
   readonly outgoing: readonly MemberId[]
   readonly learners: readonly MemberId[]
-  /** The members in the records, including those that are not in the configuration. */
+  /** The members that have a record in the store, including those that are not in the Raft configuration. */
   readonly members: readonly VoterMember[]
   readonly machines: readonly VoterMachine[]
 }
@@ -63,7 +66,10 @@ export type VotersStep =
   | { readonly kind: 'none'; readonly why: string }
   /** Start a new member on this machine, as a learner. */
   | { readonly kind: 'addLearner'; readonly machine: MachineId; readonly why: string }
-  /** One change: `add` become voters, `demote` become standbys, `remove` leave. */
+  /**
+   * One membership change: the members in `add` become voters, those in `demote` become learners, and those in `remove`
+   * are removed.
+   */
   | {
       readonly kind: 'change'
       readonly add: readonly MemberId[]
@@ -71,14 +77,17 @@ export type VotersStep =
       readonly remove: readonly MemberId[]
       readonly why: string
     }
-  /** The leader will no longer be a voter. Another member must lead first. */
+  /** Transfer the leadership to `to`, because the leader is about to lose its vote. */
   | { readonly kind: 'transfer'; readonly to: MemberId; readonly why: string }
   /** Delete the record of a member that is not in the configuration. */
   | { readonly kind: 'deleteRecord'; readonly member: MemberId }
 
 /** A voter whose machine is lost for this long is replaced, if another machine can take its place. */
 export const voterReplaceAfterMs = 600_000
-/** A learner does not vote, so it is removed sooner. Its machine starts a new learner when it is back. */
+/**
+ * A learner whose machine is lost for this long is removed. This is sooner than for a voter, because a learner has no
+ * vote. Its machine starts a new learner when it is back.
+ */
 export const learnerReplaceAfterMs = 10_000
 /** The number of learners that are kept ready to vote, besides those that a current change needs. */
 export const standbysMax = 2

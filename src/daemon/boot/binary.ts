@@ -17,7 +17,7 @@ import {
 } from '../../platform/files/file-tree.ts'
 import type { Log } from '../../ports/log.ts'
 
-/** In the state directory. It contains compressed binaries, named by the digests of the originals. */
+/** A subdirectory of the state directory. It contains compressed binaries, named by the digests of the originals. */
 const compressedDirectory = 'compressed-binary'
 
 export interface OwnBinaryOptions {
@@ -53,7 +53,7 @@ export function createCompressedBinaryCache(
   { stateDirectory, log, signal }: OwnBinaryOptions,
 ): (digest: string) => FileContent | undefined {
   const directory = path.join(stateDirectory, compressedDirectory)
-  /** Stays small, because a node stores only a few binaries from other nodes. */
+  /** Needs no size limit, because a node stores only a few binaries from other nodes. */
   const copies = new Map<string, FileContent | undefined>()
   const create = async (digest: string): Promise<void> => {
     try {

@@ -1,4 +1,7 @@
-/** Starts the network boot service on this machine's boot links, and manages the machine's system images. */
+/**
+ * Starts the network boot service on this machine's boot links (the interfaces on which other machines netboot), and
+ * manages the machine's system images.
+ */
 import { isDeepStrictEqual } from 'node:util'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { isKernelArgument } from '../../base/machines/kernel-argument.ts'
@@ -67,7 +70,7 @@ export interface BootServiceOptions {
   readonly clusterId: string
   readonly machineId: string
   readonly signal: AbortSignal
-  /** Resolves with a nonce from a voter. */
+  /** Gets a boot nonce from a voter: the secret with which a netbooted machine joins the cluster. */
   readonly createNonce: (machine: NonceRequest) => Promise<string>
   /** Asks a voter whether the nonce is still unused. */
   readonly isUnusedNonce: (nonce: string) => Promise<boolean>
@@ -76,8 +79,8 @@ export interface BootServiceOptions {
 }
 
 /**
- * Undefined without boot links. Rejects with JGD_FORBIDDEN on a restricted worker. The links open when they are
- * ready, and close when `signal` aborts.
+ * Returns undefined if no boot links are configured. Rejects with JGD_FORBIDDEN on a restricted worker. Each link is
+ * served as soon as its interface has an address, until `signal` aborts.
  */
 export async function openBootService(
   options: BootServiceOptions,
@@ -174,7 +177,10 @@ const dhcpEvents = (
   onUnknownRelay: (relay) => writeEvent(options, unknownRelayEvent(relay)),
 })
 
-/** Anybody can send relay packets, so the operator must confirm that the addresses belong to their router. */
+/**
+ * Anybody can send DHCP relay packets, so a relay is never trusted automatically. The event gives the operator the
+ * command that adds it.
+ */
 function unknownRelayEvent({
   address,
   clientAddress,

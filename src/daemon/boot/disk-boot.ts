@@ -1,6 +1,7 @@
 /**
- * Keeps the boot slots on this machine's own disk up to date, so that the machine also starts when no boot node
- * answers. Only machines that run the system image and keep their state on a disk have boot slots.
+ * Keeps the boot slots on this machine's own disk up to date, so that the machine can boot even when no boot node
+ * answers. A boot slot is a directory with one version of the operating system, as in A/B updates. Only machines that
+ * run the system image and keep their state on a disk have boot slots.
  */
 import os from 'node:os'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
@@ -81,7 +82,10 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
   })
 }
 
-/** The slots get no binary that is on trial according to the state directory. */
+/**
+ * Creates the updater of the slots. It does not store a binary that is on trial, that is, newly installed by an upgrade
+ * and not confirmed yet.
+ */
 export function createSlotUpdates(
   options: Omit<SlotUpdatesOptions, 'isOnTrial'> & Pick<DiskBootOptions, 'stateDirectory'>,
 ): SlotUpdates {

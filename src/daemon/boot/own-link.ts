@@ -25,7 +25,8 @@ export async function ownBootLink(): Promise<string | undefined> {
     mac: await bootCardMac(),
   }
   const link = findBootLink(networkLinks(), origin)
-  // A machine that started from its disk may have been moved to another network, where it must not serve DHCP.
+  // A machine that started from its disk may have been moved to another network, where it must not serve DHCP. A
+  // changed subnet reveals the move.
   const [previousAddressText, prefix] = ((await kernelArgument('address')) ?? '').split('/')
   const previousAddress = parseIpv4(previousAddressText ?? '')
   const currentAddress = parseIpv4(link?.address ?? '')

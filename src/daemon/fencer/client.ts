@@ -1,4 +1,7 @@
-/** The agent's connection to the fencer of its machine. It uses the running fencer, or starts one. */
+/**
+ * The agent's connection to the fencer: a separate process that kills containers with `Fencing=stop` when the machine
+ * is partitioned. The client uses the running fencer, or starts one.
+ */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { readFile, rm } from 'node:fs/promises'
 import net from 'node:net'
@@ -43,7 +46,8 @@ export class FencerClient implements Fencer {
 
   async send({ deadlineMs, guard, drop }: Parameters<Fencer['send']>[0]): Promise<FencerResponse> {
     const socket = await this.#connect()
-    // The agent's clock starts with its process; the kernel's clock is the same for all processes.
+    // Convert the deadline from the agent's clock, which starts with its process, to the kernel's clock, which the
+    // fencer shares.
     const shiftMs = kernelMonotonicMs() - this.#clock.monotonicMs()
     const request = {
       deadlineMs: deadlineMs === undefined ? undefined : deadlineMs + shiftMs,

@@ -3,7 +3,7 @@ import { assert } from '../../base/assert.ts'
 import type { FencerResponse, FencerRequest } from '../../core/liveness/fencer.ts'
 
 /**
- * Several times the size of the largest request, which lists all containers that may be guarded.
+ * Several times the size of the largest request, which lists the maximum number of containers for the fencer to guard.
  */
 const lineBytesMax = 4 * 1024 * 1024
 

@@ -1,7 +1,7 @@
 /**
  * `jangada fencer SOCKET`: the fencer of a machine. The agent tells it which containers to guard: the fencer
  * stops them at a deadline, which the agent extends as long as its heartbeats are acknowledged
- * (`core/liveness/fencer.ts`). It keeps running when the agent exits, and needs neither the disk nor the
+ * (`core/liveness/fencer.ts`). The fencer keeps running when the agent exits, and needs neither the disk nor the
  * container engine.
  */
 import { rmSync, writeFileSync } from 'node:fs'
@@ -18,7 +18,7 @@ import { LineReader, pidFile, readRequest } from './messages.ts'
  * The fencer exits after this time without a container to guard. The agent starts another one when needed.
  */
 const idleMs = 60_000
-/** The fencer notices within this time that its machine was suspended. */
+/** The fencer wakes up at least this often, to notice that its machine was suspended. */
 const longestWaitMs = 250
 /**
  * A shorter suspension is ignored. It may be a measurement error, because two clocks are read one after
@@ -92,7 +92,8 @@ class FencerProcess {
     this.#recordSuspension()
     const nowMs = kernelMonotonicMs()
     const { terminate, kill } = this.#state.takeActions(nowMs)
-    // Otherwise systemd would restart a host unit after the kill.
+    // Delete the file that allows systemd to start a host unit. Otherwise systemd would restart the unit after the
+    // kill.
     for (const id of [...terminate, ...kill]) this.#hostUnits.revokePermit(id)
     if (kill.length > 0) this.#killer.kill(kill)
     if (terminate.length > 0) this.#killer.terminate(terminate)

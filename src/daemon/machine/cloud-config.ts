@@ -1,7 +1,7 @@
 /**
- * On machines that run the system image, applies the cloud-config of the machine's profile. The node receives it on
- * admission, and keeps it in the state directory in case the cluster is unreachable at a later boot. cloud-init
- * applies it at most once per boot.
+ * On machines that run the system image, applies the cloud-config in the machine's boot profile (its boot settings).
+ * The node receives the cloud-config when the machine is admitted, and keeps it in the state directory in case the
+ * cluster is unreachable at a later boot. cloud-init applies it at most once per boot.
  */
 import { utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
@@ -16,7 +16,9 @@ const unit = 'jangada-cloud-config.service'
 /** The node waits at most this long, and then starts even if a cloud-config command is still running. */
 const applyMsMax = 60_000
 
-/** Keeps `text` for the next start. It is undefined if the profile has no cloud-config. */
+/**
+ * Stores `text` for the next start. Undefined means that the profile has no cloud-config: the stored one is deleted.
+ */
 export async function storeCloudConfig(disk: Disk, text: string | undefined): Promise<void> {
   if (text !== undefined) return replaceFile(disk, storedFile, utf8(text))
   if (!(await disk.exists(storedFile))) return

@@ -34,7 +34,7 @@ export async function runDiskProcess(): Promise<void> {
       clock: systemClock(),
       paths,
       bootCluster: await kernelArgument('cluster'),
-      // Only root can write this file.
+      // The content needs no validation, because only root can write this file.
       request: text === undefined ? undefined : (JSON.parse(text) as DiskRequest),
       withoutEngine,
     })
@@ -53,7 +53,9 @@ export async function runLateDiskProcess(): Promise<void> {
   if (await hasLateDisk(setup, known)) await withoutEngine(runDiskProcess)
 }
 
-/** Stops the engine while `work` runs. Rejects if the engine already has containers, because they would lose their data. */
+/**
+ * Stops the engine while `work` runs. Rejects if the engine already has containers, because they would lose their data.
+ */
 async function withoutEngine(work: () => Promise<void>): Promise<void> {
   if ((await namesIn(`${paths.engine}/containers`)).length > 0) {
     throw new JangadaError('JGD_CONFLICT', 'the container engine already has containers', {
@@ -64,7 +66,7 @@ async function withoutEngine(work: () => Promise<void>): Promise<void> {
   try {
     await work()
   } finally {
-    // The engine starts only after this process has ended, so this process must not wait for it.
+    // systemd starts the engine only after this process has ended, so waiting for the start would deadlock.
     const start = ['--no-block', 'start', ...engineUnits]
     await runCommand('systemctl', start, { timeoutMs: systemctlTimeoutMs })
   }

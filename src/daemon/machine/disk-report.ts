@@ -15,7 +15,7 @@ export const writeDiskReport = (report: DiskReport): Promise<void> =>
 /** Undefined on machines that do not run the system image, and on machines without a disk. */
 export async function readDiskReport(): Promise<DiskReport | undefined> {
   const text = await readTextIfExists(`${runtimeDirectory}/${reportName}`)
-  // Only root can write this file.
+  // The content needs no validation, because only root can write this file.
   return text === undefined ? undefined : (JSON.parse(text) as DiskReport)
 }
 

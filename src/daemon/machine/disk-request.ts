@@ -52,8 +52,8 @@ export async function requestDisk(
 }
 
 /**
- * Waits until no request for a disk is pending. Until then, the node must not use its state directory: the disk is
- * mounted over it. A node that restarts meanwhile has to wait too.
+ * Waits until no request for a disk is pending. Until then, the node must not use its state directory, because the disk
+ * is about to be mounted over it. A node that restarts meanwhile has to wait too.
  */
 export async function waitUntilDiskIsPrepared(clock: Clock, file = diskRequestFile): Promise<void> {
   const deadlineMs = clock.monotonicMs() + requestMsMax

@@ -1,7 +1,7 @@
 /**
  * Puts the state of the node and the data of the container engine on a disk of this machine, on machines that
- * run the system image. This runs as a separate process (`jangada-disk.service`), because the node itself may neither
- * mount nor write disks. It runs:
+ * run the system image. This runs as a separate process (`jangada-disk.service`), because the node itself has no
+ * permission to mount or write disks. It runs:
  * - At every boot, before the node and the engine start. In this case it uses only a disk that already holds this
  *   machine's state.
  * - When the node has joined a cluster that allows it to use a disk. The node has no units yet, so the engine
@@ -81,8 +81,9 @@ export async function setUpDisk(setup: DiskSetup): Promise<DiskReport> {
     const decision = decideDisk(input)
     if (decision.kind === 'none') return createReport(input, undefined, false)
     const { kind, name } = decision
-    // Fall back to another disk only if this one is defective. If it is good and holds this machine's state, but
-    // setup fails (for example, the engine does not stop), the machine can still use it after a reboot.
+    // Fall back to another disk only if this one is defective. If the disk works and has this machine's state, but a
+    // later step fails (for example, the engine does not stop), no other disk is tried: the machine can use this one
+    // after a reboot.
     let isGood = false
     try {
       if (kind === 'prepare') {
@@ -201,8 +202,8 @@ async function finishStateCopy(paths: DiskPaths): Promise<void> {
  * Rejects with JGD_OTHER_HARDWARE when the disk was moved here from another machine, or when another machine is using
  * it right now. Nothing is written before this check.
  *
- * The journal is not replayed yet, so a file that was replaced just before a power cut may be unreadable. Therefore the
- * check reads only `hardware.json`, which rarely changes.
+ * The file system's journal is not replayed yet, so a file that was replaced just before a power cut may be unreadable.
+ * Therefore the check reads only `hardware.json`, which rarely changes.
  */
 async function requireOwnDisk(setup: DiskSetup, name: string, input: DiskInput): Promise<void> {
   const { devices, host, paths } = setup
@@ -223,7 +224,8 @@ async function requireOwnDisk(setup: DiskSetup, name: string, input: DiskInput):
       await devices.unmount(paths.disk)
     }
   } catch (error) {
-    // After a power cut, a file system may be unreadable until it is repaired.
+    // After a power cut, a file system may be unreadable until it is repaired. So ignore read errors if the disk's
+    // label names this machine.
     if (!hasOwnLabel || isJangadaError(error, 'JGD_OTHER_HARDWARE')) throw error
   }
 }

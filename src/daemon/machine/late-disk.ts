@@ -1,7 +1,8 @@
 /**
- * A disk may take minutes after boot to become ready, for example behind a RAID controller. The machine then has no
- * state, and asks for admission with a new key. This can deadlock: admission needs a quorum, and the quorum may need
- * the voter whose state is on that disk. So the node keeps looking for its disk while it waits for admission.
+ * A disk may take minutes after boot to become ready, for example behind a RAID controller. Without its state, the
+ * machine has lost its key, and asks to be admitted to the cluster with a new one. This can deadlock: admission needs a
+ * quorum, and the quorum may need the voter whose state is on that disk. So the node keeps looking for its disk while
+ * it waits for admission.
  */
 import { runCommand } from '../../platform/commands.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'

@@ -45,7 +45,7 @@ export async function machineFacts(
 }
 
 /**
- * The `jangada.*` arguments of the kernel's command line. They tell a blank machine which cluster to join.
+ * The `jangada.*` arguments of the kernel's command line. They tell a netbooted machine which cluster to join.
  */
 export interface BootArguments {
   readonly joinAddresses: readonly string[]
@@ -88,7 +88,8 @@ export async function bootArguments(): Promise<BootArguments | undefined> {
 
 /**
  * Whether the state directory survives a restart of the machine. The system image runs from memory, whether it
- * was started over the network or from a disk. So its state directory survives only if it is mounted from a disk.
+ * was started over the network or from a disk. So on a machine that runs the image, the state directory survives only
+ * if it is mounted from a disk.
  */
 export async function isStateDurable(stateDirectory: string): Promise<boolean> {
   const isSystemImage = (await kernelArgument('sha256')) !== undefined

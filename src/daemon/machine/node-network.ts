@@ -27,7 +27,7 @@ export interface NodeNetworkOptions {
 
 /**
  * Polls each interface's gateway and the name servers until `signal` aborts. The returned function gives the latest
- * values, and returns the same object until they change. Before the first read has ended, the result
+ * values, and returns the same object until they change. Until the first poll has finished, the result
  * has neither a gateway nor name servers.
  */
 export function pollGatewaysAndNameServers(

@@ -14,7 +14,7 @@ import { runCommand } from '../../platform/commands.ts'
 import { digestOfFile, newSha256 } from '../../platform/crypto/digest.ts'
 import type { Program, ProgramFile, ProgramInfo, StoredProgram } from '../../ports/host/program.ts'
 
-/** Much longer than a start takes on a busy machine. */
+/** The timeout for `jangada release-info`. Much longer than the binary takes to start on a busy machine. */
 const infoTimeoutMs = 30_000
 
 export interface InstalledProgramOptions {
@@ -138,8 +138,8 @@ export async function restorePrevious(file: string): Promise<void> {
 }
 
 /**
- * Starts `jangada upgrade-trial` with the earlier binary, because that one is known to work. Rejects if it does not
- * start: without it, nothing would put the earlier binary back.
+ * Starts `jangada upgrade-trial`, the watchdog that rolls back a failing new binary. The watchdog runs from the earlier
+ * binary, which is known to work. Rejects if it does not start, because nothing else would put the earlier binary back.
  */
 export async function startTrialWatch(file: string, stateDirectory: string): Promise<void> {
   const args = ['upgrade-trial', stateDirectory, file]
@@ -150,7 +150,10 @@ export async function startTrialWatch(file: string, stateDirectory: string): Pro
   child.unref()
 }
 
-/** Runs a binary only to see that it works here. Rejects with JGD_COMMAND_FAILED. */
+/**
+ * Runs a binary to check that it works on this machine, and returns its version and feature level. Rejects with
+ * JGD_COMMAND_FAILED.
+ */
 export async function readProgramInfo(file: string): Promise<ProgramInfo> {
   const output = await runCommand(file, ['release-info'], { timeoutMs: infoTimeoutMs })
   try {

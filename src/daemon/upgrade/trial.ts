@@ -1,6 +1,7 @@
 /**
  * `jangada upgrade-trial STATE-DIR FILE`: a watchdog that runs from the previous binary and monitors the first start
- * of the new one. It restores the previous binary unless the upgraded node works with the cluster in time.
+ * of the new one. It restores the previous binary unless the upgraded node confirms, within a time limit, that it works
+ * with the cluster.
  */
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { readTrial, trialMs, writeTrial } from '../../node/upgrade/trial.ts'
@@ -54,7 +55,7 @@ export async function resumeTrialWatch(
   const disk = directoryDisk(stateDirectory)
   const trial = await readTrial(disk)
   if (trial?.state !== 'trial' || trial.bootId === bootId) return
-  // If this node restarts again, it must not start a second watchdog.
+  // Record the boot id, so that another restart of the node does not start a second watchdog.
   await writeTrial(disk, { ...trial, bootId })
   // A netbooted machine has no previous binary after a reboot, but its node must start anyway.
   await startTrialWatch(file, stateDirectory).catch(() => undefined)

@@ -7,7 +7,7 @@ const retryMsMax = 8000
 
 /**
  * Runs `connect` again and again while the tab is visible, and returns a function that stops the loop. A browser opens
- * at most six connections to one node, so hidden tabs must not keep theirs. `connect` must not reject.
+ * at most six connections to one node, so a hidden tab must close its connections. `connect` must not reject.
  */
 export function whileVisible(connect: (signal: AbortSignal) => Promise<void>): () => void {
   let current: AbortController | undefined

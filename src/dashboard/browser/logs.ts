@@ -6,7 +6,7 @@ import { request, whileVisible } from './connection.ts'
 const linesMax = 500
 /** Longer lines are cut. */
 const lineLengthMax = 2000
-/** A unit may write faster than a browser can draw. */
+/** Redraws are throttled, because a unit can log faster than a browser can draw. */
 const drawEveryMs = 100
 
 interface LogRecord {
@@ -26,7 +26,7 @@ export const followLogs: Browser['followLogs'] = (pattern, onLines) => {
   let timer: number | undefined
   const add = ({ kind, atMs, unit, text = '', message }: LogRecord): void => {
     const id = nextId++
-    // Each connection begins with the latest lines again.
+    // Each new connection sends the latest lines again, so drop the old ones to avoid duplicates.
     if (kind === 'start') lines = []
     else if (message !== undefined)
       lines.push({ id, atMs, unit: undefined, text: sentence(message) })

@@ -10,7 +10,7 @@ import { followLogs } from './logs.ts'
 import { actionPerformer } from './perform.ts'
 import { drawGraph } from './plot.ts'
 
-/** The node sends an event at least every ten seconds. */
+/** The stream is reopened after this time without an event. The node sends one at least every ten seconds. */
 const idleTimeoutMs = 25_000
 const probeMs = 3000
 

@@ -12,7 +12,7 @@ import { jobTable } from './jobs.ts'
 
 const { a, b, code, div, h1, h3, header, i, li, p, section, span, ul } = tags
 
-/** Up to this many machines are drawn with their names and meters. More become small tiles. */
+/** Up to this many machines are drawn with their names and meters. A larger cluster gets small tiles. */
 const machineCardsMax = 60
 const machineWords = {
   good: 'ready',
@@ -150,7 +150,8 @@ const tileLegend = (): Markup =>
   )
 
 /**
- * Memoized. An update to one rack leaves the objects of the other racks unchanged, so only that rack is re-rendered.
+ * The machines of one failure domain, drawn as a rack. Memoized: an update to one rack leaves the objects of the other
+ * racks unchanged, so only that rack is re-rendered.
  */
 function Rack({ rack, isDense }: { rack: Details['racks'][number]; isDense: boolean }): Markup {
   return useMemo(() => {

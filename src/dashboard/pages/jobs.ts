@@ -1,4 +1,4 @@
-/** The pages about jobs: the list, and one job. */
+/** The pages about jobs: the list, and one job. A job runs a container for each row of its table of parameters. */
 import { type ComponentChild, h } from 'preact'
 import { useContext } from 'preact/hooks'
 import type { FailedRow, Frame, Interruption } from '../../node/api/dashboard/views.ts'

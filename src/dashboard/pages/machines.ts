@@ -1,4 +1,4 @@
-/** The pages about machines: the list, one machine, the members, and the boots. */
+/** The pages about machines: the list, one machine, the Raft members, and the network boots. */
 import { h } from 'preact'
 import type { BootItem, BootsPage, Frame, MachinePage } from '../../node/api/dashboard/views.ts'
 import type { MachinesPage, MembersPage } from '../../node/api/dashboard/views.ts'
@@ -147,7 +147,10 @@ export const bootsPage = ({ pending, boots, silentNodes }: BootsPage, { scope }:
     ),
   )
 
-/** The key includes the name, because a pending machine may report the MAC address of another machine. */
+/**
+ * The key includes the name, because the MAC address is not unique: a machine that waits for admission could report
+ * that of another machine.
+ */
 const rowKeyOf = ({ mac, name }: { mac: string; name: string }): string => `${mac} ${name}`
 
 const pendingCard = (pending: NonNullable<BootsPage['pending']>, mayAdmit: boolean): Markup =>

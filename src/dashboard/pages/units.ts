@@ -15,7 +15,9 @@ import { jobLink, status, unitLink } from '../parts.ts'
 
 const { a, button, code, div, form, input, li, p, pre, span, ul } = tags
 
-/** The node lists at most this many units for an action. */
+/**
+ * The highest count in the "Scale" form of a template, because the node lists at most this many units for an action.
+ */
 const instancesMax = 500
 
 export const unitsPage = ({ services }: UnitsPage): Markup =>

@@ -69,8 +69,8 @@ export class ActionRunner {
   }
 
   /**
-   * Begins no new action, and cancels the unfinished ones. A container that is still within its stop grace
-   * period continues to run.
+   * Stops accepting actions, and cancels the unfinished ones. A container that is still within its stop grace period is
+   * not killed.
    */
   stop(): void {
     this.#isStopped = true
@@ -113,7 +113,7 @@ export class ActionRunner {
 
   /**
    * Waits for the action, and then lists the containers again. The unit gets its next action only after that,
-   * because the list shows the result of this one.
+   * because the next decision must see the result of this action in the list.
    */
   async #finish(unit: UnitName, action: Promise<void>): Promise<void> {
     await action
@@ -200,7 +200,7 @@ export class ActionRunner {
     const { log, clock } = this.#options
     const runningCount = containers.filter((each) => each.running).length
     if (runningCount > 0) this.#unitsStopping += 1
-    // Return to the caller first: it is still reconciling, and must not be called back until it has finished.
+    // Yield first: the caller is still reconciling, and must not be called back until it has finished.
     await Promise.resolve()
     const results = await Promise.allSettled(
       containers.map((each) => this.#stopAndRemove(unit, each, abort)),

@@ -66,11 +66,14 @@ export interface AgentOptions extends Pick<
   readonly facts: OwnFacts
   /** The address at which other machines reach this one at the moment. */
   readonly address: () => string
-  /** The current IPv4 addresses of this machine's boot links. */
+  /** The current IPv4 addresses of the interfaces on which this machine serves network boot. */
   readonly bootAddresses?: () => readonly string[]
   /** The subnets on which this machine serves DHCP. */
   readonly dhcpSubnets?: () => readonly DhcpSubnetRecord[]
-  /** Whether this process has stored a boot slot or found a complete one. */
+  /**
+   * Whether the machine can boot from its own disk: this process has stored a system image there, or found a complete
+   * one.
+   */
   readonly hasBootSlot?: () => boolean
   /** The hash of the key of the CA that signed this machine's certificate. */
   readonly caKeyHash?: () => string | undefined

@@ -4,7 +4,7 @@
  * state of the machine, carries the actions out and reports the result.
  *
  * After a restart, the agent finds what it needs in the labels of the containers, in the store, and in the
- * state directory (for example which images it pulled for units). Stopping or killing the agent touches no
+ * state directory (for example which images it pulled for units). Stopping or killing the agent does not affect any
  * container.
  */
 import { toHex } from '../../base/encoding/bytes.ts'
@@ -71,7 +71,10 @@ const readmissionCheckMs = 5000
 /** Length of the random id that distinguishes this process of the agent from the one before it. */
 const runIdBytes = 8
 
-/** Sets the desired state to `loaded`, unless the unit has ended: then it keeps its container and state. */
+/**
+ * Sets the desired state to `loaded` (placed, but stopped). A unit that has ended permanently is left as it is, so that
+ * it keeps its container and state.
+ */
 const toStopped = (unit: DesiredUnit): DesiredUnit =>
   unit.ended === undefined ? { ...unit, desiredState: 'loaded' } : unit
 
@@ -120,8 +123,8 @@ export class Agent {
   #actionRunner: ActionRunner | undefined
   #history: ReadonlyMap<UnitName, UnitHistory> = new Map()
   /**
-   * Unit states that the previous agent reported. Undefined until they are read; empty once they were
-   * compared with the containers.
+   * Unit states that the previous agent process reported. Undefined until they are read. Emptied after the first
+   * comparison with the containers.
    */
   #previousStates: ReadonlyMap<UnitName, UnitStateRecord> | undefined
   #reconcileTimer: Timer | undefined
@@ -206,7 +209,9 @@ export class Agent {
     })
   }
 
-  /** Pulls the base image of a build. The agent may remove it again, like the image of a unit. */
+  /**
+   * Pulls the base image of a build. The image is then subject to the same garbage collection as the image of a unit.
+   */
   readonly pullImage: Images['pull'] = (reference, options) =>
     this.#imageGc.pull(reference, options)
 
@@ -216,10 +221,10 @@ export class Agent {
   }
 
   /**
-   * Ends every loop and touches no container. First, the agent announces an expected downtime of `silentForMs`, so that
-   * the members do not declare the machine lost in that time. 0 means that the machine is shutting down, so the
-   * members do not wait for it. The time limit for their responses is `announceTimeoutMs`, or `stopNoticeTimeoutMsMin` if
-   * that is longer.
+   * Ends every loop, and leaves the containers running. First, the agent announces an expected downtime of
+   * `silentForMs`, so that the members do not declare the machine lost in that time. 0 means that the machine is
+   * shutting down, so the members do not wait for it. The time limit for their responses is `announceTimeoutMs`, or
+   * `stopNoticeTimeoutMsMin` if that is longer.
    */
   async stop({
     silentForMs = 0,
@@ -268,8 +273,8 @@ export class Agent {
   }
 
   /**
-   * Checks the unit's spec. Once the placement is deleted, it checks the container's label instead, because the
-   * container exists for a moment longer.
+   * Whether the unit is an instance of a job, according to its spec. After the placement is deleted, this checks the
+   * container's label instead, because the container exists for a moment longer.
    */
   isJobInstance({ unit, hash, containerId }: UnitStateRecord): boolean {
     const spec = this.#placedUnits.specOf(unit as UnitName, hash)
@@ -525,8 +530,8 @@ export class Agent {
 
   async #savePreviousRun(unit: UnitName, id: string): Promise<void> {
     const container = this.#engineWatch.containers?.find((each) => each.id === id)
-    // The runs of job instances are not saved. The job's results already contain the output, and saving it would evict the
-    // runs of all other units.
+    // The output of a job instance is not saved here. The job's results already contain it, and it would evict the
+    // saved output of all other units.
     if (container !== undefined && jobOf(container) !== undefined) return
     return this.#previousRuns.save(unit, id, (container && ownerOf(container)?.generation) ?? 0)
   }
@@ -569,8 +574,9 @@ export class Agent {
     const { addresses } = this.#resources
     const { inFlight } = actionRunner
     if (containers !== undefined) addresses.update(containers, (unit) => inFlight.has(unit))
-    // Tell the fencer about the containers even without contact to the cluster, because that is when it may
-    // have to kill them. Reconcile only after the fencer has answered for the first time.
+    // The fencer process kills containers with `Fencing=stop` when the machine is partitioned. So it must learn about
+    // the containers even while the cluster is unreachable. Reconcile only after the fencer has answered for the first
+    // time.
     const { unitsWithFencing } = this.#hostUnits
     if (unitsWithFencing === undefined) return
     const isFencerReady = this.#fence.updateHostUnits(unitsWithFencing)
@@ -672,8 +678,8 @@ export class Agent {
     let unhealthyCount = 0
     for (const [unit, unitState] of unitStates) {
       const history = this.#history.get(unit)
-      // Once the store has recorded that a unit ended, the recorded message already contains the container's
-      // last output. The result of a job instance also includes its output.
+      // Add the container's last output to the message, except in two cases. For a unit that the store has recorded as
+      // ended, the message already contains it. For a job instance, the job's result contains it.
       const spec = this.#placedUnits.specOf(unit, history?.hash ?? '')
       const isJobInstance = spec?.job !== undefined
       const message =
@@ -796,7 +802,7 @@ export class Agent {
     let then: readonly Operation[]
     try {
       const author = { kind: 'node', name: this.#options.facts.name } as const
-      // A restricted worker may only write events about itself.
+      // Always set `machine`, because a restricted worker is allowed to write only events about itself.
       then = [putEvent(this.#options, { machine: this.#options.machineId, author, ...event })]
     } catch (error) {
       // An invalid event must not crash the process, which may host a voter.
@@ -867,8 +873,8 @@ export class Agent {
   }
 
   /**
-   * Finds this machine's stale unit states in the store, and reports those units as removed. They lost their placements
-   * while no agent ran, or between two lists of placements.
+   * Finds this machine's stale unit states in the store, and reports those units as removed. Such a unit lost its
+   * placement unnoticed: while no agent ran, or between two listings of the placements.
    */
   #reportGoneUnits(): Promise<void> {
     const { store, machineId, clock } = this.#options

@@ -1,8 +1,9 @@
 /**
- * The agent's side of fencing: tells the fencer which containers to guard, that is, to kill when a deadline
- * passes. Each acknowledged heartbeat postpones the deadline. A unit that must never run twice starts only
- * while heartbeats are acknowledged, and only under a placement that was read after the last gap in the
- * acknowledgements. This ensures that the leader has not removed the placement while the machine was out of contact.
+ * The agent's side of fencing: tells the fencer, a separate process, which containers to guard. To guard a container
+ * means to kill it when a deadline passes. Each acknowledged heartbeat postpones the deadline. A unit that must never
+ * run twice starts only while heartbeats are acknowledged, and only under a placement that was read after the last gap
+ * in the acknowledgements. This ensures that the leader has not removed the placement while the machine was out of
+ * contact.
  */
 import { describeError } from '../../base/errors.ts'
 import type { Generation, MachineId, UnitName } from '../../base/ids.ts'
@@ -57,7 +58,7 @@ export class Fence {
    */
   #expiries = 0
   #isExpired = true
-  /** Containers that the fencer guards or is about to guard. Invariant: none is fenced. */
+  /** Containers that the fencer guards or is about to guard. Invariant: none of them is also in `#fenced`. */
   readonly #guarded = new Map<string, GuardedContainer>()
   readonly #fenced = new Map<string, FencedContainer>()
   /** Containers that are being started. The engine's list might not contain them yet. */
@@ -123,8 +124,8 @@ export class Fence {
   }
 
   /**
-   * Like `updateContainers`, for the installed host units, and called before it. The fencer treats the slice of such a
-   * unit like a container.
+   * Like `updateContainers`, but for the installed host units (units that systemd runs). Call this before
+   * `updateContainers`. The fencer treats the systemd slice of a host unit like a container.
    */
   updateHostUnits(units: readonly GuardedContainer[]): boolean {
     const earlierIds = this.#hostUnitIds
@@ -147,8 +148,9 @@ export class Fence {
   }
 
   /**
-   * Resolves with a permit to pass to `guard`. It is valid until the deadline next passes, and is unrelated to the
-   * leader's permits. Rejects with `StartNotAllowed` while the unit may not start here.
+   * Resolves with a permit to pass to `guard`. The permit is the current value of `#expiries`, so it becomes invalid
+   * when the deadline next passes. It is unrelated to the leader's permit records. Rejects with `StartNotAllowed` while
+   * the unit must not start here.
    */
   async permit(unit: UnitName, generation: Generation): Promise<number> {
     this.#checkDeadline()
@@ -208,8 +210,8 @@ export class Fence {
 
   /**
    * Sends the first request to the fencer, if possible after the first acknowledged heartbeat, which sets a
-   * deadline. If the fencer died together with the previous agent, the new fencer has no deadline, and a
-   * request without one would make it stop all containers.
+   * deadline. If the fencer died together with the previous agent, the new fencer has no deadline, and a request
+   * without a deadline would make it stop all guarded containers.
    */
   #scheduleFirstRequest(): void {
     const { clock } = this.#options
@@ -221,7 +223,7 @@ export class Fence {
   }
 
   /**
-   * Counts all guarded containers as fenced once the deadline has passed. The fencer applies the same
+   * Marks all guarded containers as fenced once the deadline has passed. The fencer applies the same
    * deadline.
    */
   #checkDeadline(): void {
@@ -293,7 +295,7 @@ export class Fence {
 
 const hasEnded = (state: ContainerFacts['state']): boolean => state === 'exited' || state === 'dead'
 
-/** The unit may not start now. This does not count as a failure, and the start is tried again. */
+/** The unit is not allowed to start now. This does not count as a failure, and the start is tried again. */
 export class StartNotAllowed extends Error {
   override readonly name = 'StartNotAllowed'
 
@@ -313,7 +315,8 @@ export function fencedEvent(
   machineName: string,
   { unit, lateMs }: FencedContainer,
 ): Parameters<typeof putEvent>[1] {
-  // A replacement starts at least `killAllowanceMs(0)` after the deadline.
+  // A replacement starts at least `killAllowanceMs(0)` after the deadline, so a unit that was stopped by then has not
+  // run twice.
   if (lateMs <= killAllowanceMs(0)) {
     const message = `${unit} was stopped on ${machineName}, because no voter acknowledged its heartbeats for too long (Fencing=stop)`
     return { kind: 'unit.fenced', severity: 'warning', message, unit, machine }

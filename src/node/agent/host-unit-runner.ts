@@ -1,4 +1,7 @@
-/** Watches the host units in the machine's systemd, and carries out the actions of `core/reconcile/host-units.ts`. */
+/**
+ * Watches the host units (units that the machine's systemd runs instead of the container engine), and carries out the
+ * actions of `core/reconcile/host-units.ts`.
+ */
 import { memoize } from '../../base/collections/memoize.ts'
 import { assertNever } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
@@ -59,7 +62,7 @@ export interface UnitsByKind {
 
 export class HostUnitRunner {
   readonly #options: HostUnitRunnerOptions
-  /** The units of this cluster. Undefined until the first listing. */
+  /** The installed host units of this cluster, by name. Undefined until the first listing. */
   #installed: ReadonlyMap<string, InstalledHostUnit> | undefined
   #machineUnits: ReadonlyMap<string, boolean> = new Map()
   /** The files of the units that run as host units, as of the last `split`. */
@@ -94,7 +97,7 @@ export class HostUnitRunner {
       .toArray()
   }
 
-  /** The units that the agent has started, and that still run. */
+  /** The units that the agent has started and that still run, plus the units with an action in progress. */
   get busyUnits(): readonly string[] {
     const started = [...(this.#installed?.values() ?? [])].filter(
       ({ owner, status }) => owner.start && status && isBusy(status),
@@ -108,8 +111,8 @@ export class HostUnitRunner {
 
   /**
    * Decides which units are host units. A unit that changes its kind stays with its old runtime (systemd or the engine)
-   * until it has been removed from there. `hasContainer` returns true if the unit may have a container, existing or
-   * being created, whose run is not recorded as ended.
+   * until it has been removed from there. `hasContainer` returns true if the unit might have a container that exists or
+   * is being created. A container whose run is recorded as ended is ignored.
    */
   split(placed: readonly DesiredUnit[], hasContainer: (unit: DesiredUnit) => boolean): UnitsByKind {
     const { placedUnits } = this.#options
@@ -132,7 +135,8 @@ export class HostUnitRunner {
       const isPresent = installed.has(name) || this.#work.has(name)
       if (spec !== undefined) specs.set(name, spec)
       if (spec !== undefined || (isPresent && fileState.kind !== 'ready')) {
-        // Keep a started unit running while files are still being read: one of them may require it.
+        // Keep a started unit running while unit files are still being read: a unit whose file is not read yet might
+        // require it.
         const isRequired =
           required.has(name) || (isReading && installed.get(name)?.owner.start !== undefined)
         const desiredState = isRequired ? 'launched' : unit.desiredState
@@ -149,7 +153,7 @@ export class HostUnitRunner {
 
   /**
    * systemd starts the loaded units that a host unit requires. The agent does the same for the units that a container
-   * unit requires, unless a user has stopped them since the container unit was launched.
+   * unit requires, unless a user has stopped the required unit since the container unit was launched.
    */
   #requiredByContainers(placed: readonly DesiredUnit[]): ReadonlySet<string> {
     const stopRevisions = new Map<string, number | undefined>(
@@ -342,7 +346,8 @@ export class HostUnitRunner {
       new Map(all.filter(isOwn).map((each) => [each.name, each]))
     try {
       if (this.#installed === undefined) {
-        // The fencer and the containers must not wait for a slow systemd.
+        // Publish the installed units before asking systemd for their states, so that a slow systemd delays neither
+        // fencing nor the container units.
         this.#installed = byName(await hostUnits.listOwners())
         onChange()
       }

@@ -1,5 +1,6 @@
 /**
- * Manages the job instances on this machine: their results directories, their time limits, and the reports that send
+ * Manages the job instances on this machine. An instance is the unit that runs one row of a job's parameter table, or a
+ * batch of rows. This file handles the instances' results directories, their time limits, and the reports that send
  * their results to the leader. The container and its directory stay until the leader has stored the result and deleted
  * the unit. So a restarted agent can send the report again.
  */
@@ -39,7 +40,7 @@ import type { ResultDirectories } from '../../ports/files/result-directories.ts'
 
 /** How often the agent checks the size of a running instance's results. */
 const checkEveryMs = 2000
-/** How often the agent asks whether the leader still has a report that is not stored yet. */
+/** How often the agent asks the leader whether a report must be sent again, until the result is stored. */
 const askEveryMs = 2000
 const retryMs = 250
 /** An instance has failed when its image could not be pulled this many times. */
@@ -52,9 +53,10 @@ const tooLargeText =
   'or 512 characters in a path, or have a name that is not UTF-8. Write large files to a volume or a server'
 
 /**
- * How long the agent delays the first state report of a new unit. Without the delay, a short job instance would cause
- * more writes for its states than for its result. There is no delay if the cluster acts on the instance's state.
- * The delay is longer once the instance has ended, because its unit is deleted as soon as its result is stored.
+ * How long the agent delays the first state report of a new unit. Only job instances have a delay. Without it, a short
+ * instance would cause more writes for its states than for its result. There is no delay if the cluster acts on the
+ * instance's state. The delay is longer once the instance has ended, because its unit is deleted as soon as its result
+ * is stored.
  */
 export function stateHoldMs(
   spec: ContainerUnitSpec | undefined,
@@ -106,7 +108,7 @@ export class JobInstances {
    * hash.
    */
   readonly #activities = new Map<string, Activity>()
-  /** The directories that may exist. */
+  /** The names of the results directories that might exist on disk. */
   readonly #directories = new Set<string>()
   /** The instances that have lost a container (see `hasLostContainer`), each with the hash of its unit file. */
   readonly #restarted = new Map<UnitName, string>()
@@ -158,7 +160,8 @@ export class JobInstances {
     for (const { name: unit, hash } of desired) {
       const [spec, history] = [this.#options.specOf(unit, hash), histories.get(unit)]
       if (history?.hash !== hash) continue
-      // A unit is in `reported` only once, perhaps before its file is read. So treat an unread unit as an instance.
+      // A unit appears in `reported` in only one call, perhaps before its file is read. So treat a unit whose file is
+      // not read yet as an instance.
       const mayBeInstance = spec === undefined || spec.job !== undefined
       if (mayBeInstance && hasLostContainer(history, containers, reported.get(unit))) {
         this.#restarted.set(unit, hash)
@@ -244,8 +247,8 @@ export class JobInstances {
   ): Promise<void> {
     const { clock, jobReports, log } = this.#options
     const { unit, hash } = instance
-    // A shutdown of the machine may have killed the container. So the report waits: in that case this process ends
-    // before it sends the report, and the row runs again.
+    // A shutdown of the machine may have killed the container. So delay the report. If the machine is shutting down,
+    // this process then ends before it reports a failure, and the row runs again.
     const isKilled = result.kind === 'exited' && result.exitCode > 128
     if (isKilled && !hasTimedOut(instance, container)) await sleep(clock, finalStateDelayMs, signal)
     for (let isFirst = true; !signal.aborted; isFirst = false) {

@@ -1,6 +1,6 @@
 /**
- * Finds units that use name servers that this machine no longer has. The engine keeps a `resolv.conf` for
- * each container.
+ * Finds units that use name servers that this machine no longer has. It compares the machine's name servers with those
+ * in the `resolv.conf` that the engine keeps for each container.
  */
 import { isOutdated, nameServersOf } from '../../core/conditions/name-servers-outdated.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'

@@ -1,4 +1,7 @@
-/** The leader's permits for the units on this machine that have `OrderScope=cluster`. */
+/**
+ * Watches the permits for the units on this machine that have `OrderScope=cluster`. A permit is a record with which the
+ * leader controls when a unit may start.
+ */
 import type { MachineId } from '../../base/ids.ts'
 import { permits } from '../../core/records/keyspace.ts'
 import type { PermitRecord } from '../../core/records/schemas/service.ts'

@@ -49,7 +49,10 @@ interface PlacedFile {
   readonly hash: string
   readonly fileState: DesiredUnit['fileState']
   readonly spec: UnitSpec | undefined
-  /** Parses the file of a container unit as a host unit. Absent unless the unit may run as one. */
+  /**
+   * Parses the file of a container unit as a host unit. Absent unless the unit is allowed to run as a host unit (under
+   * systemd).
+   */
   readonly asHostUnit?: () => HostUnitSpec | undefined
   /** The revision at which the unit was created. Set together with `spec`. */
   readonly unitRevision?: Revision
@@ -106,8 +109,8 @@ export class PlacedUnits implements RangeCopy {
   }
 
   /**
-   * Parses a container unit as a host unit, so that a timer, path or socket can activate it. Undefined if the unit may
-   * not run as a host unit.
+   * Parses a container unit as a host unit, so that a timer, path or socket can activate it. Undefined if the unit is
+   * not allowed to run as a host unit.
    */
   specIfActivated(unit: UnitName, hash: string): HostUnitSpec | undefined {
     return this.#fileOf(unit, hash)?.asHostUnit?.()
@@ -297,7 +300,10 @@ const dependencyRules = ({ dependencies }: UnitSpec) => ({
   mayBeAbsent: dependencies.systemServices,
 })
 
-/** systemd restarts a host unit and counts its failures. When systemd gives up, the unit moves. */
+/**
+ * systemd restarts a host unit and counts its failures. When systemd gives up, the unit moves to another machine. So
+ * these rules have no restarts, and the first failure reaches the start limit (except for a global unit).
+ */
 export const hostDependencyRules = (spec: HostUnitSpec): UnitRules => ({
   ...dependencyRules(spec),
   restart: 'no',

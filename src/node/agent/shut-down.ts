@@ -19,7 +19,10 @@ interface Context {
   readonly signal: AbortSignal
 }
 
-/** `shutDown` begins the shutdown. Resolves when the node stops. After any failure, starts the units again and rejects. */
+/**
+ * Stops the units, and then calls `shutDown`, which begins the machine's shutdown. Resolves when the node stops. After
+ * any failure, starts the units again and rejects.
+ */
 export async function stopUnitsAndShutDown(
   context: Context,
   agent: StoppableAgent,
@@ -27,7 +30,8 @@ export async function stopUnitsAndShutDown(
 ): Promise<void> {
   const { clock, signal } = context
   try {
-    // With live-restore, the engine leaves its containers running, and the shutdown would kill them.
+    // Stop the units first. With live-restore, the engine leaves its containers running when it stops, so the shutdown
+    // would kill them.
     agent.stopUnits()
     await waitUntilStopped(context, agent)
     if (signal.aborted) return

@@ -128,8 +128,8 @@ export async function resolveContainer(
 }
 
 /**
- * Rejects blobs that `spec` does not list: access checks for tokens and workers rely on that list, and so does blob
- * cleanup.
+ * Throws if the container uses a blob (an archive that the cluster stores) that is not in `spec.blobs`. The access
+ * checks for tokens and workers rely on that list, and so does blob cleanup.
  */
 function requireListedBlobs(ready: ReadyContainer, { blobs }: ContainerUnitSpec): ReadyContainer {
   const used = [blobOfImage(ready.container.Image), ...ready.blobMounts.map(({ digest }) => digest)]
@@ -169,7 +169,7 @@ function withAgentValues(
       ...labels,
       // Set this label even if it is empty, to override a label of the same name in the image.
       [jobLabel]: spec.job?.job ?? '',
-      // Scripts that run as root trust this label, so neither the file nor the image may set it.
+      // Scripts that run as root trust this label, so always overwrite any value from the unit file or the image.
       [givenNameLabel]: (spec.mayRunOnHost && spec.containerName) ?? '',
     },
   }

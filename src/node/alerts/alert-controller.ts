@@ -30,7 +30,7 @@ type Status = NotificationRecord['status']
 
 interface RuleState {
   readonly rule: AlertRule
-  /** Undefined before the first evaluation of the term. */
+  /** Undefined before the first evaluation in this leader term. */
   timers: RuleTimers | undefined
   readonly lastGroupMs: Record<Status, number>
 }

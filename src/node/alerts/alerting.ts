@@ -56,7 +56,8 @@ export class Alerting {
     sources: AlertSources,
   ): Promise<void> {
     void new Deliveries(context, leaderTerm, this.#send)
-    // Reading the states of all units must not slow down the first plans of a new leader.
+    // Wait first: the alert controller reads the states of all units, which must not slow down the first scheduling
+    // rounds of a new leader.
     await sleep(context.clock, evaluateEveryMs, leaderTerm.signal)
     await new AlertController(
       context,

@@ -25,7 +25,7 @@ import type { Send } from './send.ts'
 
 /** The maximum number of notifications that wait. Beyond it, the oldest ones are dropped. */
 export const pendingNotificationsMax = 200
-/** The pause after an error of the store. */
+/** The pause before a retry after a store error. */
 const storeRetryMs = 1000
 
 type Receiver = Stored<ReceiverRecord>
@@ -108,7 +108,10 @@ export class Deliveries {
     }
   }
 
-  /** The writes that record an attempt. `pauseMs` is present if the notification is sent again. */
+  /**
+   * The writes that record an attempt. `pauseMs` is the delay before the next attempt, and is absent if there will be
+   * none.
+   */
   #outcomeOf(
     { value: { name, changedMs } }: Receiver,
     before: DeliveryRecord | undefined,

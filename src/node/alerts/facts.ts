@@ -1,4 +1,7 @@
-/** Gathers the facts for the alert rules on the leader. It shares the records of the placement controller. */
+/**
+ * Gathers the facts for the alert rules on the leader. It reuses the records that the placement controller already
+ * watches.
+ */
 import type { ClusterFacts } from '../../core/alerts/rule.ts'
 import { mayBeFailing } from '../../core/alerts/unit-rules.ts'
 import { describeObstacleCounts } from '../../core/placement/explain.ts'
@@ -18,7 +21,10 @@ import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../leader/context.ts'
 import type { AlertSources } from '../leader/leader-controllers.ts'
 
-/** Healthy states are not kept, because a cluster may have 50,000 of them. */
+/**
+ * The unit state records, filtered to units that might be failing. Healthy states are not kept, because a cluster may
+ * have 50,000 of them.
+ */
 const suspectStates: typeof states = {
   ...states,
   read: (item) => {
@@ -53,8 +59,8 @@ export class FactSource {
   }
 
   /**
-   * Undefined until all records are read, because missing facts would resolve alerts. Also undefined while the
-   * cluster's feature level is too low for alerts.
+   * Undefined until all records are read, because incomplete facts would wrongly resolve alerts. Also undefined while
+   * the cluster's feature level is too low for alerts.
    */
   read(): ClusterFacts | undefined {
     const { records } = this.#leader.placement
@@ -116,7 +122,8 @@ export class FactSource {
 
   *#unplaced(): Generator<{ unit: string; job: string; reason: string }, undefined> {
     for (const [unit, counts] of this.#leader.placement.unplaced) {
-      // Crash-paused and start-limit-hit units are reported as failing. Rate-limited replacements start by themselves.
+      // Skip units in crash-loop backoff or at their start limit: they are reported as failing instead. Also skip units
+      // that only wait for the rate limit on replacements: they start without intervention.
       if (counts.crashPause ?? counts.startLimitHit ?? counts.rateLimited) continue
       yield { unit, job: this.#jobOf(unit), reason: describeObstacleCounts(counts) }
     }

@@ -69,7 +69,8 @@ export class IncidentFile {
       await replaceFile(disk, path, utf8(JSON.stringify(incident)))
     } catch (error) {
       log.warn(`cannot write ${path}`, { cause: describeError(error) })
-      // The old file may say that the alert still fires. After a restart, it would suppress the next alert.
+      // The old file may say that the alert still fires. Remove it, because after a restart it would suppress the next
+      // alert.
       if (incident.resolvedMs !== undefined) await disk.remove(path).catch(() => undefined)
     }
   }

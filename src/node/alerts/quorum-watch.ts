@@ -1,7 +1,8 @@
 /**
- * Reports the loss of the quorum, which no leader can do. Each voter watches its own contact with a quorum, and sends
- * the notifications itself, to the receivers in its own copy of the store. The store accepts no writes without a
- * quorum. So every voter that survives sends an alert of its own, and keeps it in its state directory.
+ * Sends an alert when the quorum is lost. The leader cannot do that, because there is no leader without a quorum. Each
+ * voter watches its own contact with a quorum, and sends the notifications itself, to the receivers in its own copy of
+ * the store. The store accepts no writes without a quorum. So every voter that survives sends an alert of its own, and
+ * keeps it in its state directory.
  */
 import { toHex } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
@@ -25,7 +26,7 @@ const checkEveryMs = 5000
 export interface QuorumWatchOptions extends IncidentFileOptions {
   /** The store of this machine's member; undefined while it has none. */
   readonly memberStore: () => Pick<StoreAccess, 'range' | 'view'> | undefined
-  /** Also works after this machine's member was removed. */
+  /** Access to the store. Unlike `memberStore`, it also works after this machine's member was removed. */
   readonly store: Pick<StoreAccess, 'range' | 'view' | 'transact'>
   readonly machine: () => { readonly id: string; readonly name: string }
   readonly send: Send
@@ -83,7 +84,7 @@ async function fireUntilResolved(watch: Watch, incident: Incident): Promise<void
   await watch.file.write(incident)
 }
 
-/** Resolves when `isTrue` has held for `forMs`, or when `signal` aborts. Never rejects. */
+/** Resolves when `isTrue` has returned true continuously for `forMs`, or when `signal` aborts. Never rejects. */
 async function waitUntil(
   options: QuorumWatchOptions,
   isTrue: (options: QuorumWatchOptions) => Promise<boolean>,
@@ -107,7 +108,7 @@ async function isCutOffVoter({ memberStore }: QuorumWatchOptions): Promise<boole
 const hasQuorum = async ({ store }: QuorumWatchOptions): Promise<boolean> =>
   (await store.view().catch(() => undefined))?.hasQuorum === true
 
-/** The event is the only record of the incident, because no leader has seen it. */
+/** The event is the only record of the incident in the store, because no leader has seen the incident. */
 function writeEvent(
   options: QuorumWatchOptions,
   { machine, machineName, sinceMs }: AlertRecord,
@@ -168,7 +169,7 @@ async function deliver(
 
 /**
  * Sends the notification once. Undefined if it sends nothing: the voter has contact with a quorum for the moment, or
- * its store lacks the receiver, as it may just after a restart.
+ * the receiver is not in its copy of the store, which can happen just after a restart.
  */
 async function attempt(
   watch: Watch,

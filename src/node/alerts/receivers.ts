@@ -1,6 +1,7 @@
 /**
  * The receivers of notifications. The URL of a webhook is a credential, like an SMTP password. So all settings are
- * sealed to the CA's key, like the credentials of registries: any node can store them, and only a voter can open them.
+ * sealed (encrypted with the CA's public key), like the credentials of registries: any node can store them, and only a
+ * voter can decrypt them.
  */
 import * as Type from 'typebox'
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
@@ -115,7 +116,7 @@ function withoutUnknownFields(settings: ReceiverSettings): ReceiverSettings {
   return { kind, url: settings.url, from, to, ...known }
 }
 
-/** The errors never quote the URL. */
+/** The errors never quote the URL, because it is a credential. */
 function requireValid(name: string, settings: ReceiverSettings): void {
   if (!namePattern.test(name)) {
     throw new JangadaError('JGD_BAD_REQUEST', 'the name of the receiver is not valid', {

@@ -68,7 +68,7 @@ export interface Api {
    */
   readonly groups: readonly RouteGroup[]
   readonly compileSchema: typeof compileSchema
-  /** Identifies the client. Rejects when it may not use a route with these permissions. */
+  /** Identifies the client. Rejects if the client is not allowed to use a route that requires `permissions`. */
   authorize(client: ApiClient, permissions: RoutePermissions): Promise<Caller>
 }
 
@@ -137,7 +137,7 @@ export function createApi(nodeContext: ApiContext): Api {
     toErrorBody: (error, request, reply) => {
       const coded = codedError(context, request, error)
       reply.code(coded.status)
-      // A browser then asks for a password, which is a token.
+      // This header makes a browser prompt for a password. The user enters a token as the password.
       if (coded.status === 401) reply.headers({ 'www-authenticate': 'Basic realm="Jangada"' })
       return { error: coded.toBody() }
     },
@@ -145,8 +145,8 @@ export function createApi(nodeContext: ApiContext): Api {
   const groups: readonly RouteGroup[] = [main, fleetApi(context)]
   const access = checkedAccess(context)
   return {
-    // On a restricted worker, requests are forwarded before they reach the audit log: the voter that answers
-    // records them.
+    // A restricted worker (a machine admitted without the right to vote) forwards requests before they reach its audit
+    // log. The voter that answers records them.
     groups: groups
       .map((group) => access.openRequests.guardGroup(group))
       .map((group) => auditedGroup(context, group))

@@ -189,8 +189,8 @@ function callerFieldsOf({ caller, url, body }: AuditedRequest): Pick<AuditEntry,
 }
 
 /**
- * Only a client with a correct secret or a listed key gets these error codes, so its claimed id can be trusted. With
- * any other code, the client may have invented the id.
+ * Only a client with a correct token secret, or with a key that its user record lists, gets these error codes, so its
+ * claimed id can be trusted. With any other code, the client may have invented the id.
  */
 const codesThatProveIdentity: ReadonlySet<string> = new Set([
   'JGD_FORBIDDEN',
@@ -218,7 +218,7 @@ export function recordRefusal(context: AuditContext, request: FailedRequest, err
 
 function resultOf(error: unknown): string {
   if (isJangadaError(error)) return error.code
-  // fleet's API has errors of its own.
+  // Errors of the fleet-compatible API have an HTTP status instead of a code.
   const { status } = (error ?? {}) as { readonly status?: unknown }
   return typeof status === 'number' ? `HTTP ${status}` : 'JGD_INTERNAL'
 }

@@ -58,11 +58,11 @@ export interface ApiContext {
   readonly readAudit: (machine: MachineId, query: AuditQuery) => Promise<readonly AuditEntry[]>
   /** When each token and user was last seen on that machine, by id or name. Rejects as `readAudit` does. */
   readonly readLastCredentialUses: (machine: MachineId) => Promise<Readonly<Record<string, number>>>
-  /** `POST /v1/ca/rotation`, forwarded like `enrol`. */
+  /** Handles `POST /v1/ca/rotation`. A machine without the CA's key forwards the request, as for `enrol`. */
   readonly rotateCa: (request: RotationRequest) => Promise<RotationOutcome>
   /**
-   * On a machine that was admitted as a worker, returns the object that forwards API requests to a voter.
-   * Undefined on all other machines, which answer the requests themselves.
+   * On a restricted worker (a machine admitted without the right to vote), returns the object that forwards API
+   * requests to a voter. Undefined on all other machines, which answer the requests themselves.
    */
   readonly apiForwarder?: () => Forwarder | undefined
   /** The public metrics of this node in Prometheus' text format. */
@@ -100,8 +100,8 @@ export interface ApiContext {
   /** The output of units on any machine. */
   readonly logs: LogAccess
   /**
-   * Runs a command in the unit's container on `machine`. The first item is empty and means that the command
-   * runs. Rejects with JGD_MACHINE_UNREACHABLE, JGD_ENGINE_DOWN, JGD_NOT_FOUND (no container), or JGD_CONFLICT when
+   * Runs a command in the unit's container on `machine`. The first item is empty and signals that the command has
+   * started. Rejects with JGD_MACHINE_UNREACHABLE, JGD_ENGINE_DOWN, JGD_NOT_FOUND (no container), or JGD_CONFLICT when
    * the container does not run.
    */
   readonly unitExec: (
@@ -114,7 +114,7 @@ export interface ApiContext {
   readonly unitUsage: (machine: MachineId) => Promise<readonly UnitUsage[]>
   /** The cluster's state as a file; see `SnapshotSaver`. Absent on a node that cannot make a snapshot. */
   readonly saveSnapshot?: (signal: AbortSignal) => AsyncIterable<Uint8Array>
-  /** The boots that this or another node has seen. Rejects with JGD_MACHINE_UNREACHABLE. */
+  /** The network boots that the node on `machine` has observed. Rejects with JGD_MACHINE_UNREACHABLE. */
   readonly readBoots: (machine: MachineId) => Promise<BootsOfNode>
   readonly sendWakeOnLanFrom: SendWakeOnLanFrom
   /** Enables Wake-on-LAN on a machine. Rejects when the machine does not answer. */
@@ -138,7 +138,7 @@ export interface ApiContext {
     readonly loadRenderer: () => Promise<Renderer>
     readonly stopSignal: AbortSignal
   }
-  /** Present on a node with a boot link. */
+  /** Present only on a node that serves network boots. */
   readonly bootRoutes?: BootRoutes
   /**
    * Imports a system image into the cluster, and stores it on this machine. Rejects like `ImageCopies.import`,

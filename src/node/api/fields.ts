@@ -12,7 +12,7 @@ export const integer = (description?: string): Type.TInteger => Type.Integer(abo
 export const number = (description?: string): Type.TNumber => Type.Number(about(description))
 export const boolean = (description?: string): Type.TBoolean => Type.Boolean(about(description))
 
-/** A point in time, in milliseconds since 1970 by the clock of a machine. */
+/** A point in time, in Unix milliseconds, on the wall clock of a machine. */
 export const time = (description: string): Type.TNumber =>
   number(`${description} In Unix milliseconds.`)
 

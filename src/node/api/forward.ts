@@ -1,8 +1,8 @@
 /**
  * Forwards requests that users send to a restricted worker (a machine that was admitted only as a worker).
- * The worker may read and write only its own records, so it sends each request to a voter or a standby, with
- * the user's token. That member checks the token and answers. Only the user's permissions apply, not those of the
- * worker. Below, "voter" also means a standby.
+ * The worker may read and write only its own records, so it sends each request to a voter or a standby (a Raft
+ * learner), with the user's token. That member checks the token and answers. Only the user's permissions apply, not
+ * those of the worker. Below, "voter" also means a standby.
  */
 import * as Type from 'typebox'
 import { concat, toHex, utf8 } from '../../base/encoding/bytes.ts'
@@ -29,7 +29,7 @@ export const forwardMethod = 'api.request'
 const chunkBytes = 262_144
 /** Maximum number of concurrent uploads. Further uploads are refused. */
 const uploadsMax = 256
-/** The longest address in the audit log. */
+/** The client's address is cut to this length for the audit log. */
 const addressLengthMax = 64
 /**
  * Maximum number of concurrent requests per worker. Each unread response is held in memory.
@@ -174,7 +174,8 @@ export class ApiForwarder implements Forwarder {
     const key = `${url} ${type} ${JSON.stringify(query)}`
     let response = this.#anonymousResponses.get(key)
     if (response === undefined) {
-      // Routes without a query, such as `/status`, need no limit. Requests with a query must not block them.
+      // The limit applies only to routes with a query. The others, such as `/status`, have few distinct requests, and
+      // must stay available when the limit is reached.
       const isFull = this.#anonymousResponses.size >= anonymousRequestsMax
       if (isFull && schema.querystring !== undefined) throw tooManyAnonymousRequestsError()
       response = this.#requestAnonymous(prefix, url, query, type).finally(() =>
@@ -187,7 +188,7 @@ export class ApiForwarder implements Forwarder {
     return body
   }
 
-  /** Counts the stream until its client disconnects. Throws JGD_OVERLOADED. */
+  /** Counts the stream toward `anonymousStreamsMax` until its client disconnects. Throws JGD_OVERLOADED. */
   #admitAnonymousStream(disconnectSignal: AbortSignal): void {
     disconnectSignal.throwIfAborted()
     if (this.#anonymousStreams >= anonymousStreamsMax) throw tooManyAnonymousRequestsError()

@@ -31,7 +31,7 @@ interface OpenRequest {
 
 export interface OpenRequestsOptions {
   readonly clock: Clock
-  /** Rejects when the client may not send this request any more. Reads up-to-date records. */
+  /** Rejects when the client is no longer allowed to send this request. Reads up-to-date records. */
   readonly authorize: (client: ApiClient, route: RoutePermissions) => Promise<Caller>
 }
 
@@ -109,7 +109,7 @@ export class OpenRequests {
     return guarded
   }
 
-  /** Checks the caller repeatedly, until it disconnects or the returned function is called. */
+  /** Checks the caller's permissions repeatedly, until the client disconnects or the returned function is called. */
   begin(request: OpenRequest): () => void {
     const entry = { request }
     this.#open.add(entry)
@@ -136,7 +136,7 @@ export class OpenRequests {
       await sleep(this.#options.clock, checkEveryMs, signal)
       if (signal.aborted) return
       const requests = [...this.#open].map(({ request }) => request)
-      // Many requests may have the same token.
+      // Many requests may have the same token, so check each token only once.
       const byCredentials = Map.groupBy(requests, credentialsOf)
       await Promise.all([...byCredentials.values()].map((group) => this.#check(group)))
     }
@@ -152,7 +152,8 @@ export class OpenRequests {
         if (!hasSamePermissions(permissions, current)) revoked.abort(changedPermissionsError())
       }
     } catch (error) {
-      // Other errors, such as a store that cannot be read, say nothing about the client.
+      // Other errors, such as a store that cannot be read, do not show that the client has lost access, so its requests
+      // continue.
       if (!isRefusal(error)) return
       for (const { revoked } of requests) revoked.abort(error)
     }

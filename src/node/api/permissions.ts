@@ -39,9 +39,12 @@ import type { Caller } from './route.ts'
 export interface Permissions {
   /** The caller may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
   readonly isPrivileged: boolean
-  /** The caller may submit host units. Invariant: only together with `isPrivileged`. */
+  /**
+   * The caller may submit host units, which systemd runs outside a container. Invariant: true only if `isPrivileged` is
+   * true.
+   */
   readonly mayUseHostUnits: boolean
-  /** Undefined means all units and machines. */
+  /** The units and machines to which the caller is limited. Undefined means no limits. */
   readonly limits: TokenLimits | undefined
   /**
    * The caller has only the scope `monitor`, as a dashboard does. Responses to it omit any text that may quote a unit
@@ -109,8 +112,8 @@ export const hasMachineAccess = ({ limits }: Permissions, { metadata }: MachineR
 
 /**
  * Whether the permissions cover every instance that the job can have. Without `job`, only the name is checked. Machine limits
- * are compared with those of the job's owner, not with the unit file, because an instance's placement rules may depend on
- * its row.
+ * are compared with those of the job's owner, not with the unit file, because an instance's placement rules may depend
+ * on its row in the job's table of parameters.
  */
 export const hasJobAccess = (
   { limits }: Permissions,
@@ -297,7 +300,7 @@ export function visibleTo({ limits }: Permissions, all: ClusterRecords): Visible
 
 const unitNamePattern = /[\w:.\\@-]+\.(?:service|timer|socket|path|mount|automount)\b/g
 
-/** `units` must have the records of all existing units that the caller asks about. */
+/** `units` must contain the record of every existing unit whose name is passed to the returned functions. */
 function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord>): UnitVisibility {
   const isVisible = (name: string): boolean => {
     const record = units.get(name)
@@ -314,7 +317,7 @@ function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord
   return { isVisible, redactOthers, visibleEvents }
 }
 
-/** Like `visibleTo`, but reads only the units in `names`. The result must be used only for those. */
+/** Like `visibleTo`, but reads only the units in `names`. The result is valid only for these units. */
 export async function readUnitVisibility(
   store: RecordReader,
   { limits }: Permissions,

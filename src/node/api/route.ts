@@ -22,7 +22,7 @@ export type ApiListener =
 export interface ApiClient {
   readonly listener: ApiListener
   readonly address: string
-  /** The local address of the connection. It shows which link the client is on. */
+  /** The local address of the connection. It shows through which network interface the client has connected. */
   readonly localAddress: string
   /** The token: the text after `Bearer` in the Authorization header, or a browser's password. */
   readonly bearer?: string
@@ -70,8 +70,8 @@ export type Caller =
     }
   | { readonly kind: 'machine'; readonly machineId: string }
   /**
-   * The caller of an `open` route. A restricted worker also uses this kind for a request that it forwards to a
-   * voter, which then authenticates the request.
+   * The caller of an `open` route. A restricted worker (a machine that is not allowed to join Raft) also uses this kind
+   * for a request that it forwards to a voter, which then authenticates the request.
    */
   | { readonly kind: 'anonymous' }
 
@@ -192,7 +192,7 @@ export interface Route<
    * response among anonymous clients. For this route it forwards each request separately.
    */
   readonly isEndless?: true
-  /** The route streams large files without TLS, so the server writes larger chunks than usual to the socket. */
+  /** The route streams large files without TLS, so the server should write larger chunks than usual to the socket. */
   readonly sendsFiles?: true
   /** Whether the audit log records the requests. By default it records all except GET and HEAD. */
   readonly isAudited?: boolean

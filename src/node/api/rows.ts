@@ -1,4 +1,7 @@
-/** Turns records into the rows of responses. A response contains only the fields that this file copies explicitly. */
+/**
+ * Turns records into rows: the items of the lists in API responses. A response contains only the fields that this file
+ * copies explicitly.
+ */
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
@@ -141,8 +144,8 @@ type RemainingUnits = Pick<MachineDetails, 'unitsToMove' | 'jobInstances'>
 const noRemainingUnits: RemainingUnits = { unitsToMove: 0, jobInstances: 0 }
 
 /**
- * For each machine, the number of units that a drain must move away, of job instances whose results are not stored yet,
- * and of units that the machine has not finished stopping.
+ * For each machine, the number of units that a drain waits for. These are the units that must move away, the job
+ * instances whose results are not stored yet, and the units that the machine has not finished stopping.
  */
 function remainingUnits(records: ClusterRecords): ReadonlyMap<string, RemainingUnits> {
   const counts = new Map<string, RemainingUnits>()
@@ -157,7 +160,7 @@ function remainingUnits(records: ClusterRecords): ReadonlyMap<string, RemainingU
   for (const { unit: name, machine } of unitsOnMachines.values()) {
     const unit = records.units.get(name)
     if (unit !== undefined && (unitFileOf(unit).isGlobal || noLongerNeedsMachine(unit))) continue
-    // A lost machine cannot send the result of an instance any more.
+    // Do not wait for an ended job instance on a lost machine, which can no longer send the result.
     if (unit?.ended !== undefined && !isReady(records, machine)) continue
     const isInstance = unit !== undefined && unitFileOf(unit).job !== undefined
     const before = counts.get(machine) ?? noRemainingUnits
@@ -196,7 +199,7 @@ const sortedMachines = (records: ClusterRecords): MachineRecord[] =>
 const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 
 /**
- * The rows of all units, or of one unit, including destroyed units that may still run. Templates have no
+ * The rows of all units, or of one unit, including destroyed units that might still be running. Templates have no
  * rows, because they never run.
  */
 export const unitRows = (records: ClusterRecords, onlyUnit?: string): UnitRow[] =>
@@ -372,7 +375,8 @@ function placedRow(
   const common = { name: unit.name, desired: unit.desired, hash: unit.hash, ...place }
   const state = records.states.get(`${machine}/${unit.name}`)
   const isReported = state !== undefined && state.generation === generationOf(placement)
-  // A global unit ends on each machine separately, so its placements record that.
+  // A global unit ends on each machine separately, so its final state is stored in each placement, not in the unit's
+  // record.
   const ended = unit.ended ?? (unitFileOf(unit).isGlobal ? placement.value.ended : undefined)
   if (ended !== undefined) {
     const isCurrent = isReported && isReady(records, machine)
@@ -493,7 +497,8 @@ export function publicUnitRow(row: UnitRow): PublicUnitRow {
     machineAddress,
     active,
     sub,
-    // The image of a job instance is hidden, because it may come from the job's table.
+    // The image of a job instance is hidden, because its name may come from the job's table of parameters, which is not
+    // public.
     ...(job === undefined ? image !== undefined && { image } : { job }),
     hash,
     restarts,
@@ -502,7 +507,7 @@ export function publicUnitRow(row: UnitRow): PublicUnitRow {
   }
 }
 
-/** The row for dashboards: its message is empty, because it can quote a command line. */
+/** The row for callers with only the scope `monitor`. Its message is empty, because it can quote a command line. */
 export const monitorUnitRow = (row: UnitRow): UnitRow => ({ ...publicUnitRow(row), message: '' })
 
 export const eventRow = ({
@@ -526,8 +531,8 @@ export const eventRow = ({
 })
 
 /**
- * The public text for these kinds of events. The full message may quote a command line, or name a blob or the user
- * that ran a command in a container.
+ * The public text for these kinds of events. The full message may quote a command line, or reveal the digest of a blob
+ * (an uploaded archive) or the user that ran a command in a container.
  */
 const publicTexts: ReadonlyMap<string, string> = new Map([
   ['unit.crash-loop', 'fails repeatedly'],

@@ -2,9 +2,10 @@
 import { isJangadaError } from '../../base/errors.ts'
 
 /**
- * Passes the chunks to `use`. If `use` rejects, discards up to `restBytesMax` further bytes, unless the error is
- * JGD_BAD_REQUEST. A client cannot foresee a full quota or disk. If the connection were closed while the client is
- * still sending, the client would see a broken pipe instead of the error.
+ * Passes the chunks to `use`. If `use` rejects, reads and discards up to `restBytesMax` further bytes: if the
+ * connection were closed while the client is still sending, the client would see a broken pipe instead of the error.
+ * This matters for errors that a client cannot foresee, such as a full quota or disk. Nothing is discarded after
+ * JGD_BAD_REQUEST.
  */
 export async function readUpload<T>(
   chunks: AsyncIterable<Uint8Array>,

@@ -67,7 +67,10 @@ export function compileSchema({
   }
 }
 
-/** typebox's own message would contain the whole pattern. */
+/**
+ * Returns typebox's message, except for a mismatch of `plainTextPattern`, where that message would contain the whole
+ * pattern.
+ */
 const messageOf = (
   error: ReturnType<Validator['Errors']>[number] | undefined,
 ): string | undefined =>
@@ -75,7 +78,10 @@ const messageOf = (
     ? 'must not contain control characters or line breaks'
     : error?.message
 
-/** A property that `withDescription` has wrapped has its type in `allOf`. */
+/**
+ * Lists the schema's properties. Merges in `allOf`, which contains the type of a property that `withDescription` has
+ * wrapped.
+ */
 const propertiesOf = (schema: TSchema): readonly (readonly [string, Property])[] =>
   Object.entries(
     (schema as { readonly properties?: Record<string, Property> }).properties ?? {},

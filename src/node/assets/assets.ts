@@ -1,6 +1,6 @@
 /**
- * Boot files, stored by their digest in `assets/sha256/HEX`. `assets/images/NAME.json` lists the files of an image. Any
- * node that has an image can boot machines with it.
+ * Boot files, stored by their digest in `assets/sha256/HEX`. `assets/images/NAME.json` lists the files of a system
+ * image (the operating system for netbooted machines). Any node that has an image can boot machines with it.
  *
  * A file gets its final name only after its digest was checked and its bytes are durable. An image's record
  * is written after all its files. So every file and image that can be found is complete.
@@ -32,7 +32,7 @@ const imagesDirectory = `${root}/images`
  * starts.
  */
 const incomingDirectory = `${root}/incoming`
-/** Parts of files that this node copies from other nodes. A copy continues where it was interrupted. */
+/** Parts of files that this node copies from other nodes. An interrupted copy resumes from its partial file. */
 const partialDirectory = `${root}/partial`
 
 /**
@@ -44,7 +44,9 @@ const syncEveryBytes = 8 * 1024 * 1024
 /** Boot files must leave this much disk space free, because the member's log needs it. */
 const reservedBytes = 256 * 1024 * 1024
 
-/** The largest number of images. Each name refers to one image. */
+/**
+ * Maximum number of images on a node. An import under an existing name replaces that image, and so does not add one.
+ */
 export const imagesMax = 16
 
 export interface StoredImage {
@@ -84,7 +86,7 @@ export class Assets {
   readonly #sharedChunks = new SharedChunks()
   /** Invariant: true exactly while `importImage` runs. Two imports would share the incoming directory. */
   #isImporting = false
-  /** Settles when the last change of the image records has ended. Never rejects. */
+  /** Resolves when the most recently queued change of the image records has ended. Never rejects. */
   #lastChange: Promise<void> = Promise.resolve()
 
   private constructor(environment: AssetsEnvironment) {
@@ -160,8 +162,9 @@ export class Assets {
   }
 
   /**
-   * Stores an image of the cluster whose files are all here, in place of an image with the same name. Does
-   * nothing if another image with that name was imported here, and the cluster has no record of it yet.
+   * Writes the local record of one of the cluster's images, replacing any image with the same name. All files of the
+   * image must already be on this node. Does nothing if another image with that name was imported here, and the cluster
+   * has no record of it yet.
    */
   putImage(image: StoredImage): Promise<void> {
     return this.#changeRecords(async () => {
@@ -309,7 +312,7 @@ export class Assets {
       if (extra.done !== true) {
         throw new JangadaError('JGD_IMAGE_FORMAT', `the manifest does not name ${extra.value.name}`)
       }
-      // An unpacker that stops early leaves bytes unread. Then the digest is not that of the whole archive.
+      // If the unpacker has left bytes unread, the digest would not cover the whole archive.
       if (!isFullyRead)
         throw new JangadaError('JGD_IMAGE_FORMAT', 'the archive has data after its end')
       checkDigest('the archive', archiveDigest.digestHex(), sha256)
@@ -378,7 +381,7 @@ export class Assets {
 }
 
 async function* noChunks(): AsyncGenerator<Uint8Array> {
-  // The file is complete.
+  // Yields nothing, because the file is already complete.
 }
 
 interface WriteOptions {

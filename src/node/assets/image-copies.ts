@@ -1,8 +1,8 @@
 /**
  * Keeps the cluster's system images on the nodes that boot machines. The record of an image lists its files by digest.
  * Each boot node copies the missing ones from nodes that have them, one file at a time, and announces in its own record
- * what it has. It also copies the `jangada` binaries of the other boot nodes: a machine that has its boot script from
- * another node may continue its downloads here, even while the nodes run different versions.
+ * what it has. It also copies the `jangada` binaries of the other boot nodes: a machine that got its boot script from
+ * another node can then continue its downloads here, even while the nodes run different versions.
  */
 import * as Type from 'typebox'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -44,8 +44,8 @@ export interface NodeBinary extends FileContent {
   /** 64 lower-case hex digits. */
   readonly sha256: string
   /**
-   * A copy that is compressed with zstd: of this binary, or of another node's binary that is stored here. The first
-   * call begins to create it. Undefined until it is complete.
+   * Returns a zstd-compressed copy of the binary with this digest: either this binary, or another node's binary that is
+   * stored here. The first call starts the compression. Returns undefined until the copy is complete.
    */
   readonly compressed?: (sha256: string) => FileContent | undefined
 }
@@ -54,7 +54,7 @@ export interface ImageCopiesOptions {
   readonly machineId: MachineId
   readonly assets: Assets
   readonly store: Pick<StoreAccess, 'range' | 'watch' | 'transact' | 'view'>
-  /** Opens a connection for one transfer, so that no heartbeat waits behind its data. */
+  /** Opens a connection for one transfer, so that the file data does not delay heartbeats. */
   readonly connect: (machine: string) => Promise<CallStream>
   readonly clock: Clock
   readonly entropy: Entropy
@@ -115,7 +115,7 @@ export class ImageCopies {
   #lastCause: string | undefined
   /** The last record that this node wrote, as JSON. */
   #announced: string | undefined
-  /** Nothing is sent before this time on the monotonic clock, to keep to `bytesPerSecondMax`. */
+  /** Nothing is sent before this time on the monotonic clock, so that the rate stays within `bytesPerSecondMax`. */
   #sendAtMs = 0
   /** Invariant: 0 <= transfers <= transfersMax. */
   #transfers = 0
@@ -242,9 +242,9 @@ export class ImageCopies {
   }
 
   /**
-   * Writes the image's record, in place of an older image with the same name. Set `replacesNewer` when an operator has
-   * just imported the image: it then replaces a newer image too. Otherwise the import may be outdated, because this
-   * node may have been off since.
+   * Writes the image's record to the store, replacing an older image with the same name. Set `replacesNewer` when an
+   * operator has just imported the image: it then replaces a newer image too. Leave it unset for an earlier import,
+   * which may be outdated because this node may have been off in the meantime.
    */
   async #publish(
     { sha256, manifest, importedMs = 0 }: StoredImage,
@@ -272,7 +272,7 @@ export class ImageCopies {
     for (const { manifest, isNew } of await assets.images()) {
       const { name } = manifest
       if (isNew === true || this.#images.get(name) !== undefined) continue
-      // This node's copy of the records may be older than the import.
+      // Confirm the deletion with the store, because this node's copy of the records may predate the import.
       if ((await readRecord(store, systemImages, name)) !== undefined) continue
       log.info('removing a system image that was deleted', { image: name })
       await assets.removeImage(name)
@@ -310,7 +310,7 @@ export class ImageCopies {
   }
 
   /**
-   * Boots machines with an image from the moment when all its files are here. Until then, the node uses the
+   * Makes each image available for booting as soon as all its files are on this node. Until then, the node uses the
    * older image with that name.
    */
   async #useCompleteImages(): Promise<void> {
@@ -348,7 +348,7 @@ export class ImageCopies {
     return false
   }
 
-  /** The node tries again and again, but logs the same cause only once. */
+  /** Logs a warning unless its cause is the same as last time, so that retries do not flood the log. */
   #warnOnce(what: string, cause: string): void {
     if (cause !== this.#lastCause) this.#options.log.warn(what, { cause })
     this.#lastCause = cause

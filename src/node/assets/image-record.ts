@@ -1,4 +1,7 @@
-/** The record of a system image. It has the manifest as text, which `base/machines/image-manifest.ts` checks. */
+/**
+ * Reads the store's record of a system image. The record contains the manifest as text, which
+ * `base/machines/image-manifest.ts` checks.
+ */
 import type { SystemImageRecord } from '../../core/records/schemas/boot.ts'
 import { manifestOf } from '../cluster-state/image-versions.ts'
 import type { StoredImage } from './assets.ts'

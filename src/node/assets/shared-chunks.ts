@@ -7,7 +7,10 @@ import type { DiskFile } from '../../ports/files/disk.ts'
 
 type Reader = Pick<DiskFile, 'read' | 'close'>
 
-/** 128 chunks of 256 KiB are 32 MiB. A reader that is further behind the others reads the disk itself. */
+/**
+ * 128 chunks of 256 KiB are 32 MiB. A reader that lags more than this behind the others misses the cache and reads from
+ * the disk.
+ */
 export const sharedChunksMax = 128
 
 export class SharedChunks {

@@ -5,7 +5,8 @@ import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import type { SharedChunks } from './shared-chunks.ts'
 
 /**
- * A slow reader costs this much memory. Hashing or copying one chunk blocks the event loop for much less than
+ * Maximum size of a chunk, and so the memory that a slow reader occupies. Hashing or copying one chunk blocks the event
+ * loop for much less than
  * 5 ms.
  */
 export const chunkBytesMax = 256 * 1024

@@ -4,7 +4,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 
 /** About a quarter of a 1 Gbit/s link, to leave room for heartbeats and Raft traffic. */
 export const bytesPerSecondMax = 32 * 1024 * 1024
-/** Shorter pauses would only cost processor time. */
+/** The shortest pause that the rate limiter makes. Shorter pauses would only waste CPU time. */
 export const pauseMsMin = 20
 
 /** Reads `chunks` no faster than `bytesPerSecondMax`. */
@@ -39,7 +39,10 @@ export async function* onlyBytes(items: AsyncIterable<unknown>): AsyncGenerator<
 /** Two, so that a machine can retry while its broken transfer still counts as active. */
 const transfersPerMachineMax = 2
 
-/** Limits the transfers that this node sends at the same time, so that one stolen worker cannot occupy all of them. */
+/**
+ * Limits the transfers that this node sends at the same time, in total and per receiver, so that one compromised worker
+ * cannot use up the whole limit.
+ */
 export class TransferLimit {
   readonly #transfersMax: number
   readonly #perMachineMax: number

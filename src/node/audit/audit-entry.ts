@@ -3,9 +3,9 @@ import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'
 
 export const auditEntrySchema = Type.Object({
-  /** By the clock of the machine that answered the request. */
+  /** The time of the request, by the clock of the machine that answered it. */
   atMs: Type.Number(),
-  /** `root`: over the socket of the machine. `anonymous`: the request proved no identity. */
+  /** `root`: the request came over the machine's Unix socket. `anonymous`: the request proved no identity. */
   caller: Type.Union([
     Type.Literal('root'),
     Type.Literal('token'),
@@ -14,8 +14,8 @@ export const auditEntrySchema = Type.Object({
     Type.Literal('anonymous'),
   ]),
   /**
-   * The id of the token or machine, or the name of the user. A machine that joins is anonymous, but its join
-   * token is known.
+   * The id of the token or machine, or the name of the user. A machine that is joining is recorded as `anonymous`, with
+   * the id of its join token.
    */
   id: Type.Optional(Type.String({ maxLength: 64 })),
   /** The client's address; empty for the Unix socket. */
@@ -26,7 +26,10 @@ export const auditEntrySchema = Type.Object({
   unit: Type.Optional(Type.String({ maxLength: 512 })),
   /** The revision of the store that the request wrote; absent if the request changed nothing in the store. */
   revision: Type.Optional(Type.Integer({ minimum: 0 })),
-  /** `ok`, or the code of the error. `started`: a later entry has the result, as for a build. */
+  /**
+   * `ok`, or the code of the error. `started` marks a long operation, such as a build, whose result is in a later
+   * entry.
+   */
   result: Type.String({ maxLength: 64 }),
   /**
    * Only summary entries have this: the number of similar requests that were counted, not listed, after the
@@ -44,7 +47,7 @@ export const auditQuerySchema = Type.Object({
   /** The id of a token, or the name of a user. */
   callerId: Type.Optional(Type.String({ maxLength: 64 })),
   unit: Type.Optional(Type.String({ maxLength: 512 })),
-  /** The newest entries are returned. */
+  /** If more entries match, only the newest are returned. */
   limit: Type.Integer({ minimum: 1, maximum: auditEntriesMax }),
 })
 export type AuditQuery = Type.Static<typeof auditQuerySchema>

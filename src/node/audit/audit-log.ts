@@ -23,7 +23,9 @@ const mebibyte = 1_048_576
 /** The quotas total only 28 MiB, because a machine without a disk has its state directory in memory. */
 const quotas = {
   changes: 12 * mebibyte,
-  /** Programs write keys all the time, and must not displace what operators did. */
+  /**
+   * Writes to the key-value APIs. Programs make them all the time, and they must not displace the entries of operators.
+   */
   keys: 8 * mebibyte,
   /** A caller can easily produce many failed requests, and these must not displace changes. */
   failures: 4 * mebibyte,
@@ -38,11 +40,11 @@ const countForMs = 600_000
 /** Maximum number of different refusals that are counted separately within `countForMs`. */
 const repeatCountersMax = 100
 
-/** Entries may be out of order by this much, because the clock may have been set back. */
+/** A query reads this far back beyond its start time, because entries are out of order if the clock was set back. */
 const clockStepMs = 3_600_000
 
 const usesPath = 'audit/token-uses.json'
-/** The time of last use is accurate to half a minute, and reaches the disk within a minute. */
+/** The time when a token or user was last seen is accurate to half a minute, and reaches the disk within a minute. */
 const usePrecisionMs = 30_000
 const saveUsesAfterMs = 60_000
 /** Maximum number of tokens and users whose last use is remembered. */
@@ -58,8 +60,8 @@ export class AuditLog {
   readonly #options: AuditLogOptions
   readonly #files: Readonly<Record<keyof typeof quotas, RotatedLines>>
   /**
-   * By address, result and caller id. Once there are `repeatCountersMax` keys, all further requests are counted under
-   * the key ''. Invariant: at most `repeatCountersMax` + 1.
+   * Counts repeated requests, keyed by address, result and caller id. Once there are `repeatCountersMax` keys, all
+   * further requests are counted under the key ''. Invariant: at most `repeatCountersMax` + 1.
    */
   #repeatCounters = new Map<string, { readonly entry: AuditEntry; repeated: number }>()
   /**
@@ -210,7 +212,7 @@ async function readNewestFirst(file: RotatedLines, query: AuditQuery): Promise<A
     const newest = parseEntry(lines[0] ?? '')
     if (newest !== undefined && newest.atMs < sinceMs - clockStepMs) return found
     for (const line of lines) {
-      // Most lines are skipped without parsing them.
+      // A cheap substring check skips most lines without parsing them.
       const entry = line.includes(callerId) && line.includes(unit) ? parseEntry(line) : undefined
       if (entry !== undefined && matchesQuery(entry, query)) found.push(entry)
       if (found.length >= limit) return found

@@ -1,8 +1,8 @@
 /**
  * The files of the audit log. Together they never use more than a fixed number of bytes: the oldest file is
  * deleted first. `append` resolves when the line is in the kernel's cache, so the line survives a crash of
- * this process. The disk is synced `syncAfterMs` later, so that API requests wait only for the sync of the
- * store.
+ * this process. The disk is synced `syncAfterMs` later, so that an API request waits only for the store's sync, and not
+ * for the audit log's too.
  */
 import { concat, fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -47,7 +47,7 @@ export class RotatedLines {
   readonly #options: RotatedLinesOptions
   readonly #writing = new CoalescedTask(() => this.#writeWaiting())
   #waiting: WaitingLine[] = []
-  /** An unused log creates no files. */
+  /** True after the first `append`. Until then, `close` does nothing, so that an unused log creates no files. */
   #isUsed = false
   #current: { readonly file: DiskFile; size: number } | undefined
   #syncTimer: Timer | undefined
@@ -132,7 +132,7 @@ export class RotatedLines {
     }
   }
 
-  /** A failed write is never repeated, so the next lines go to another file. */
+  /** Closes the current file after a failed write. The write is never retried, and the next lines go to a new file. */
   async #abandonFile(): Promise<void> {
     const file = this.#current?.file
     this.#current = undefined

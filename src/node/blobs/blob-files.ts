@@ -1,6 +1,6 @@
 /**
- * The blobs on this node's disk, in `blobs/DIGEST`. A file gets this name only after its bytes are durable. So every
- * blob that can be found is complete.
+ * The blobs (archives identified by their SHA-256) on this node's disk, in `blobs/DIGEST`. A file gets this name only
+ * after its bytes are durable. So every blob that can be found is complete.
  */
 import { JangadaError } from '../../base/errors.ts'
 import { isSha256 } from '../../base/machines/image-manifest.ts'
@@ -15,8 +15,8 @@ const incomingDirectory = `${directory}/incoming`
 /** The size limit of a blob: enough for a large image. */
 export const blobBytesMax = 16 * 2 ** 30
 /**
- * Without regular syncs, the disk would write the whole file at the end, and a sync of the member's log would wait for
- * it.
+ * A file is synced each time this many bytes have been written. Otherwise the disk would write the whole file at the
+ * end, and a sync of the member's log would wait for it.
  */
 const syncEveryBytes = 8 * 2 ** 20
 /** This much disk space is kept free, because the member's log needs it. */

@@ -4,9 +4,9 @@
  *
  * Every member keeps every blob that a project or job refers to, so a machine finds a blob as long as the cluster has a
  * quorum. Before a project is deployed, two members get each of its blobs, or one if no second member can take it
- * (`replicate`). The remaining members, and any new member, copy the blobs soon after. Machines without a member read
- * a blob when a unit needs it, and keep no copy. A machine that has lost its member hands over the blobs that no member
- * has, and a machine leaves the cluster only after that (`findOnlyOn`).
+ * (`replicate`). The remaining members, and any new member, copy the blobs soon after. Machines that are not Raft
+ * members read a blob when a unit needs it, and keep no copy. A former member hands over to the members any blob that
+ * they all lack. A machine can leave the cluster only after this handover (`findOnlyOn`).
  *
  * The exception is a pack (a blob of job results) that was written while no second member was ready. Another machine,
  * its holder, keeps a copy (`copyToOneOf`), and members that lack the pack get it from there.
@@ -37,11 +37,14 @@ import { BlobFiles } from './blob-files.ts'
 const copiesMin = 2
 const checkEveryMs = 10_000
 /**
- * The retry pause is long because a failed copy may transfer gigabytes first, for example to a disk that is too
- * small.
+ * The maximum pause before a failed copy is retried. It is long because a failed copy may transfer gigabytes first, for
+ * example to a disk that is too small.
  */
 const copyPauseMsMax = 300_000
-/** A blob that no record refers to is removed after this time. Until then, a deployment may be about to use it. */
+/**
+ * A blob that no record refers to is removed after this time. The delay protects a blob that a deployment is about to
+ * use.
+ */
 export const unusedMsMax = 3_600_000
 /** An unused pack of results is removed sooner, because it is never used again and the quota no longer counts it. */
 const unusedPackMsMax = 30_000
@@ -67,7 +70,7 @@ export interface BlobsOptions {
   readonly disk: Disk
   readonly newSha256: NewSha256
   readonly store: () => Pick<StoreAccess, 'range'>
-  /** The ids of the machines that have a member. */
+  /** The ids of the machines that are Raft members. */
   readonly members: () => readonly string[]
   readonly isRestrictedWorker: (peer: PeerIdentity) => boolean
   /** Whether this machine itself is a restricted worker. */
@@ -102,7 +105,8 @@ export class Blobs {
   /** The member that most recently failed to store a copy. It is asked last, because its disk may hang. */
   #lastRefusedBy: string | undefined
   /**
-   * True once this node has confirmed that the members have all of its used blobs. Always false while it has a member.
+   * True once this node has confirmed that the members have all of its used blobs. Always false while this node is a
+   * member itself.
    */
   #isHandedOver = false
 
@@ -123,7 +127,10 @@ export class Blobs {
     return digest
   }
 
-  /** Whether this node or a member that answers has the blob. That machine then keeps it for `unusedMsMax`. */
+  /**
+   * Whether this node or a member that answers has the blob. The machine that has the blob then keeps it for another
+   * `unusedMsMax`.
+   */
   async exists(digest: string): Promise<boolean> {
     if (await this.#hasAndDelayRemoval(digest)) return true
     for (const machine of this.#otherMembers) {
@@ -215,7 +222,7 @@ export class Blobs {
     }
   }
 
-  /** Copies missing blobs to this node while it has a member, and removes unused ones. Never rejects. */
+  /** Copies missing blobs to this node while it is a member, and removes unused ones. Never rejects. */
   async run(): Promise<void> {
     const { clock, log, signal } = this.#options
     while (!signal.aborted) {
@@ -248,8 +255,8 @@ export class Blobs {
   }
 
   /**
-   * Throws JGD_OVERLOADED while another call for the same machine is in progress, because each call reads the records
-   * of all packs.
+   * Lists the packs whose holder is `machine`. Throws JGD_OVERLOADED while another call for the same machine is in
+   * progress, because each call reads the records of all packs.
    */
   async #listHeld(machine: string): Promise<readonly string[]> {
     if (this.#listing.has(machine)) {
@@ -322,7 +329,10 @@ export class Blobs {
     await this.#remove(expired, needed)
   }
 
-  /** A restricted worker is not allowed to read the records of packs, so it asks a member. */
+  /**
+   * A restricted worker is not allowed to read the records of packs, so it asks a member which packs it must keep, and
+   * removes the others.
+   */
   async #removeReleasedPacks(stored: readonly string[]): Promise<void> {
     const expired = stored.filter((digest) => this.#unusedMs(digest) >= heldPackCheckMs)
     if (expired.length === 0) return
@@ -330,13 +340,16 @@ export class Blobs {
       const response = await this.#call(member, 'blob.listHeld', {}, responseTimeoutMs)
       if (response === undefined) continue
       const held = new Set(checkDigests(response))
-      // All held packs then expire together, so that one request to a member covers them.
+      // Reset the timers of all held packs, so that they expire together and one request to a member covers them all.
       for (const digest of held) this.#unusedSinceMs.delete(digest)
       return this.#remove(expired, held)
     }
   }
 
-  /** The time since the blob was last used or requested. It is measured from the first call after that use. */
+  /**
+   * The time since the blob was last used or requested. It is measured from the first call of this method after that
+   * use.
+   */
   #unusedMs(digest: string): number {
     const nowMs = this.#options.clock.monotonicMs()
     const sinceMs = this.#unusedSinceMs.get(digest) ?? nowMs
@@ -347,7 +360,7 @@ export class Blobs {
   async #remove(expired: readonly string[], needed: ReadonlySet<string>): Promise<void> {
     for (const digest of expired) {
       await this.#changes.run(digest, async () => {
-        // The entry is gone if a client or a deployment has asked for the blob meanwhile.
+        // Keep the blob if its entry is gone: a client or a deployment has asked for it meanwhile.
         if (!this.#unusedSinceMs.delete(digest) || needed.has(digest)) return
         this.#packs.delete(digest)
         await this.#files.remove(digest)
@@ -385,7 +398,10 @@ export class Blobs {
     }
   }
 
-  /** The holder may be a stolen worker, so the size and the time are limited. Resolves with false after a failure. */
+  /**
+   * Copies a pack from its holder. The holder may be a compromised worker, so the size and duration of the transfer are
+   * limited. Resolves with false after a failure.
+   */
   async #copyFromHolder({ digest, bytes, holder }: JobPackRecord): Promise<boolean> {
     if (holder === undefined) return false
     const { clock, log, signal } = this.#options
@@ -468,7 +484,10 @@ export class Blobs {
     }
   }
 
-  /** Removes a damaged file. Otherwise it would count as a copy, and neither a member nor a client would replace it. */
+  /**
+   * Reads the blob from this node's disk, and removes the file if it is damaged. Otherwise it would count as a copy,
+   * and neither a member nor a client would replace it.
+   */
   async *#readOwn(digest: string): AsyncGenerator<Uint8Array> {
     try {
       yield* this.#verified(this.#files.read(digest), digest)
@@ -565,7 +584,7 @@ async function readJobOfEachPack(
   return new Map(items.map(({ key }) => jobPacks.partsOf(key)).map(([job, pack]) => [pack, job]))
 }
 
-/** The digests of the packs whose holder is this machine. */
+/** The digests of the packs whose holder is `machine`. */
 async function readHeldPacks(
   store: Pick<StoreAccess, 'range'>,
   machine: string,

@@ -1,6 +1,6 @@
 /**
- * This node's copy of the bindings in the store. The copy may lag, so it is used only to select an address to try. The
- * transaction that writes the binding decides whether the address is free.
+ * This node's copy of the DHCP bindings (the IP address of each network card) in the store. The copy may lag, so it is
+ * used only to select an address to try. The transaction that writes the binding decides whether the address is free.
  */
 import { assertPresent } from '../../base/assert.ts'
 import type { Revision } from '../../base/ids.ts'
@@ -16,7 +16,10 @@ import type { RangeCopy } from '../cluster-state/follow.ts'
 
 export type StoredBinding = Pick<Stored<BindingRecord>, 'value' | 'modRevision'>
 
-/** Exceeds the number of changes per second when a whole row of racks is switched on. */
+/**
+ * How many recent changes `changedSince` can always report. This is more than occur per second when a whole row of
+ * server racks is switched on.
+ */
 const rememberedChangesMax = 4096
 
 /** Copies only the range `bindingsByAddress`. Each binding is also in `bindingsByMachine`, with the same content. */
@@ -91,7 +94,7 @@ export class BindingCopy implements RangeCopy {
     this.#noteChange(address)
   }
 
-  /** A transaction of this node at revision `at` has found or left no record for `address`. */
+  /** Notes that `address` had no record after a transaction of this node at revision `at`. */
   noteAbsent(address: Ipv4, at: Revision): void {
     if ((this.#byAddress.get(address)?.modRevision ?? 0) > at) return
     this.#remove(address)

@@ -63,7 +63,10 @@ export function replaceBindings(
   return { revisions, operations, record }
 }
 
-/** `write` deletes `left`, the binding that a machine gives up. The result quarantines that address instead. */
+/**
+ * Takes a `write` that deletes `left`, the binding that a machine gives up. Returns a write that quarantines the
+ * address instead, so that DHCP does not offer it for one lease time.
+ */
 export function withMovedAddress(
   write: GuardedWrite,
   { reserved: _reserved, ...left }: BindingRecord,
@@ -88,7 +91,8 @@ const waitingWritesMax = 4096
 
 /**
  * When writes arrive faster than they are committed, the next transaction collects them for this long. A transaction
- * costs the members much more than one further binding in it. A single write never waits.
+ * costs the members much more than one further binding in it. A write that arrives while the writer is idle is not
+ * delayed.
  */
 const batchDelayMs = 10
 
@@ -192,7 +196,7 @@ export class BindingWriter {
       currentRevisions.set(key, item?.modRevision ?? 0)
       onKeyState(key, item, result.revision)
     }
-    // A write with an outdated revision failed the whole transaction. The other writes are retried.
+    // The whole transaction failed because at least one write had an outdated revision. Retry the other writes.
     const isUnchanged = ({ revisions: read }: GuardedWrite): boolean =>
       [...read].every(([key, revision]) => currentRevisions.get(key) === revision)
     const unchanged = batch.filter(isUnchanged)

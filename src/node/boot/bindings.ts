@@ -1,6 +1,6 @@
 /**
- * The interfaces through which a boot node (`bootd.ts`) reads facts about the cluster, and reads and
- * writes bindings.
+ * The interfaces through which a boot node (`bootd.ts`) reads facts about the cluster, and reads and writes DHCP
+ * bindings (the IP address of each network card).
  */
 import type { Binding } from '../../core/netboot/dhcp/link.ts'
 import type { Mac, Uuid } from '../../core/netboot/hardware.ts'
@@ -17,12 +17,18 @@ export interface ServedSubnet extends Subnet {
   readonly link?: Link
 }
 
-/** A subnet whose machines reach the boot nodes through relays. `address` only identifies the subnet, not this node. */
+/**
+ * A subnet whose machines reach the boot nodes through DHCP relays. Here `address` only identifies the subnet: it is
+ * not an address of this node.
+ */
 export interface RelayedSubnet extends ServedSubnet {
   readonly relays: readonly Ipv4[]
 }
 
-/** A link on which blank machines boot, and its subnet. `address` is this node's own address there. */
+/**
+ * A network interface on which machines boot over the network, and its subnet. `address` is this node's own address
+ * there.
+ */
 export interface BootLink extends ServedSubnet {
   readonly link: Link
 }
@@ -32,7 +38,10 @@ export interface BindRequest {
   readonly subnet: ServedSubnet
   /** Whether the client is firmware or iPXE, and not an operating system. */
   readonly isNetbootClient: boolean
-  /** Set when the client renews an address that it had declined. The DECLINE was false, so it gets the address back. */
+  /**
+   * Set when the client renews an address that it had declined. The renewal shows that the DECLINE was spurious, so the
+   * client gets the address back.
+   */
   readonly address?: Ipv4 | undefined
 }
 
@@ -67,7 +76,10 @@ export interface BootingMachine {
 
 /** Facts about the cluster, from local state. */
 export interface BootCluster {
-  /** `needsSerial`: a different profile might apply if the machine reported its serial number. */
+  /**
+   * Returns the machine's boot settings. `needsSerial` is true if a different profile might
+   * apply once the machine reports its serial number.
+   */
   profileFor(machine: BootingMachine): Promise<Profile & { readonly needsSerial: boolean }>
   /** How many drives the machine tries when it cannot boot over the network. See `countBootDrives`. */
   bootDriveCount(machine: Pick<BootingMachine, 'mac' | 'uuid'>): number

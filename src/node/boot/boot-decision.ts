@@ -42,7 +42,7 @@ export interface BootDecisionOptions {
 
 export type BootDecision =
   | { readonly kind: 'wait'; readonly reason: string; readonly next: AfterWait }
-  /** The machine asks again, with its serial number. */
+  /** Tells the machine to repeat the request with its serial number. */
   | { readonly kind: 'ask-with-serial' }
   /** The machine starts from its own disk, because its profile says so. */
   | { readonly kind: 'own-disk'; readonly reason: string }
@@ -83,8 +83,8 @@ export async function decideBoot(
   if (!options.boots.isInProgress(mac)) {
     return wait('this node has not seen this machine begin to boot', 'new-boot')
   }
-  // The cluster may have no quorum because this machine is missing. In that case the machine can only boot from its own
-  // disk.
+  // If a step below fails, fall back to the machine's own disk. The cluster may lack a quorum precisely because this
+  // machine is down, and then retrying the network boot would never succeed.
   const fallback = drives > 0 ? 'disk' : 'retry'
   const profile = await options.cluster.profileFor(request).catch((error: unknown) => {
     options.log.warn('cannot read the boot profiles', { mac, error: describeError(error) })
@@ -144,8 +144,8 @@ function bootScript(
   const toServer = (address: Ipv4): string => `${formatIpv4(address)}:${httpPort}`
   return {
     ...machine,
-    // The other nodes need only these two files: the machine falls back to them after it has loaded the kernel and
-    // the initramfs.
+    // The other nodes need only the root image and the binary, because the machine falls back to another node only
+    // after it has loaded the kernel and the initramfs.
     otherServers: cluster
       .otherBootNodes(subnet, [machine.image.root.sha256, machine.image.binary.sha256])
       .map(toServer),

@@ -10,7 +10,7 @@ export const recordAndCount =
     const reason = failureOf(step)
     if (reason !== undefined) metrics.count('jangada_boot_failures_total', { reason })
     const stages = timeline.get(mac)?.stages ?? []
-    // The initramfs repeats a report that got no response.
+    // Count each boot only once: the initramfs repeats its report if it gets no response.
     const hasStarted = stages.some(({ kind, state }) => kind === 'system' && state === 'done')
     if (step.kind === 'report' && reason === undefined && stages[0] && !hasStarted) {
       metrics.observe('jangada_boot_duration_seconds', Math.max(0, atMs - stages[0].beganMs))

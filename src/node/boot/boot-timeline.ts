@@ -1,11 +1,11 @@
-/** The latest boot of each machine that this node has seen, in memory. */
+/** Keeps in memory the latest network boot of each machine that this node has seen. */
 import { type Boot, applyBootStep } from '../../core/netboot/boots/boot.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
 import type { OnBootStep } from '../../core/netboot/boots/step.ts'
 
 /**
- * The number of machines that are remembered. Any host on the link can send requests with invented MAC
- * addresses. The machine that was silent for the longest time is forgotten first.
+ * Maximum number of machines that are remembered. The limit is needed because any host on the link can send requests
+ * with invented MAC addresses. The machine that was silent for the longest time is forgotten first.
  */
 export const machinesMax = 256
 

@@ -1,4 +1,7 @@
-/** Serves network boot on this node's boot links: DHCP, TFTP and the routes for plain HTTP. */
+/**
+ * Serves network boot on this node's boot links (the network interfaces that are configured for it): DHCP, TFTP and the
+ * routes for plain HTTP.
+ */
 import { utf8 } from '../../base/encoding/bytes.ts'
 import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
 import type { NonceRequest } from '../../core/netboot/nonce.ts'
@@ -42,7 +45,7 @@ export interface BootdOptions {
   /** Asks a voter whether a machine that presents this nonce is still booting. */
   readonly isUnusedNonce: (nonce: string) => Promise<boolean>
   readonly assets: BootAssets
-  /** The program that this node runs. Blank machines download it from here and run it too. */
+  /** The program that this node runs. Machines that boot over the network download it from here and run it too. */
   readonly binary: NodeBinary
   /** iPXE, shim and GRUB by file name. TFTP serves these files and the configuration of GRUB, and no others. */
   readonly loaders: ReadonlyMap<string, Uint8Array>
@@ -57,11 +60,11 @@ export interface BootdOptions {
 }
 
 export interface Bootd {
-  /** Serves the links that are open. */
+  /** Handles the HTTP requests that arrive on the open links. */
   readonly routes: BootRoutes
   /**
-   * Opens the ports for DHCP and TFTP on one link, or none of them. Rejects like `Datagrams.open`. Once they are
-   * open, no packet from the network can make bootd fail.
+   * Opens the ports for DHCP and TFTP on one link. If one port fails to open, the others are closed again. Rejects like
+   * `Datagrams.open`. Once they are open, no packet from the network can make bootd fail.
    */
   openLink(link: BootLink): Promise<OpenLink>
   /** A DHCP server that competes with this node on one of the open links. */

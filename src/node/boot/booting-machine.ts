@@ -21,7 +21,7 @@ export function idsOfBootingMachine(
   const withCard = admissions.filter(
     ({ macs, admittedHardware }) => macs.includes(mac) || admittedHardware?.macs.includes(mac),
   )
-  // A machine that is not admitted may have reported another machine's network card.
+  // Prefer admitted machines, because a machine that is not admitted may have reported another machine's network card.
   const admitted = withCard.filter(isApproved)
   const knownId =
     derivedIds.find((id) => hasId(admitted, id)) ??

@@ -1,4 +1,4 @@
-/** The call `boot.boots`: the boots that a node has seen. */
+/** The response of the call `boot.boots`: the network boots that a node has seen. */
 import * as Type from 'typebox'
 import { bootSchema } from '../../core/netboot/boots/boot.ts'
 import { checker } from '../replica/wire-schemas.ts'

@@ -3,8 +3,9 @@
  *
  * A boot begins when DHCP receives a DISCOVER from firmware or iPXE. `findClientSubnet` accepts a DISCOVER only
  * from 0.0.0.0, which means from a link of this node, or from a relay that an operator has listed. A container cannot
- * send a DISCOVER on behalf of its machine, because its packets leave the machine with the machine's address, and because
- * machines keep their containers away from relays (`platform/network/container-firewall.ts`).
+ * send a DISCOVER on behalf of its machine, because its packets leave the machine with the machine's address, and
+ * because each machine's firewall blocks its containers from reaching relays
+ * (`platform/network/container-firewall.ts`).
  *
  * A boot ends when the machine enrols or registers, because containers may run on it from then on. Otherwise
  * a container could get a nonce, which is issued for the address that it shares with its machine, and could
@@ -42,7 +43,10 @@ export interface BootsInProgressOptions {
 
 /** A boot ends after this time at the latest, because its nonce is no longer valid. */
 export const bootMsMax = nonceLifetimeSeconds * 1000
-/** Any host on the link can begin boots with invented MAC addresses. The oldest boot is forgotten first. */
+/**
+ * Limits the list, because any host on the link can begin boots with invented MAC addresses. The oldest boot is
+ * forgotten first.
+ */
 export const bootsMax = 4096
 
 interface Boot {
@@ -75,7 +79,8 @@ export class BootsInProgress {
     const shared = { store, clock, log, signal }
     const known = new RecordView(admissions, () => undefined)
     const enrolments = newValues(admissions, enrolmentOf, ({ value }) => {
-      // A machine that is not admitted runs no containers, and may have reported another machine's network card.
+      // If the enrolling machine is not admitted, do not end the boots of cards that belong to admitted machines. It
+      // may have reported such a card falsely, and it runs no containers.
       const others = isApproved(value) ? [] : known.values.filter(isApproved)
       this.#end(value.macs.filter((mac) => !others.some(({ macs }) => macs.includes(mac))))
     })
@@ -87,7 +92,7 @@ export class BootsInProgress {
     void follow({ ...shared, range: machines.range, copy: registrations })
   }
 
-  /** In the mode `proxy`, another DHCP server gives the machine its address. */
+  /** Records the start of a boot. In the mode `proxy`, another DHCP server gives the machine its address. */
   begin(mac: Mac, mode: DhcpMode): void {
     this.#boots.delete(mac)
     const beganMs = this.#clock.monotonicMs()
@@ -104,8 +109,8 @@ export class BootsInProgress {
   }
 
   /**
-   * The initramfs of a machine reports that the machine is still booting. Unlike firmware, it already has an address
-   * from the other DHCP server, and keeps it.
+   * Extends the boot when the machine's initramfs shows that it is still booting. Unlike firmware, the initramfs
+   * already has an address from the other DHCP server, and keeps it.
    */
   continue(mac: Mac): void {
     const earlier = this.#boots.get(mac)
@@ -115,8 +120,9 @@ export class BootsInProgress {
   }
 
   /**
-   * The machine starts a system that does not join the cluster. From now on, any program on that machine can request a
-   * boot script, with an invented serial number. So the machine gets no boot nonce until its firmware boots again.
+   * Records that the machine starts an operating system that does not join the cluster. From now on, any program on
+   * that machine can request a boot script, with an invented serial number. So the machine gets no boot nonce until its
+   * firmware boots again.
    */
   setOtherSystem(mac: Mac): void {
     const boot = this.#boots.get(mac)
@@ -133,8 +139,8 @@ export class BootsInProgress {
   }
 
   /**
-   * Another DHCP server gives `address` to `mac`, so no other machine has it any more. If `mac` is not booting,
-   * returns false and does not record the address.
+   * Records that another DHCP server gives `address` to `mac`, so no other machine has it any more. If `mac` is not
+   * booting, returns false and does not record the address.
    */
   setForeignAddress(mac: Mac, address: Ipv4): boolean {
     for (const [other, { foreignAddress, ...rest }] of this.#boots) {
@@ -147,8 +153,9 @@ export class BootsInProgress {
   }
 
   /**
-   * The machine has chosen a boot node of this cluster, so it uses its binding. This node may have expected another
-   * DHCP server to assign the address, for example just after this node has started.
+   * Records that the machine has accepted the offer of a boot node of this cluster, and so uses the address of its
+   * binding. This node may have expected another DHCP server to assign the address, for example just after this node
+   * has started.
    */
   useBinding(mac: Mac): void {
     const boot = this.#boots.get(mac)
@@ -172,7 +179,8 @@ export class BootsInProgress {
     }
     const mac = bindings.lookupAddress(address)
     if (mac === undefined) return undefined
-    // The other server may have given the bound address to a running machine, whose containers use it too.
+    // The machine of this binding gets its address from another DHCP server, so do not trust the binding. That server
+    // may have given `address` to a running machine, whose containers could then pose as the booting machine.
     if (this.#boots.get(mac)?.hasForeignAddress === true) return undefined
     return { mac, hasForeignAddress: false }
   }
@@ -187,15 +195,18 @@ const inOrder = (...copies: readonly RangeCopy[]): RangeCopy => ({
   change: (...events) => copies.forEach((copy) => copy.change(...events)),
 })
 
-/** Changes when a machine enrols with a new key, even if it has to wait for an operator. */
+/** Returns a value that changes when a machine enrols with a new key, even if it has to wait for an operator. */
 const enrolmentOf = ({ keyHash, newKeyRequest }: AdmissionRecord): string =>
   `${keyHash} ${newKeyRequest?.keyHash}`
 
-/** Changes when a machine gets the certificate for a new key, and with it its cloud-config. */
+/** Returns a value that changes when a machine gets the certificate for a new key, and with it its cloud-config. */
 const joinOf = ({ state, keyHash }: AdmissionRecord): string | undefined =>
   state === 'joined' ? keyHash : undefined
 
-/** Changes when a machine registers after a restart or a silence. Undefined while it is not ready. */
+/**
+ * Returns a value that changes when a machine registers after a restart or after missing heartbeats. Undefined while it
+ * is not ready.
+ */
 const registrationOf = ({ status, bootId, statusSinceMs }: MachineRecord): string | undefined =>
   status === 'ready' ? `${bootId} ${statusSinceMs}` : undefined
 

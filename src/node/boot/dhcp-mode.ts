@@ -1,4 +1,7 @@
-/** Decides, for one link, whether this node assigns addresses or leaves that to another DHCP server. */
+/**
+ * Decides, for one link, whether this node assigns addresses (`full` mode) or leaves that to another DHCP server
+ * (`proxy` mode). It finds other servers with probes, which are DISCOVER packets of its own.
+ */
 import { assertPresent } from '../../base/assert.ts'
 import type { DhcpMode } from '../../core/netboot/dhcp/link.ts'
 import {
@@ -93,7 +96,10 @@ export class DhcpModeDetector {
     return this.#otherServer.server
   }
 
-  /** The other server, if it has appeared after this node assigned the addresses, and no operator has accepted it. */
+  /**
+   * The other server, if it appeared when this node was already assigning addresses on the link, and no operator has
+   * accepted it.
+   */
   get unexpectedServer(): Ipv4 | undefined {
     return this.#hasServedAlone && this.#options.link.settings().dhcp === 'auto'
       ? this.otherServer
@@ -101,9 +107,9 @@ export class DhcpModeDetector {
   }
 
   /**
-   * A client has chosen a server that is not a known boot node of this cluster. That server may be a new boot node
-   * whose record has not arrived yet. So with the setting `auto`, the mode changes only after a probe has found the
-   * server.
+   * Called when a client has chosen a server that is not a known boot node of this cluster. That server may be a new
+   * boot node whose record has not arrived yet. So with the setting `auto`, the mode changes only after a probe has
+   * found the server.
    */
   reportServer(server: Ipv4, mac: Mac): void {
     const { link, onForeignServer } = this.#options

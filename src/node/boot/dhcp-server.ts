@@ -73,13 +73,16 @@ export interface DhcpServer {
 }
 
 /**
- * Any host on the link can send a DECLINE, and then gets another address. At most this many are accepted per second
- * and link, because each causes writes to the Raft log. New bindings need no such limit: the pool limits them.
+ * Maximum number of DECLINEs accepted per second on a link. Any host on the link can send one to get another address,
+ * and each causes writes to the Raft log. New bindings need no such limit: the pool limits them.
  */
 export const declinesPerSecondMax = 5
-/** The number of machines whose first binding may be in progress at the same time: more than a row of racks. */
+/**
+ * The number of machines whose first binding may be in progress at the same time. It is enough for a whole row of
+ * server racks.
+ */
 export const bindingsInFlightMax = 1024
-/** A full pool causes an error for each packet. At most this many are logged. */
+/** The rate limit for logging errors, because a full address pool causes an error for each packet. */
 const errorsPerSecondMax = 1 / 10
 const errorsBurstMax = 5
 /**
@@ -323,8 +326,8 @@ class Server implements DhcpServer {
   }
 
   /**
-   * The operating system of a booting machine gets its address from the other server. That server reports nothing, so
-   * this node records the boot step.
+   * In proxy mode, the operating system of a booting machine gets its address from the other DHCP server. This node
+   * does not reply, but records the boot step, because the other server does not.
    */
   #recordRequestToOtherServer({ mac, messageType, options }: DhcpPacket): void {
     const { boots, clock, onBootStep } = this.#options
@@ -428,7 +431,8 @@ class Server implements DhcpServer {
 
   #servers(): readonly Ipv4[] {
     const others = this.#options.cluster.bootNodeAddresses()
-    // Another program on a machine of the cluster may serve DHCP at an address of that machine.
+    // Leave out the other DHCP server even if it has a boot node's address: another program on that machine may be
+    // serving DHCP.
     const { otherServer } = this.#mode
     return [this.#options.link.address, ...others.filter((address) => address !== otherServer)]
   }

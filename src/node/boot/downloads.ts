@@ -9,7 +9,10 @@ import type { BootStep } from '../../core/netboot/boots/step.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
 
 export class Downloads {
-  /** Functions that close the connections, by machine. The web server limits the number of connections. */
+  /**
+   * Functions that close the connections, by machine. The map is bounded because the web server limits the number of
+   * connections.
+   */
   readonly #connections = new Map<Mac, Set<() => void>>()
 
   /** `reset` closes the connection of a download. Returns the function to call at the end of the download. */

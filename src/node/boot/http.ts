@@ -34,7 +34,7 @@ export interface BootRequest {
   readonly remoteAddress: string
   /** The local address of the connection. It shows which link the client is on. */
   readonly localAddress: string
-  /** Names in lower case. */
+  /** The header names are in lower case. */
   readonly headers: Readonly<Record<string, string | undefined>>
   /** See `ApiClient`. */
   readonly resetConnection: (() => void) | undefined
@@ -116,8 +116,8 @@ async function route(
 }
 
 /**
- * The name of a file below `/boot/`. shim writes two slashes before the name of GRUB, and GRUB looks for its
- * configuration in `/grub/`.
+ * The name of a file below `/boot/`. Accepts repeated slashes, because the Secure Boot loader shim puts two before
+ * GRUB's file name. Also accepts a path without `/boot/`, because GRUB looks for its configuration in `/grub/`.
  */
 const fileName = (path: string): string => path.replace(/\/+/g, '/').replace(/^\/(boot\/)?/, '')
 
@@ -186,8 +186,8 @@ async function sendScript(
   const machine = options.boots.machineAt(remote, options.bindings)
   if (machine !== undefined && machine.mac !== mac)
     return textResponse(403, 'this address is bound to another machine')
-  // The UUID may differ from that of the last boot: some boards derive it from the MAC address of a network card that
-  // can be switched off. Such a machine boots, and then waits until an operator admits it.
+  // The UUID is not required to match that of the last boot: some boards derive it from the MAC address of a network
+  // card that can be switched off. Such a machine boots, and then waits until an operator admits it.
   const uuid = parseUuid(request.query.get('uuid') ?? '')
   const serial = request.query.get('serial')?.trim().slice(0, serialMax)
   const drives = options.cluster.bootDriveCount({ mac, uuid })
@@ -277,7 +277,7 @@ async function findFile(options: BootHttpOptions, path: string): Promise<ServedF
   const isOwnBinary = sha256 === binary.sha256
   const size = isOwnBinary ? binary.size : (await assets.stat(sha256))?.size
   if (size === undefined) return undefined
-  // Compress only `jangada` binaries, because any host on the link can send this request.
+  // Compress only `jangada` binaries. Otherwise any host on the link could make this node compress any stored file.
   if (isCompressed && !isOwnBinary && !options.cluster.isBootNodeBinary(sha256)) return undefined
   if (isOwnBinary || isCompressed) {
     // If this node has no compressed copy, the machine asks the other boot nodes for one, and then requests the

@@ -29,7 +29,10 @@ export interface KnownServers {
 }
 
 const file = 'dhcp-servers.json'
-/** Exceeds the number of boot links on any machine. The subnet that was added first is forgotten first. */
+/**
+ * Maximum number of remembered subnets, which is more than any machine has boot links. The subnet that was added first
+ * is forgotten first.
+ */
 const subnetsMax = 32
 
 const checkFile = checker(

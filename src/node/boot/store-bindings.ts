@@ -1,9 +1,9 @@
 /**
- * Bindings in the store: which network card has which address. A binding is a pair of keys, by machine and by
+ * DHCP bindings in the store: which network card has which address. A binding is a pair of keys, by machine and by
  * address. One transaction writes both, each only if it has not changed. So no address is ever bound twice, even
  * when nodes compete.
  *
- * An address that its machine has declined is in *quarantine* for one lease time. If the DECLINE was false, the
+ * An address that its machine has declined is in *quarantine* for one lease time. If the DECLINE was spurious, the
  * machine renews the address within that time and gets it back, and meanwhile no other machine can get it. Each
  * machine has at most one address in quarantine, so that no host can exhaust the pool by impersonating one machine.
  *
@@ -50,7 +50,7 @@ const attemptsMax = 8
 
 /**
  * The number of addresses that are checked for one request. A router that answers ARP for every address (proxy ARP)
- * must not keep all machines from getting an address.
+ * makes every address seem taken. Without this limit, no machine would get an address.
  */
 const probesMax = 4
 
@@ -63,17 +63,21 @@ const usedByOtherHostsMax = 1024
 const declinedMax = 16
 
 /**
- * Calls of `noteUse` are batched for this long, then recorded in one transaction. Shorter than a quarter of the
- * shortest lease.
+ * Calls of `noteUse` are batched for this long, then recorded in one transaction. The delay is less than a quarter of
+ * the shortest lease time.
  */
 const usesDelayMs = 10_000
 
-/** The longest that a known client waits while the use of its address is recorded. Firmware asks again after 1 s. */
+/**
+ * The longest that the reply to a known client waits for its renewal to be written to the store. Firmware asks again
+ * after 1 s.
+ */
 const renewalMsMax = 500
 
 /**
- * A subnet keeps this many free bindings, so that clients that return get their old address. Older ones are deleted,
- * because a large range would otherwise collect a binding for each MAC address that a phone has ever invented.
+ * A subnet keeps this many free bindings (those whose address may be reassigned), so that clients that return get their
+ * old address. Older ones are deleted, because a large range would otherwise collect a binding for each MAC address
+ * that a phone has ever invented.
  */
 const freeBindingsMax = 256
 const cleanupEveryMs = 60_000
@@ -83,8 +87,8 @@ const deletionsPerWriteMax = 64
 const poolFullEveryMs = 600_000
 
 /**
- * How long the reserved addresses are cached. Reading this machine's own addresses takes as long as all other work for
- * a new binding.
+ * How long the reserved addresses are cached. The cache matters because reading this machine's own addresses takes as
+ * long as all the other work for a new binding.
  */
 const reservedEveryMs = 1000
 
@@ -182,7 +186,7 @@ export class StoreBindings implements Bindings {
         const binding = this.#toBinding(existing, subnet)
         if (!binding.isExpired) return binding
         if (!this.#mayKeepAddress(existing, subnet)) await this.#bindFreeAddress(request, existing)
-        // Other nodes may have given the address to another machine, and this node may lag behind.
+        // A free address may already belong to another machine, as this node's copy may lag. So wait for the write.
         else if (this.#stateOf(existing.value, subnet.settings().leaseSeconds) === 'free') {
           await this.#startRenewal(existing, request)
         }
@@ -305,7 +309,7 @@ export class StoreBindings implements Bindings {
       const stored = this.#copy.bindingAt(address)
       if (stored === undefined || this.lookupAddress(address) !== mac) continue
       this.#recordUse(stored, { leaseSeconds }).catch((error: unknown) => {
-        // The next renewal of the machine tries again.
+        // The write is retried when the machine next renews its lease.
         this.#options.log.debug('cannot record a lease', { cause: describeError(error) })
       })
     }
@@ -319,7 +323,7 @@ export class StoreBindings implements Bindings {
       this.#claims.delete(claim.address)
     }
     this.#deleteOldBindings(request.subnet).catch((error: unknown) => {
-      // A later new binding tries again.
+      // The cleanup is retried after a later new binding.
       this.#options.log.debug('cannot delete old bindings', { cause: describeError(error) })
     })
   }
@@ -385,7 +389,7 @@ export class StoreBindings implements Bindings {
       const address = this.#chooseAddress(request)
       this.#claims.set(address, request)
       const claim = { address, previous: this.#copy.bindingAt(address) }
-      // ARP does not reach the hosts behind a relay.
+      // Skip the probe for a subnet behind a relay, which ARP does not reach, and after `probesMax` probes.
       if (link === undefined || probes === probesMax) return claim
       const user = await probe.userOf(formatIpv4(address), link.name)
       if (user === undefined || user === request.mac) return claim
@@ -399,7 +403,10 @@ export class StoreBindings implements Bindings {
     }
   }
 
-  /** Throws JGD_POOL_FULL with a plain message, because an operator has to act. */
+  /**
+   * Returns a free address for the request. If there is none, throws JGD_POOL_FULL with a message that tells the
+   * operator what to do.
+   */
   #chooseAddress(request: BindRequest): Ipv4 {
     const { mac, subnet, isNetbootClient } = request
     const { pool, leaseSeconds } = subnet.settings()
@@ -529,7 +536,10 @@ interface ReservedAddresses {
 
 /** The addresses of one pool that are bound to clients that are not admitted. */
 class UnadmittedHolders {
-  /** The pool, the lease time, the revision of the admissions and the second for which the addresses were read. */
+  /**
+   * The cache key: the pool, the lease time, the revision of the admissions, and the wall-clock second of the full
+   * scan.
+   */
   readonly validFor: string
   /** The value of `BindingCopy.changeCount` when this object was last updated. */
   changeCount = 0

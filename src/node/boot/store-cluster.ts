@@ -41,8 +41,8 @@ const parseAll = (addresses: readonly string[]): readonly Ipv4[] =>
   addresses.flatMap((address) => parseIpv4(address) ?? [])
 
 /**
- * The addresses that DHCP must not assign. The `bootAddresses` of a restricted worker are ignored: it writes its own
- * record, so it could list false addresses to block them.
+ * The addresses that DHCP must not assign. The `bootAddresses` of a restricted worker (a less trusted machine that may
+ * never vote) are ignored: it writes its own record, so it could list false addresses to block them.
  */
 const reservedAddressesOf = (records: readonly MachineRecord[]): readonly Ipv4[] =>
   records.flatMap(({ address, status, roleCeiling, bootAddresses = [] }) =>
@@ -92,7 +92,8 @@ export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
   const files = new RecordView(bootFiles, () => undefined)
   const view = new RecordView(machines, () => {
     const all = view.values
-    // A restricted worker may neither boot other machines nor forward their join requests.
+    // A restricted worker is not allowed to boot other machines or to forward their
+    // join requests.
     const trusted = all.filter(({ roleCeiling }) => roleCeiling === 'voter')
     addresses = reservedAddressesOf(all)
     // Only boot addresses count as this cluster's DHCP servers. An operator may run dnsmasq on a machine's
@@ -102,8 +103,8 @@ export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
     bootNodes = trusted
       .filter(({ status }) => status === 'ready')
       .map(({ id, bootAddresses = [] }) => ({ id, addresses: parseAll(bootAddresses) }))
-    // Machines with a disk come first, because they will still be there at the next boot. Any other machine
-    // may be gone.
+    // Machines with a disk come first, because they will still exist at the next boot. A diskless machine may be gone
+    // by then.
     joinHosts = trusted
       .filter(({ status }) => status === 'ready')
       .toSorted((a, b) => Number(b.durable) - Number(a.durable) || (a.id < b.id ? -1 : 1))

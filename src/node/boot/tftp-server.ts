@@ -46,8 +46,8 @@ export interface TftpServer {
  */
 export const transfersMax = 1024
 /**
- * The maximum number of transfers whose client has acknowledged no block yet. The client's address may be forged, and
- * each forged address takes up one of the
+ * The maximum number of transfers whose client has acknowledged no block yet. The limit is needed because a client's
+ * address may be forged, and each forged address takes up one of the
  * 1,024 entries of the kernel's ARP table. Real clients answer within milliseconds.
  */
 export const unansweredMax = 256
@@ -135,7 +135,8 @@ class Server implements TftpServer {
       return this.#refuse(from, errorCode.fileNotFound, 'no such file')
     }
     const client = `${from.address}:${from.port}`
-    // The first response was lost or is late. The running transfer repeats it by itself.
+    // A repeated request means that the first response was lost or is late. Ignore the request, because the running
+    // transfer retransmits that response.
     const running = this.#transfers.get(client)
     if (running?.isRepeatedBy(request) === true) return this.#countDropped('repeated-request')
     // The client was reset, or wants another file. Close the old transfer, or the client would mistake its blocks for

@@ -9,7 +9,7 @@ import { checker } from '../replica/wire-schemas.ts'
 
 /** The port for Wake-on-LAN by convention. Network cards look only at the content of the packet. */
 const discardPort = 9
-/** Packets may be lost, and the machine cannot confirm them. */
+/** Each packet is sent several times, because it may be lost and the machine cannot acknowledge it. */
 const packetsPerMac = 3
 const pauseMs = 100
 

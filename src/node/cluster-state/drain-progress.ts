@@ -11,8 +11,8 @@ import { unitFileOf } from './unit-files.ts'
 const examinedUnitsMax = 1000
 
 /**
- * Why the machine is not ready for its reboot. Undefined when it has only units that cannot move. `waitsForJobs` is
- * true while job instances may still finish on the machine.
+ * Why the machine is not ready for its reboot. Undefined when it is ready: any units that remain on it cannot move.
+ * `waitsForJobs` is true while the drain still gives job instances time to finish on the machine.
  */
 export async function findDrainObstacle(
   records: ClusterRecords,
@@ -78,7 +78,7 @@ const isMovedByDrain = (unit: UnitRecord | undefined): unit is UnitRecord =>
 const isJobInstance = (unit: UnitRecord | undefined): boolean =>
   unit !== undefined && unitFileOf(unit).job !== undefined
 
-/** Whether the unit's file keeps it away from some machines. */
+/** Whether the unit's file restricts which machines may run it. */
 function hasPlacementConstraints(unit: UnitRecord): boolean {
   const { rules, needs } = unitFileOf(unit)
   if (rules === undefined || rules.machineOf.length > 0) return false

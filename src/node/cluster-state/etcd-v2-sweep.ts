@@ -17,11 +17,14 @@ import { unchanged } from './record-access.ts'
 
 type SweptStore = Pick<StoreAccess, 'range' | 'transact' | 'leaseRevoke'>
 
-/** Each of these keys may have a lease, whose revocation is a log entry. */
+/** Kept small because each deleted key may have a lease, and each revocation of a lease is a Raft log entry. */
 const keysPerTransaction = 250
 const directoriesPerRound = 1000
 
-/** Does nothing while a v2 key or directory exists at the path. Rejects as `StoreAccess.transact`. */
+/**
+ * Deletes the contents of a removed directory. Does nothing while a v2 key or directory exists at the path. Rejects as
+ * `StoreAccess.transact`.
+ */
 export async function sweepDirectory(store: SweptStore, directory: Path): Promise<void> {
   const contents = descendantsRange(directory)
   const compare = [unchanged(nodeKey(directory), undefined)]

@@ -16,7 +16,7 @@ import type { StoreAccess } from '../replica/store-access.ts'
 import { type KeyRange, listAll } from './follow.ts'
 import type { RecordReader } from './record-access.ts'
 
-/** Parsing this many events takes about one time slice. */
+/** Parsing this many events takes about one time slice, after which the reader yields to the event loop. */
 const eventsPerPage = 1000
 /** With the longest messages, this many events are about one megabyte. */
 const eventsPerBatch = 250

@@ -37,12 +37,12 @@ export interface FollowOptions {
   readonly signal: AbortSignal
   /** The consistency of the list. The default is `local`. */
   readonly consistency?: Consistency
-  /** Called after each list has been copied. */
+  /** Called each time the range has been listed and stored in `copy`. */
   readonly onListed?: () => void
 }
 
 export interface Following {
-  /** Resolves when the copy has its first list. Never rejects. */
+  /** Resolves when the range has been listed into the copy for the first time. Never rejects. */
   readonly listed: Promise<void>
   /** Resolves when the copy is no longer kept up to date, because `signal` has aborted. Never rejects. */
   readonly done: Promise<void>
@@ -53,7 +53,7 @@ const retryAfterMs = 200
 /** Keys per page. Responses are bounded in bytes as well. */
 const pageKeys = 1000
 
-/** Like `follow`, for callers that must wait for the first list. */
+/** Like `follow`, for callers that must wait until the range has been listed once. */
 export function startFollowing(options: Omit<FollowOptions, 'onListed'>): Following {
   const { promise: listed, resolve } = Promise.withResolvers<void>()
   return { listed, done: follow({ ...options, onListed: resolve }) }

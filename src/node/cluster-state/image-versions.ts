@@ -17,7 +17,10 @@ import { readLocalRecord, type RecordReader, unchanged } from './record-access.t
 
 export interface StoredVersions {
   readonly manifests: ImageVersions
-  /** The parts of a transaction that renames the versions, if none has changed since they were read. */
+  /**
+   * Returns the parts of a transaction that renames the versions. It succeeds only if the versions that it overwrites
+   * have not changed since they were read.
+   */
   readonly rename: (renames: readonly ImageRename[]) => {
     readonly compare: readonly Compare[]
     readonly operations: readonly Operation[]
@@ -71,8 +74,8 @@ export async function readImageVersions(
 }
 
 /**
- * The name of the image that a machine boots now, if its profile names `image`. The result can differ from `image`
- * during an upgrade. Reads this node's copy of the store, so that a machine boots without a quorum.
+ * The name of the image that a machine boots now, given that its boot profile specifies `image`. The result can differ
+ * from `image` during an upgrade. Reads this node's copy of the store, so that a machine boots without a quorum.
  */
 export async function readImageToBoot(
   store: RecordReader,

@@ -1,6 +1,6 @@
 /**
- * The last step of the removal of a machine. The API performs this step. If the client has stopped polling, the leader
- * performs it.
+ * The last step of the removal of a machine: revoking its key and deleting its records. Normally the API does this
+ * while the client polls for the removal. If the client has stopped polling, the leader does it.
  */
 import {
   admissions,
@@ -31,9 +31,9 @@ export type RemainingUnits =
   | 'fenced'
 
 /**
- * Whether the unit must stay on its machine until the agent reports, however long that takes. This happens when fencing
- * was added or made stricter after the unit was placed, and the agent may not know the new setting: either the agent
- * was told to stop the unit, or it has not reported the hash of the new unit file.
+ * Whether the unit must stay on its machine until the agent reports back, however long that takes. This happens when
+ * fencing was added or made stricter after the unit was placed, and the agent may not know the new setting: either the
+ * agent was told to stop the unit, or it has not reported the hash of the new unit file.
  */
 export const needsAgentReport = (
   { fence }: PlacementRecord,
@@ -82,7 +82,8 @@ export interface UnrevokedMachine {
 export async function findUnrevoked(store: RecordReader): Promise<readonly UnrevokedMachine[]> {
   const found: UnrevokedMachine[] = []
   const memberRecords = await listRecords(store, members, 'local')
-  // Every leaving machine has a voting preference until its key is revoked, and few other machines have one.
+  // Scan the voting preferences instead of all machines: every leaving machine has one until its key is revoked, and
+  // few other machines do.
   for (const { value } of await listRecords(store, votingPreferences, 'local')) {
     const id = value.machineId
     const machine = await readLocalRecord(store, machines, id)
@@ -100,8 +101,9 @@ async function remainingUnitsOn(store: RecordReader, id: string): Promise<Remain
   const placed = await listRecords(store, placements, 'local', { under: [id] })
   // Pass `false`, because the revocation deletes the unit states, which contain the reported file hashes.
   if (placed.some(({ value }) => needsAgentReport(value, false))) return 'fenced'
-  // The scheduler deletes a placement together with its state. The leaving record stays until the agent reports that the
-  // container is gone, so a machine that is cut off keeps its key, and can still learn that it must stop its units.
+  // The scheduler deletes a placement together with its state. The leaving record stays until the agent reports that
+  // the container is gone. Check both, so that a partitioned machine keeps its key, and can still learn that it must
+  // stop its units.
   for (const kind of [states, leavingUnits]) {
     const { items } = await store.range({ ...kind.under(id), limit: 1 }, 'local')
     if (items.length > 0) return 'unfenced'

@@ -1,4 +1,4 @@
-/** Reads which boot profile applies to a machine. */
+/** Reads which boot profile (image, kernel arguments and console) applies to a machine. */
 import { parseUuid } from '../../core/netboot/hardware.ts'
 import {
   chooseProfile,
@@ -66,7 +66,8 @@ async function withKnownFacts(
     const admission = (await readLocalRecord(store, admissions, id))?.value
     const { macs: admittedMacs = [] } = admission?.admittedHardware ?? admission ?? {}
     const knownMacs = [...(admission?.macs ?? []), ...admittedMacs]
-    // Some manufacturers give one UUID to many machines.
+    // Skip an admission that shares no network card with this machine: some manufacturers give one UUID to many
+    // machines.
     if (admission !== undefined && !knownMacs.some((mac) => macs.includes(mac))) continue
     const machine = await readLocalRecord(store, machines, id)
     const beforeRegistration = machine ?? (await readLocalRecord(store, labels, id))

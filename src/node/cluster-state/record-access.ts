@@ -9,7 +9,7 @@ import type { Consistency, StoreAccess } from '../replica/store-access.ts'
 export type RecordReader = Pick<StoreAccess, 'range'>
 export type RecordStore = Pick<StoreAccess, 'range' | 'transact'>
 
-/** After this many lost races, the caller gets JGD_OVERLOADED. */
+/** After this many conflicts with concurrent writes, the caller gets JGD_OVERLOADED. */
 const attemptsMax = 5
 
 /** Reads one record, linearizably. Undefined when it does not exist or cannot be read. */

@@ -12,7 +12,7 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
   /** Undefined until the first list has arrived. */
   revision: Revision | undefined
   readonly #onChange: () => void
-  /** Invariant: undefined, or the values of `#items`. Controllers read them several times a second. */
+  /** Caches the values of `#items`; undefined after a change. Controllers read them several times a second. */
   #values: readonly T[] | undefined
 
   constructor(kind: RecordKind<T, Parts>, onChange: () => void) {

@@ -60,7 +60,10 @@ export interface LeaderKnowledge {
    * move.
    */
   isStuck(placement: PlacementRecord): boolean
-  /** The stage of a displaced placement, from its permit and its unit state. */
+  /**
+   * How far the move of a displaced placement has got, according to its permit to start and its unit state. A placement
+   * is displaced when the unit's new file rules out its current machine.
+   */
   displacementOf(placement: PlacementRecord): Displacement
   /** Whether the unit is left out of planning, because an earlier plan for it would have broken a rule. */
   isExcluded(unit: string): boolean
@@ -122,7 +125,7 @@ export class SchedulerInput {
     this.#changed.machines.add(id)
   }
 
-  /** The unit or its crash loop has changed. */
+  /** Reports that the unit's record or its crash record has changed. */
   unitChanged(name: string): void {
     this.#changed.units.add(name)
     this.#placementsChanged(name)
@@ -276,13 +279,16 @@ export class SchedulerInput {
       usesFencing,
       hasStopped: isFenced && this.#leader?.hasStopped(placement) === true,
       isStuck: this.#leader?.isStuck(placement) === true,
-      // Without a leader, a plan is a preview. It shows where the units end up, not the turns on the way there.
+      // Without a leader, a plan is a preview. It shows where the units end up, not the steps of the rolling update.
       isRollingUpdate: this.#leader !== undefined && this.#canWaitForTurn(placement),
       wallMs,
     })
   }
 
-  /** False if the record's mark is outdated, for example because the unit has since been stopped, or has a newer file. */
+  /**
+   * Whether the placement is marked as displaced. False if that mark is outdated, for example because the unit has
+   * since been stopped, or has a newer file.
+   */
   isDisplaced(placement: PlacementRecord): boolean {
     if (placement.displaced === undefined) return false
     return (
@@ -290,7 +296,7 @@ export class SchedulerInput {
     )
   }
 
-  /** Whether the placement's container could keep running while its unit waits for a turn to move. */
+  /** Whether the placement's container could keep running while its unit waits for its turn in the rolling update. */
   #canWaitForTurn({ unit, machine: id, fence }: PlacementRecord): boolean {
     const [record, machine] = [this.#records.unit(unit), this.#machines.get(id)]
     if (record === undefined || fence !== undefined || !movesInTurn(record)) return false

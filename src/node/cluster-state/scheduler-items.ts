@@ -99,7 +99,8 @@ export function toSchedulerMachine(
   drainLeftMs: (deadline: DrainDeadline) => number,
 ): SchedulerMachine {
   const { id, metadata, status, drain, power } = record
-  // Only an operator's power-off moves units. If a unit has just arrived on an idle machine, the machine stays on.
+  // Only a power-off by an operator drains the machine. A machine that is about to be switched off for being idle stays
+  // on if a unit has just arrived there.
   const isDrainedForPowerOff = status === 'ready' && power?.cause === 'operator'
   const drainForPower = isDrainedForPowerOff ? 'replacing' : 'none'
   return {

@@ -66,7 +66,7 @@ export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
   return parsed
 }
 
-/** The limit for the texts in `sharedFiles` together. When it is reached, all are dropped. */
+/** Maximum total length of the texts in `sharedFiles`. When it is reached, all are dropped. */
 const sharedCharactersMax = 4_000_000
 /** Keyed by file text: the parsed files that do not depend on the name of the instance. */
 const sharedFiles = new Map<string, UnitFile>()
@@ -84,7 +84,8 @@ function parseOrShare(name: string, text: string): UnitFile {
   if (shared !== undefined) return shared
   const parsed = parseUnit(name, text)
   const file = toUnitFile(parsed)
-  // Whether systemd accepts a host unit also depends on the length of its name.
+  // Do not share the result for a host unit (one that systemd runs): its validity also depends on the length of its
+  // name.
   if (!parsed.ok || parsed.spec.runsAs === 'host') return file
   if (sharedCharacters + text.length > sharedCharactersMax) forgetSharedFiles()
   sharedFiles.set(text, file)
@@ -92,7 +93,10 @@ function parseOrShare(name: string, text: string): UnitFile {
   return file
 }
 
-/** An escape such as `\x25` can encode the `%` of a specifier. A backslash at the end of a line is not an escape. */
+/**
+ * Matches escapes too, because an escape such as `\x25` can encode the `%` of a specifier. A backslash at the end of a
+ * line is not an escape.
+ */
 const specifierOrEscape = /%|\\(?!\n)/
 
 /**
@@ -138,8 +142,9 @@ export const noLongerNeedsMachine = (unit: UnitRecord): boolean =>
   unit.ended !== undefined && unitFileOf(unit).job === undefined
 
 /**
- * Whether an update that forces the unit off its machine moves it at its turn (`core/placement/displaced.ts`). That needs
- * turns across the cluster, and a unit that may run twice and can move alone.
+ * Whether the unit waits for its turn in the rolling update when a new file forces it off its machine
+ * (`core/placement/displaced.ts`). This requires that updates are ordered across the cluster, that two copies of the
+ * unit may run at once, and that it can move without other units.
  */
 export function movesInTurn(unit: UnitRecord): boolean {
   const { order, rules } = unitFileOf(unit)

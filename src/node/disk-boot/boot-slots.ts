@@ -1,6 +1,7 @@
 /**
- * The two boot slots on a machine's own disk, from which it boots when no boot node answers. `slot-updates.ts` chooses
- * the version to store. The last version that has run stays in the other slot.
+ * The two boot slots (A/B copies of the operating system) on a machine's own disk. The machine boots from one of them
+ * when no boot node answers. `slot-updates.ts` chooses the version to store. The last version that has run stays in the
+ * other slot.
  *
  * Invariant: a slot that is listed in `grubenv` is complete, durable, and does not change. A slot is first removed from
  * `grubenv`, then written, and then listed again. So a power cut at any time leaves a bootable disk.
@@ -44,7 +45,10 @@ export interface BootSlotsOptions {
   readonly runningSlot?: SlotName | undefined
 }
 
-/** `present`: a slot had the files already. `abandoned`: GRUB has given up on that slot, so nothing has changed. */
+/**
+ * `present`: a slot had the files already. `abandoned`: a slot has the files, but GRUB gave up on it after failed
+ * boots, so nothing was changed.
+ */
 export type StoreOutcome = 'written' | 'present' | 'abandoned'
 
 /** Writing a slot leaves this space free, because the state of the node is on the same disk. */
@@ -66,8 +70,8 @@ export class BootSlots {
     const state = parseBootState(await disk.readFile(stateFile))
     if (state === undefined || runningSlot === undefined) return state
     const isComplete = runningSlot === state.slot || runningSlot === state.other
-    // GRUB increments `tries` at each boot, and the node resets it. Confirm the running slot only before that reset,
-    // because a new binary may confirm its own slot later in the same boot.
+    // GRUB increments `tries` at each boot, and the node resets it. Treat the running slot as confirmed (known good)
+    // only before that reset, because a new binary may confirm its own slot later in the same boot.
     const isNewBoot = state.tries > 0 || state.confirmed === undefined
     return isComplete && isNewBoot ? { ...state, confirmed: runningSlot } : state
   }
@@ -136,7 +140,10 @@ export class BootSlots {
     return 'written'
   }
 
-  /** GRUB itself is not on the disk yet, so the machine cannot start from an incomplete slot. */
+  /**
+   * The order of these writes is not critical: GRUB itself is not on the disk yet, so the machine cannot boot from an
+   * incomplete slot.
+   */
   async #createFirstSlot(
     version: SlotVersion,
     open: (sha256: string) => Promise<FileStream>,
@@ -174,8 +181,9 @@ export class BootSlots {
   }
 
   /**
-   * After a boot from disk, the confirmed slot has the running kernel, so `version` is compared with that slot. After a
-   * network boot, the running kernel is unknown, and the result is true.
+   * Whether the machine has booted the kernel and initramfs of `version`. After a boot from disk, the confirmed slot
+   * has the running kernel, so `version` is compared with that slot. After a network boot, the running kernel is
+   * unknown, and the result is true.
    */
   async #hasBootedImageOf(version: SlotVersion, { confirmed }: BootState): Promise<boolean> {
     if (this.#options.runningSlot === undefined) return true

@@ -1,4 +1,6 @@
-/** The system images that a machine may store in its boot slots. */
+/**
+ * The system images that a machine may store in its boot slots, the A/B copies of the operating system on its own disk.
+ */
 import { JangadaError } from '../../base/errors.ts'
 import {
   type ImageFile,
@@ -22,8 +24,8 @@ export interface SlotImage {
 /** All functions, including those of a `SlotImage`, fail with JGD_ASSET_MISSING when a later attempt may succeed. */
 export interface SlotImages {
   /**
-   * The root image that the machine would get from a boot node now. Undefined if its profile names no Jangada system
-   * image.
+   * The root image that the machine would get from a boot node now. Undefined if its boot profile does not specify a
+   * Jangada system image.
    */
   readonly nextRootImage: () => Promise<string | undefined>
   /** Undefined while the machine cannot read the image, or if the image does not belong to its profile. */
@@ -67,7 +69,8 @@ export const storedImages = (
     return manifest && rootImageOf(manifest)
   },
   find: async (rootImage) => {
-    // The image of another profile may have the same root image, but another kernel or initramfs.
+    // Search only the images of this machine's profile. The image of another profile may have the same root image, but
+    // another kernel or initramfs.
     const names = await readImageNames(store, machineId).catch((cause: unknown) => {
       throw new JangadaError('JGD_ASSET_MISSING', "cannot read this machine's profile", { cause })
     })

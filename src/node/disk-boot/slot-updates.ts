@@ -1,5 +1,5 @@
 /**
- * Chooses the system image that a machine boots from its disk, and stores it in a boot slot:
+ * Chooses the system image that a machine boots from its disk, and stores it in an A/B boot slot:
  * - After a boot over the network: the running image.
  * - After a boot from the disk: the image that a boot node would give the machine. Otherwise a machine whose firmware
  *   always tries the disk first would never get another image.
@@ -31,7 +31,7 @@ export interface SlotUpdatesOptions {
   readonly binary: () => Promise<NodeBinary>
   /** Whether the binary with this digest is on trial: an upgrade may still roll it back to the previous binary. */
   readonly isOnTrial: (sha256: string) => Promise<boolean>
-  /** Called whenever the disk has a complete boot slot, and GRUB. */
+  /** Called after each image is stored. The disk then has both a complete boot slot and GRUB. */
   readonly onStored: () => void
   readonly clock: Clock
   readonly log: Log
@@ -44,7 +44,7 @@ export class SlotUpdates {
   #stored: string | undefined
   /** The root image that `prepare` has stored for an upgrade. */
   #prepared: string | undefined
-  /** Settles when the last change of the slots has ended. Never rejects. */
+  /** Resolves when the most recently queued change of the slots has ended. Never rejects. */
   #lastChange: Promise<unknown> = Promise.resolve()
 
   constructor(options: SlotUpdatesOptions) {
@@ -81,7 +81,7 @@ export class SlotUpdates {
     const { images, rootImage, isFromDisk } = this.#options
     const next =
       isFromDisk || this.#prepared !== undefined ? await images().nextRootImage() : undefined
-    // The upgrade was rolled back, or has continued without this machine.
+    // Drop the prepared image if the upgrade was rolled back, or has continued without this machine.
     if (next !== this.#prepared) this.#prepared = undefined
     const wanted = isFromDisk ? next : (this.#prepared ?? rootImage)
     if (wanted === undefined || wanted === this.#stored) return

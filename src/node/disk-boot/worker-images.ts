@@ -1,6 +1,7 @@
 /**
- * How a worker gets the system image for its boot slots. A worker has no copies of the images, and is not allowed to
- * read their records. It may read one image from other nodes: the image that a boot node would give it after a reboot.
+ * How a worker (a machine that is not a Raft member) gets the system image that it stores on its own disk, in a boot
+ * slot. A worker has no copies of the images, and is not allowed to read their records. It may read one image from
+ * other nodes: the image that a boot node would give it after a reboot.
  */
 import * as Type from 'typebox'
 import { describeError, JangadaError } from '../../base/errors.ts'
@@ -27,7 +28,7 @@ const describeMethod = 'own-image.describe'
 const readMethod = 'own-image.read'
 const describeTimeoutMs = 5000
 const sourcesMax = 16
-/** A worker gives up a file after this many attempts in a row without data. */
+/** A worker stops trying to read a file after this many consecutive attempts that received no data. */
 const failuresMax = 5
 const retryMs = 2000
 /**
@@ -37,7 +38,7 @@ const transfersMax = 3
 
 const checkDescription = checker(
   Type.Object({
-    /** Empty when the machine may read no image. */
+    /** Empty when there is no image that the machine is allowed to read. */
     manifest: Type.String({ maxLength: manifestBytesMax }),
     /** Machines that have all files of the image. */
     sources: Type.Array(Type.String({ pattern: '^[0-9a-f]{32}$' }), { maxItems: sourcesMax }),
@@ -108,7 +109,7 @@ async function describe(
 
 export interface WorkerImagesOptions {
   readonly connectToMember: () => Promise<CallStream>
-  /** Opens a connection for one transfer, so that no heartbeat waits behind its data. */
+  /** Opens a connection for one transfer, so that the file data does not delay heartbeats. */
   readonly connect: (machine: string) => Promise<CallStream>
   readonly clock: Clock
   readonly entropy: Entropy

@@ -42,8 +42,9 @@ export interface AdmitOptions {
   readonly keyHash?: string
   readonly roleCeiling?: RoleCeiling
   /**
-   * The machine may keep its state on an empty disk, and vote. `eraseId` is a prefix of the id of a disk that it may
-   * erase. `isConfirmed` means that the operator has seen whose data will be deleted.
+   * If set, allows the machine to store its state on an empty disk, and to vote. `eraseId` is a prefix of the id of a
+   * disk that the machine is allowed to erase for this. `isConfirmed` means that the operator has seen whose data will
+   * be deleted.
    */
   readonly disk?: { readonly eraseId?: string; readonly isConfirmed?: boolean }
 }
@@ -136,7 +137,7 @@ async function defaultDiskPermission(
   profile: Profile,
 ): Promise<DiskPermission | undefined> {
   const { machineId, state, diskPermission, newKeyRequest } = admission
-  // The operator repeats the command before the machine has joined.
+  // Keep the earlier permission if the operator repeats the command before the machine has joined.
   if (state === 'approved' && newKeyRequest === undefined) return diskPermission
   const { disks = [] } = newKeyRequest ?? admission
   const mayUseEmptyDisk =
@@ -165,8 +166,8 @@ async function withRoleCeiling(
 }
 
 /**
- * Refuses a machine until an operator approves it. If another key waits for approval under the id of an
- * admitted machine, only that key is refused, and the machine stays admitted.
+ * Refuses a machine until an operator approves it. If the machine is already admitted and a new key is waiting for
+ * approval under its id, only the new key is refused, and the machine stays admitted.
  */
 export function refuseMachine(
   context: OperatorContext,

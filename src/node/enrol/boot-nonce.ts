@@ -1,6 +1,6 @@
 /**
- * Creates the nonces for boot scripts. With its nonce, a blank machine proves that a boot node gave it the
- * script. Only voters have the key for nonces. A boot node that is not a voter gets each nonce from a
+ * Creates the nonces for boot scripts. With its nonce, a machine that boots over the network proves that a boot node
+ * gave it the script. Only voters have the key for nonces. A boot node that is not a voter gets each nonce from a
  * voter, through the `boot.nonce` RPC.
  */
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
@@ -20,7 +20,7 @@ import type { EnrolContext } from './context.ts'
  * the address is supposed to come from this cluster's DHCP but is not bound to the machine.
  *
  * For an address from another DHCP server (`hasForeignAddress`), the voter has to trust the boot node. This is safe: a
- * boot node has the role ceiling `voter`, so it could write a binding itself anyway.
+ * boot node is trusted like a voter (its role ceiling is `voter`), so it could write a binding itself anyway.
  */
 export async function createBootNonce(
   {
@@ -71,7 +71,7 @@ async function requireBinding(
   const text = formatIpv4(address)
   const isBound = (binding: Stored<BindingRecord> | undefined): boolean =>
     binding?.value.mac === mac && binding.value.declinedMs === undefined
-  // The local copy may lack a binding that was committed a moment ago.
+  // Fall back to a linearizable read, because the local copy may lack a binding that was committed a moment ago.
   if (
     !isBound(await readLocalRecord(store, bindingsByAddress, text)) &&
     !isBound(await readRecord(store, bindingsByAddress, text))

@@ -20,7 +20,10 @@ export async function createCa(crypto: Crypto, clusterId: ClusterId): Promise<Cl
   return { key, certificatePem, chainPem: issuerChain({ certificatePem }) }
 }
 
-/** The record of the current CA. Linearizable: a new token must not pin a CA that was just replaced. */
+/**
+ * The record of the current CA. The read is linearizable, because a new token contains the CA's key hash and must not
+ * refer to a CA that was just replaced.
+ */
 export async function readCa(store: RecordReader): Promise<Stored<CaCertificateRecord>> {
   const found = await readRecord(store, caCertificate, 'authority')
   assert(found !== undefined, 'every cluster has a CA')

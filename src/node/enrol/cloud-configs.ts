@@ -1,6 +1,7 @@
 /**
- * The cloud-configs of profiles. Each is encrypted for the CA's key, like the secrets of units. A machine gets it only
- * with its admission, over TLS. So neither other hosts on the boot link nor containers can read it.
+ * The cloud-configs of boot profiles (the boot settings for a group of machines). Each is encrypted for the CA's key,
+ * like the secrets of units. A machine gets it only with its admission, over TLS. So neither other hosts on the boot
+ * link nor containers can read it.
  */
 import * as Type from 'typebox'
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'

@@ -1,6 +1,7 @@
 /**
  * The cluster keys: the CA's key, and the nonce key for boot nonces (stored as `boot-key`). A holder is a machine that
- * has them. The store has one sealed copy for each holder; only holders have them unsealed, in memory.
+ * has them. The store has one copy for each holder, sealed (encrypted) with that holder's public key; only holders have
+ * them unsealed, in memory.
  */
 import { assert } from '../../base/assert.ts'
 import { concat, fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
@@ -193,11 +194,11 @@ async function sealKey(
 
 const keySeparator = '\0'
 
-/** The form in which the CA's key is sealed: as PEM, followed by the previous CA's key after a rotation. */
+/** Encodes the CA's key for sealing: as PEM, followed by the previous CA's key after a rotation. */
 export const caKeyBytes = (key: KeyPair, previous?: KeyPair): Uint8Array =>
   utf8([key, ...(previous ? [previous] : [])].map((each) => each.privateKeyPem).join(keySeparator))
 
-/** The form in which the keys for boot nonces are sealed. The new key comes first. */
+/** Encodes the keys for boot nonces for sealing. The new key comes first. */
 export const encodeNonceKeys = (key: Uint8Array, earlier: readonly Uint8Array[]): Uint8Array =>
   concat([key, ...earlier.slice(0, previousCasMax)])
 
@@ -213,7 +214,7 @@ export function recipientOf(admission: AdmissionRecord | undefined): Recipient |
  * Seals both cluster keys for a machine that becomes a voter, from this holder's copies. The transaction must be
  * committed before the machine becomes a voter. Rejects with JGD_NOT_LEADER when this machine is not a
  * holder, with JGD_KEY_UNKNOWN when there is no record of an admitted key of that machine, and with
- * JGD_FORBIDDEN when the machine may not vote.
+ * JGD_FORBIDDEN when the machine is not allowed to vote.
  */
 export async function sealKeysForNewVoter(
   context: Pick<ClusterKeysOptions, 'store' | 'crypto'> & { readonly clusterKeys: ClusterKeys },

@@ -1,7 +1,8 @@
 /**
  * The cluster's side of joining: `POST /v1/enrol`. A machine sends a proof (a join token or a boot nonce)
- * and a certificate request. One guarded transaction spends the proof and writes the machine's key to its admission
- * record. Only then is the certificate signed. The node that handles the request must hold the CA's key.
+ * and a certificate request. One guarded transaction spends the proof (marks it as used) and writes the machine's key
+ * to its admission record. Only then is the certificate signed. The node that handles the request must hold the CA's
+ * key.
  */
 import { toBase64 } from '../../base/encoding/bytes.ts'
 import { assertNever } from '../../base/assert.ts'

@@ -31,7 +31,8 @@ export async function writeHardware(
 
 /**
  * Rejects with JGD_OTHER_HARDWARE when the state directory was copied or moved here from another machine.
- * Otherwise adds the current hardware to the file, because the parts of a machine are replaced one by one.
+ * Otherwise adds the current hardware to the file, so that the machine is still recognized as its parts are replaced
+ * one by one.
  */
 export async function checkAndRecordHardware(
   disk: Disk,

@@ -34,7 +34,7 @@ const certificatePath = 'machine-cert.pem'
 const caCertificatePath = 'ca.pem'
 const peersPath = 'peers.json'
 
-/** Exceeds the number of voters and standbys in any cluster. */
+/** Maximum number of stored peers, which is more than any cluster has Raft members. */
 const peersMax = 64
 
 const identitySchema = Type.Object({

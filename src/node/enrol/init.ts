@@ -30,7 +30,7 @@ export interface InitOutcome {
   readonly files: IdentityFiles
   /** The first transaction of the store, which is still empty. */
   readonly operations: readonly Operation[]
-  /** Shown once and stored nowhere: `A1.…`. */
+  /** The admin token, in the form `A1.…`. It is shown once and stored nowhere. */
   readonly adminToken: string
 }
 

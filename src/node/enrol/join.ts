@@ -58,7 +58,7 @@ export interface JoinOutcome {
   readonly peers: readonly Peer[]
   /** Undefined when this machine is not allowed to move its state to a disk. */
   readonly disk: DiskPermission | undefined
-  /** The cloud-config of this machine's profile. */
+  /** The cloud-config of this machine's boot profile. */
   readonly cloudConfig: string | undefined
   /** The cluster's wall time when it responded, for a machine whose own clock is wrong. */
   readonly wallMs: number
@@ -115,8 +115,8 @@ interface BootProof {
 }
 
 /**
- * Joins a blank machine, with the nonce and the pin from its boot script. If the CA was rotated since then,
- * the cluster refuses the nonce, and the machine tries once more with a new nonce and the same pin. Rejects
+ * Joins a machine that booted over the network, with the nonce and the pin from its boot script. If the CA was rotated
+ * since then, the cluster refuses the nonce, and the machine tries once more with a new nonce and the same pin. Rejects
  * as `joinWithToken`.
  */
 export async function joinWithNonce(
@@ -137,9 +137,10 @@ export async function joinWithNonce(
 }
 
 /**
- * Spends the nonce of a machine that reuses the identity on its disk. `isNew` is false when the cluster knows
- * the machine's key. The key is unknown if the cluster has removed the machine, or has admitted it with another key
- * while the disk was missing. The machine then requests admission again with a new key, and `isNew` is true.
+ * Confirms the membership of a netbooted machine that reuses the identity on its disk, and invalidates its nonce.
+ * `isNew` is false when the cluster knows the machine's key. The key is unknown if the cluster has removed the machine,
+ * or has admitted it with another key while the disk was missing. The machine then requests admission again with a new
+ * key, and `isNew` is true.
  */
 export async function confirmMembership(
   deps: JoinDeps,
@@ -152,7 +153,8 @@ export async function confirmMembership(
     return { isNew: false, outcome }
   } catch (error) {
     const { uuid, macs } = input.facts
-    // With a different id, the machine would appear in the cluster twice.
+    // Enrol again only if the id would stay the same. With a different id, the machine would appear in the cluster
+    // twice.
     const hasSameId = machineIdCandidates({ smbiosUuid: uuid, macs })[0] === ownId
     if (!isJangadaError(error, 'JGD_KEY_UNKNOWN') || !hasSameId) throw error
     const newKey = { ...input, key: await deps.crypto.generateKey() }

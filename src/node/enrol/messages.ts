@@ -42,7 +42,10 @@ export const enrolRequestSchema = Type.Object({
     Type.Object({
       kind: Type.Literal('nonce'),
       nonce: shortText,
-      /** The machine already belongs to the cluster, and only invalidates its nonce. */
+      /**
+       * True if the machine already belongs to the cluster (not necessarily to Raft), and only wants to invalidate its
+       * nonce.
+       */
       isMember: Type.Optional(Type.Boolean()),
     }),
   ]),
@@ -82,7 +85,7 @@ export type Admitted = Type.Static<typeof admittedSchema>
 const pendingSchema = Type.Object({
   state: Type.Literal('pending'),
   machineId: hexId,
-  /** The shortest time before the next request. */
+  /** The minimum time that the machine should wait before its next request. */
   retryAfterMs: Type.Integer({ minimum: 0, maximum: 3_600_000 }),
   wallMs: Type.Number({ minimum: 0 }),
 })

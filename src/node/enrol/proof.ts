@@ -33,9 +33,9 @@ interface ProofUse {
   /** The operations that spend the proof: a token has one use less, and a nonce is marked as redeemed. */
   readonly spend: (machineId: MachineId) => Operation[]
   /**
-   * Returns a refusal if the proof is genuine, but spent or too old. A nonce is not refused if the machine's
-   * admission already has the key of the request: a machine that waits for an operator repeats its request
-   * with the same nonce.
+   * Returns a refusal if the proof is genuine, but spent or too old. Exception: a nonce is accepted if the machine's
+   * admission already has the key of the request, because a machine that waits for an operator repeats its request with
+   * the same nonce.
    */
   readonly refusalForNewKey: (admission: AdmissionRecord | undefined) => Refusal | undefined
 }

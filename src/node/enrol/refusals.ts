@@ -17,7 +17,7 @@ const eventsPerSecond = 0.5
 const eventsBurst = 10
 /**
  * A machine keeps retrying if it was removed from the cluster, has the identity of another machine, or has an old
- * boot nonce. Its refusal is written as an event once per `repeatedEventIntervalMs`.
+ * boot nonce. So a refusal with one of these codes is written as an event only once per `repeatedEventIntervalMs`.
  */
 const repeatedRefusalCodes: ReadonlySet<ErrorCode> = new Set([
   'JGD_KEY_UNKNOWN',
@@ -63,8 +63,8 @@ export class RefusalLog {
   }
 
   /**
-   * Writes the event, if the rate limit allows it, and returns the error to throw. The refusal is valid
-   * whether or not the event could be written.
+   * Writes the event, if the rate limit allows it, and returns the error to throw. The error is returned even if the
+   * event could not be written.
    */
   async refuse(attempt: RefusedAttempt): Promise<JangadaError> {
     const { code, message, hint, machineId, remoteAddress } = attempt

@@ -1,6 +1,6 @@
 /**
- * Credentials of container registries. They are sealed to the CA's key, which every voter holds. So any node
- * can store them, and a voter decrypts them for a machine with a unit that pulls from the registry. Nothing
+ * Credentials of container registries. They are sealed (encrypted) to the CA's key, which every voter holds. So any
+ * node can store them, and a voter decrypts them for a machine with a unit that pulls from the registry. Nothing
  * needs to be sealed again when a machine joins. A diskless machine, which has a new key after each boot, needs no
  * special case.
  */

@@ -58,10 +58,10 @@ export const checkRotationRequest = checker(requestSchema)
 
 /**
  * `jangada ca rotate`. One transaction replaces the certificate and the key of the CA and the key for boot
- * nonces. It fails and starts again if the holders of the keys change at the same time. `force` starts a
+ * nonces. The transaction is retried if the set of machines that hold these keys changes concurrently. `force` starts a
  * rotation even if machines still lack a certificate of the current CA. Rejects with JGD_NOT_LEADER when this
- * machine does not hold the CA's key, and with JGD_CONFLICT when a forced rotation would lose secrets or no
- * machine may have the new key.
+ * machine does not hold the CA's key, and with JGD_CONFLICT when a forced rotation would lose secrets or no machine is
+ * allowed to hold the new key.
  */
 export const rotateCa = (
   context: RotationContext,
@@ -149,9 +149,9 @@ const missingCaKeyError = (): JangadaError =>
   })
 
 /**
- * Re-encrypts all secrets, registry credentials, cloud-configs, receivers and URLs for the new CA key after a rotation. Each record
- * stays readable throughout, and the next leader can resume the work. Does nothing when all are done.
- * Rejects with the errors of the store; the caller tries again.
+ * Re-encrypts all secrets, registry credentials, cloud-configs, alert receivers and autoscaler URLs for the new CA key
+ * after a rotation. Each record stays readable throughout, and the next leader can resume the work. Does nothing when
+ * all are done. Rejects with the errors of the store; the caller tries again.
  */
 export async function encryptSecretsAgain(
   context: Pick<EnrolContext, 'store' | 'crypto' | 'clusterKeys'>,

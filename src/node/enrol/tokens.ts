@@ -1,6 +1,6 @@
 /**
- * Creates, lists and checks tokens. The store has only their hashes; the text exists only where it is
- * shown.
+ * Creates, lists and checks tokens. The store has only their hashes. The text of a token is shown once, when it is
+ * created.
  */
 import { fromHex, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -225,7 +225,7 @@ export async function listTokens(store: RecordStore): Promise<TokenRecord[]> {
   return (await listRecords(store, tokens, 'linearizable')).map(({ value }) => value)
 }
 
-/** Revokes a token. Machines that joined with it stay. Rejects with JGD_NOT_FOUND. */
+/** Revokes a token. Machines that joined with it stay in the cluster. Rejects with JGD_NOT_FOUND. */
 export async function deleteToken(
   context: Pick<EnrolContext, 'store' | 'clock' | 'entropy'>,
   id: string,

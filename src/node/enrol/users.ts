@@ -1,6 +1,6 @@
 /**
- * Users: people and programs with a certificate. The record of a user lists the key. So the certificate is
- * invalid as soon as the record is deleted or lists another key.
+ * Users: people and programs with a certificate. The record of a user contains the hash of the user's key. So the
+ * certificate is invalid as soon as the record is deleted or has the hash of another key.
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../base/errors.ts'
@@ -66,7 +66,7 @@ export async function addUser(
     if (old?.keyHash === keyHash) throw sameKeyError(name)
     return { v: 1, name, keyHash, ...permissionsAfter(requested, old), createdMs, expiresMs }
   }
-  // Refuse before a certificate is issued.
+  // Called only for its checks, so that a bad request is refused before a certificate is issued.
   recordAfter((await readRecord(context.store, users, name))?.value)
   // A certificate for a key that no record lists gives no permissions, so it may be issued first.
   const certificatePem = await issue({ name, csrPem, expiresMs })

@@ -24,12 +24,15 @@ import { PackCopies } from './pack-copies.ts'
 import { JobRound, type JobRoundOptions } from './round.ts'
 
 /**
- * The maximum size of the results, of all jobs, that are queued in the leader's memory. Further results wait on their
- * machines.
+ * The maximum total size of the results that are queued in the leader's memory, across all jobs. Further results wait
+ * on their machines.
  */
 const queuedBytesMax = 64 * 2 ** 20
 const retryMs = 500
-/** The longest timer. Deadlines depend on the wall clock, which may be changed during a wait. */
+/**
+ * The longest wait between two steps of a job. It is limited because deadlines depend on the wall clock, which may be
+ * changed during a wait.
+ */
 const waitMsMax = 60_000
 /** Within this time after its election, a leader finds out whether its own clock is wrong. */
 const clockCheckMs = 30_000
@@ -67,7 +70,10 @@ export class JobController {
     return round?.needsReport(key) === true && this.#hasRoomForReport(round, machine, key)
   }
 
-  /** Takes the report into memory. Throws JGD_OVERLOADED when there is no room, or the job is not loaded yet. */
+  /**
+   * Queues the report of an ended instance in memory. Throws JGD_OVERLOADED when there is no room, or the job is not
+   * loaded yet.
+   */
   receive(machine: string, report: InstanceReport): void {
     const round = this.#roundOf(report.unit)
     if (round === undefined || !this.#hasRoomForReport(round, machine, report)) {
@@ -77,8 +83,8 @@ export class JobController {
   }
 
   /**
-   * See `MayMoveInstance`. If the job is not loaded yet, the leader has received no reports, but a ready machine may
-   * have one to send.
+   * See `MayMoveInstance`. If the job is not loaded yet, the leader has received no reports. The instance may then move
+   * only if `awaitsReport` is false, because a ready machine may still have a report to send.
    */
   mayMove(unit: string, options: { readonly awaitsReport: boolean }): boolean {
     return this.#roundOf(unit)?.mayMove(unit, options) ?? !options.awaitsReport

@@ -1,4 +1,7 @@
-/** Decides how the records of a job change when a user or a schedule asks for it. The caller checks the sender's permissions. */
+/**
+ * Decides how the records of a job change when a user or a schedule asks for it. A job runs its container once for each
+ * row of a table of parameters. The caller checks the sender's permissions.
+ */
 import { JangadaError } from '../../base/errors.ts'
 import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../base/units/jobs.ts'
 import { startingStatus } from '../../core/jobs/progress.ts'
@@ -52,7 +55,10 @@ export const sampleInstance = (name: string, spec: JobSpec, row: JobRow) => ({
   file: instanceFile(spec.file, firstAttempt({ name, spec }, '0.0', [row])),
 })
 
-/** Throws JGD_BAD_REQUEST or JGD_TOO_LARGE if the table of `spec` is not valid. It reads no block. */
+/**
+ * Throws JGD_BAD_REQUEST or JGD_TOO_LARGE if the table of `spec` is not valid. It does not read the blobs that hold the
+ * table's rows.
+ */
 export function requireValidTable(spec: JobSpec): void {
   const problem = spec.table?.kind === 'blocks' && findColumnsProblem(spec.table.columns)
   if (typeof problem === 'string') throw new JangadaError('JGD_BAD_REQUEST', problem)
@@ -124,7 +130,10 @@ export function decideStop({ job, status }: FoundJob): Decision<JobAndStatus> {
   }
 }
 
-/** Runs the rows again that have failed or have not run. Throws JGD_CONFLICT if the job runs, or all rows are done. */
+/**
+ * Reruns the rows that have failed or have not run. Throws JGD_CONFLICT if the job is still running, or all rows are
+ * done.
+ */
 export function decideRerun(context: EventWriter, found: FoundJob): Decision<JobAndStatus> {
   const before = found.status.value
   const { name, total, done } = before

@@ -1,4 +1,7 @@
-/** The events about jobs. Instances cause no events, because a million instances would displace all other events. */
+/**
+ * The events about jobs. The instances of a job (the units that run its work) cause no events, because a million
+ * instances would displace all other events.
+ */
 import { templateOfJob } from '../../base/units/jobs.ts'
 import type { JobStatusRecord } from '../../core/records/schemas/job.ts'
 import type { NewEvent } from '../cluster-state/events.ts'

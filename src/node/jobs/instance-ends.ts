@@ -1,8 +1,8 @@
 /**
- * The instances of a job that have ended, and whose results are not stored yet. The scheduler must not move them: their
- * machines would delete the results, and the rows would run again. Setting the field `ended` in the unit's record
- * prevents a move, but costs two writes. So the job sets it only when storing the result is delayed, or when the
- * scheduler wants to move the instance.
+ * Tracks the instances of a job (the units that run its work) that have ended, and whose results are not stored yet.
+ * The scheduler must not move them: their machines would delete the results, and their work would have to run again.
+ * Setting the field `ended` in the unit's record prevents a move, but costs two writes. So the job sets it only when
+ * storing the result is delayed, or when the scheduler wants to move the instance.
  */
 import { assertPresent } from '../../base/assert.ts'
 import type { Instance } from './instances.ts'
@@ -46,12 +46,15 @@ export class InstanceEnds {
     this.#unreported.delete(instance)
   }
 
-  /** Makes `takeToRecord` yield the ends that are not recorded yet. */
+  /** Makes `takeToRecord` yield the ended instances whose unit does not have the field `ended` yet. */
   recordSoon(): void {
     this.#mustRecord = true
   }
 
-  /** The caller must record each yielded instance in the current transaction, and may stop iterating early. */
+  /**
+   * After `recordSoon`, yields each unrecorded instance with its machine. The caller must set `ended` for each yielded
+   * instance in the current transaction, and may stop iterating early.
+   */
   *takeToRecord(): Generator<readonly [Instance, string]> {
     if (!this.#mustRecord) return
     for (const instance of this.#unrecorded) {
@@ -70,7 +73,7 @@ export class InstanceEnds {
     return this.#committing.has(unit)
   }
 
-  /** Call this after each step. */
+  /** Call this when the current transaction is over, at the end of each step of the job controller. */
   committed(): void {
     this.#committing.clear()
   }

@@ -1,4 +1,7 @@
-/** Reads from the store those facts about instances that the leader does not keep in memory. */
+/**
+ * Reads from the store those facts about job instances (the units that run a job's work) that the leader does not keep
+ * in memory.
+ */
 import { isJangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
 import { resultLostSubState } from '../../base/units/jobs.ts'
@@ -29,7 +32,10 @@ export async function keepsResultAt(
   return (await readStateAt(store, instance, placement))?.sub !== resultLostSubState
 }
 
-/** Whether the instance has ended at this placement, on a machine that is ready. Its agent then repeats the report. */
+/**
+ * Whether the instance has ended at this placement, on a machine that is ready. If so, the agent keeps sending the
+ * instance's report to the leader.
+ */
 export async function hasEndedAt(
   { store, machine: machineOf }: Pick<JobsContext, 'store' | 'machine'>,
   instance: Instance,

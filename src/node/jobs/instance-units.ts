@@ -1,4 +1,7 @@
-/** Converts between the instances of a job and the records of their units. */
+/**
+ * Converts between the instances of a job and the records of their units. A job has a table of parameters, and each
+ * instance runs one or more rows of that table.
+ */
 import { describeError } from '../../base/errors.ts'
 import type { JobInstance } from '../../base/units/jobs.ts'
 import { binaryFeatureLevel } from '../../core/records/features.ts'
@@ -41,7 +44,7 @@ export function unitOf(
 }
 
 /**
- * Returns the reason to refuse this unit, if any. The values of a row become words of the `docker run` line. So each
+ * Returns the reason to refuse this unit, if any. The values of a row become arguments of `docker run`. So each
  * instance is checked like a file that the job's owner has submitted.
  */
 export function findUnitProblem(

@@ -1,4 +1,7 @@
-/** The instances of one job, by their phase, and the placements of the instances of all jobs. */
+/**
+ * The instances of one job (the units that run the rows of its parameter table), by their phase, and the placements of
+ * the instances of all jobs.
+ */
 import type { Revision } from '../../base/ids.ts'
 import { type JobInstance, jobNameOf } from '../../base/units/jobs.ts'
 import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
@@ -26,8 +29,8 @@ export interface Instance extends JobInstance {
   /** When the phase began, on the leader's monotonic clock. */
   sinceMs: number
   /**
-   * The oldest placement. While its machine is drained, an instance may have two. For an ended instance, this is the
-   * placement that sent the report.
+   * The instance's oldest placement. An instance may have two placements while its machine is being drained. For an
+   * ended instance, this is the placement that sent the report.
    */
   placement: InstancePlacement | undefined
   /** The machine whose report says that it had to start the container again. */
@@ -138,7 +141,10 @@ export class InstancePlacements implements RangeCopy {
     this.#onChange(jobNameOf(unit) ?? '', unit)
   }
 
-  /** Returns the unit in a list if it is an instance, and otherwise an empty list. */
+  /**
+   * Applies the change of one placement to `byUnit`. Returns `[unit]` if the unit is a job instance, and otherwise
+   * `[]`.
+   */
   #apply(
     byUnit: Map<string, readonly InstancePlacement[]>,
     key: string,

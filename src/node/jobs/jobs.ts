@@ -126,6 +126,6 @@ function requireReport(body: unknown): InstanceReport {
   if (!hasBytes || fileBytesOf(report) > jobLimits.resultBytes) {
     throw new JangadaError('JGD_BAD_REQUEST', 'the files of the report are invalid or too large')
   }
-  // The schema allows unknown fields, which must not reach a pack.
+  // The schema allows unknown fields, so drop them here: they must not be stored with the job's results.
   return { ...report, files: report.files.map(({ name, bytes }) => ({ name, bytes })) }
 }

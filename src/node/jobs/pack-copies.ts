@@ -1,7 +1,7 @@
 /**
  * Stores a pack (a blob of job results) on two machines: the leader's and another member's. While no second member is
- * ready, any other machine takes its place. That machine may be a restricted worker, which must not read the results of
- * other machines. So it gets the pack encrypted, and only the pack's record has the key.
+ * ready, any other machine keeps the second copy. That machine may be a restricted worker, which must not read the
+ * results of other machines. So it gets the pack encrypted, and only the pack's record has the key.
  */
 import { toHex } from '../../base/encoding/bytes.ts'
 import { chooseSecondCopy } from '../../core/jobs/second-copy.ts'
@@ -37,7 +37,7 @@ export class PackCopies {
     const { blobs, readyMembers } = this.#context
     const second = readyMembers() >= 2 ? undefined : this.#chooseSecondCopy()
     if (second?.kind === 'copy') return this.#storeEncrypted(results, second.candidates)
-    // A member whose machine is not ready may still answer.
+    // Try the members in any case: a member whose machine is not ready may still answer.
     const { digest, copies } = await storeBlob(blobs, results)
     if (copies >= 2 || second?.kind === 'none') return { digest }
     if (second === undefined) throw oneCopyError()

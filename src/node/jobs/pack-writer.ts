@@ -1,6 +1,7 @@
 /**
- * Collects the outcomes of a job's instances, and stores them as a pack (a blob of results) on two machines. The rows
- * are done only once the job has committed the pack's record. One pack is written at a time.
+ * Collects the outcomes of a job's instances, and stores them as a pack (a blob of results) on two machines. The
+ * instances' rows (entries of the job's parameter table) count as done only after the job has committed the pack's
+ * record. One pack is written at a time.
  */
 import { concat } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
@@ -17,7 +18,10 @@ import type { Instance } from './instances.ts'
 import type { PackCopies } from './pack-copies.ts'
 import { encodeResults, readPack } from './packs.ts'
 
-/** One transaction records a batch, so a batch must fit into it together with the units of its retries. */
+/**
+ * One transaction records a batch, so a batch must fit into one transaction, together with the unit records for the
+ * rows that are retried.
+ */
 const batchLimits = { instances: 128, bytes: 2 ** 20, retryBytes: 256 * 1024 }
 const retryMs = 2000
 
@@ -109,7 +113,9 @@ export class PackWriter {
     return Infinity
   }
 
-  /** Returns the stored batch once. The caller must record it, or else stop using this writer. */
+  /**
+   * Removes and returns the stored batch, if there is one. The caller must record it, or else stop using this writer.
+   */
   take(): StoredBatch | undefined {
     const batch = this.#write
     if (typeof batch === 'string') return undefined
@@ -178,7 +184,7 @@ export class PackWriter {
     )
   }
 
-  /** A pack that cannot be read stays as it is. */
+  /** Reads the small packs that are merged into the next pack. A pack that cannot be read is left unmerged. */
   async #readPacksToMerge(): Promise<ReadonlyMap<JobPackRecord, Uint8Array>> {
     const { leaderTerm, log } = this.#context
     const contents = new Map<JobPackRecord, Uint8Array>()

@@ -1,4 +1,8 @@
-/** Packs are the blobs that hold results. A pack is a sequence of `RowResult`s in MessagePack, so packs can be concatenated. */
+/**
+ * A job runs once for each row of its table of parameters. The results of the rows are stored in *packs*, which are
+ * blobs (files that the members store by their hash). A pack is a sequence of `RowResult`s in MessagePack, so packs can
+ * be concatenated.
+ */
 import { Packr } from 'msgpackr/pack'
 import { concat, fromHex } from '../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -17,7 +21,10 @@ import { readBlob } from './tables.ts'
 /** The maximum total size of the packs that one reader keeps in memory. */
 export const cacheBytesMax = 64 * 2 ** 20
 
-/** `useToJSON` is off because users choose the column names, so a row may have the key `toJSON`. */
+/**
+ * `useToJSON` is off because users choose the column names, so a row may have the key `toJSON`, which msgpackr would
+ * try to call.
+ */
 const packr = new Packr({ useRecords: false, useToJSON: false })
 
 export const encodeResults = (results: readonly RowResult[]): Uint8Array =>
@@ -43,8 +50,9 @@ export interface ResultsContext extends PackSource {
 }
 
 /**
- * Yields the result of each row that has one, in the order of the rows. It works on any node that may read the store,
- * and while the job runs. Throws JGD_NOT_FOUND if a pack is on no reachable member, or if the job was removed.
+ * Yields the result of each row that has one, in the order of the rows. Any node with read access to the store can call
+ * this, even while the job is still running. Throws JGD_NOT_FOUND if a pack is on no reachable member, or if the job
+ * was removed.
  */
 export async function* readResults(
   { store, blobs, crypto, clock }: ResultsContext,

@@ -1,6 +1,7 @@
 /**
- * Runs one round of a job (its first run or a rerun) on the leader: turns rows into instances, and the reports of
- * instances into results.
+ * Runs one round of a job (its first run or a rerun) on the leader. A job runs once for each *row* of its table of
+ * parameters. This file creates the *instances* (the units that run one or more rows), and stores the outcomes that
+ * agents report in *packs* (blobs of results).
  *
  * Each step changes the state in memory, and commits the same changes in one transaction. After an error the caller
  * drops this object and loads a new one, as a new leader does. Only reports are lost then, and agents repeat them.
@@ -59,7 +60,7 @@ import { TableReader } from './tables.ts'
 
 /** A step adds no more work to a transaction that has this many operations or bytes. */
 const stepLimits = { operations: 256, bytes: 512 * 1024 }
-/** Results are collected for this long before they are stored, or for the shorter time while instances wait for capacity. */
+/** How long results are collected before they are stored. `whileUnplaced` applies while instances wait for capacity. */
 const packDelayMs = { usual: 1000, whileUnplaced: 200 }
 /** A status in which only `running` and `waiting` have changed is written at most this often. */
 const countsEveryMs = 500
@@ -69,7 +70,7 @@ const sampleDelayMsMax = 500
  */
 const verifyEveryMs = 10_000
 const tableRetryMs = 5000
-/** The pause while a new leader waits for the clocks of the members. */
+/** The pause between steps while a new leader waits for the other members to report their time (`MemberClocks`). */
 const clocksRetryMs = 50
 /** Within this time, the agents repeat the reports that a previous leader had only in its memory. */
 const repeatedReportsMs = 3000
@@ -77,9 +78,15 @@ const repeatedReportsMs = 3000
 const endedStateMs = instanceStateHoldMs + 1000
 /** The timeout for a missing report from a ready machine. It restarts whenever the leader has to refuse a report. */
 const missingReportMs = 300_000
-/** While a result has not reached the leader, the job checks this often that its machine is ready and still has it. */
+/**
+ * While a result has not reached the leader, the job checks this often that the instance's machine is ready and still
+ * has the result.
+ */
 const checkUnreportedEveryMs = 1000
-/** Instances are resumed in groups, so that many paused ones are not looked at in every step. */
+/**
+ * Paused instances (those that wait for their next attempt) are scanned at most this often, because there may be too
+ * many to scan in every step.
+ */
 const resumeEveryMs = 100
 /**
  * Once an instance has waited this long for a machine, the job's status reports that `--rate` is delaying further
@@ -95,9 +102,9 @@ const queuedBytesMax = 16 * 2 ** 20
 export interface JobRoundOptions {
   readonly placements: Pick<InstancePlacements, 'of'>
   readonly copies: PackCopies
-  /** The size of the packs of all jobs. */
+  /** The total size of the stored results of all jobs. */
   readonly storedBytes: () => number
-  /** The size of the units of all jobs. */
+  /** The total size of the unit records of all jobs. */
   readonly unitBytes: () => number
   /** Asks for another step. */
   readonly onChange: () => void
@@ -131,22 +138,28 @@ export class JobRound {
   readonly #ends = new InstanceEnds()
   /** Units whose names begin with `JOB@`, but which do not belong to this round. */
   readonly #foreignUnits = new Set<string>()
-  /** The instances that are new, have ended, or whose placements have changed, since the last step. */
+  /** The unit names of the instances that were created, ended or had their placements changed since the last step. */
   readonly #changed = new Set<string>()
-  /** Instances that finished on a second machine before their first placement was removed, with the first machine. */
+  /**
+   * Instances that finished on a second machine before their first placement was removed. The value is the first
+   * machine.
+   */
   readonly #finishedElsewhere = new Map<Instance, string>()
   readonly #finished: FinishedRows
   readonly #table: TableReader
   readonly #writer: PackWriter
   readonly #rate: StartRate
   #status: JobStatusRecord
-  /** Every commit is guarded by this record, because an earlier write with an unknown outcome may still be committed. */
+  /**
+   * The last committed status. Each transaction requires it to be unchanged in the store, because an earlier write with
+   * an unknown outcome may still be committed.
+   */
   #committed: Pick<Stored<JobStatusRecord>, 'value' | 'modRevision'>
   #history: JobHistoryRecord
   #tableProblem: { readonly reason: string; readonly retryAtMs: number } | undefined
   /** Whether the current step has refused a start because of `StartRate.allowsMore`. */
   #isHeldBack = false
-  /** Monotonic times. */
+  /** This field and the following ones are times on the monotonic clock. */
   #committedMs = -Infinity
   #sampledMs = -Infinity
   #verifiedMs: number
@@ -158,7 +171,7 @@ export class JobRound {
   #resumeAtMs = Infinity
   #nextStepMs = Infinity
 
-  /** Rejects like the store. */
+  /** Rejects if a read from the store fails. */
   static async load(
     context: JobsContext,
     job: Stored<JobRecord>,
@@ -248,7 +261,10 @@ export class JobRound {
     return this.queuedBytes < queuedBytesMax
   }
 
-  /** The new instances that are due, and that only the rate holds back while others wait for a machine. */
+  /**
+   * The instances that would have been created by now, except that `--rate` allows no more starts while earlier
+   * instances wait for a machine. Undefined if there are none.
+   */
   get heldBack(): HeldBackUnits | undefined {
     const { counts, rows } = this.#instances
     const nextRow = this.#nextRow
@@ -279,7 +295,7 @@ export class JobRound {
     this.#recordEndSoon(instance)
   }
 
-  /** See `MayMoveInstance`. */
+  /** Whether the scheduler is allowed to move the instance now; see `MayMoveInstance`. */
   mayMove(unit: string, { awaitsReport }: { readonly awaitsReport: boolean }): boolean {
     if (this.#ends.isCommitting(unit)) return false
     const instance = this.#instances.get(unit)
@@ -288,7 +304,9 @@ export class JobRound {
     return !awaitsReport || this.#context.clock.monotonicMs() >= this.#reportsRepeatedMs
   }
 
-  /** Asks for a step that records the instance's end. Returns false if a transaction has recorded it already. */
+  /**
+   * Requests a step that sets `ended` on the instance's unit record. Returns false if a transaction has set it already.
+   */
   #recordEndSoon(instance: Instance): boolean {
     if (!this.#ends.isUnrecorded(instance)) return false
     this.#ends.recordSoon()
@@ -433,7 +451,10 @@ export class JobRound {
     this.#stepAt(this.#verifiedMs + verifyEveryMs)
   }
 
-  /** Makes the rows of a stored batch done or failed. Deletes their units, or replaces them for another attempt. */
+  /**
+   * Marks the rows of a stored batch of results as done or failed. Deletes their units, or replaces them for another
+   * attempt.
+   */
   #recordBatch({ ended, pack, replaced }: StoredBatch, transaction: Transaction): void {
     const { name, spec } = this.#job
     if (pack !== undefined) {
@@ -518,7 +539,7 @@ export class JobRound {
     }
   }
 
-  /** Whether the scheduler has moved the instance, or has begun to, before the leader knew of its end. */
+  /** Whether the scheduler moved the instance, or began to, before the leader learned that the instance had ended. */
   #isPlacedElsewhere(instance: Instance): boolean {
     const [first, ...others] = this.#options.placements.of(instance)
     return others.length > 0 || first?.generation !== instance.placement?.generation
@@ -619,7 +640,7 @@ export class JobRound {
         nextMs = Math.min(nextMs, resumeMsOf(instance))
         continue
       }
-      // The end or the placement of an instance causes the next step.
+      // No timer is needed here: the next step runs when an instance ends or is placed.
       if (!mayResume(parallel, this.#instances.counts) || this.#mustWaitForUnplaced()) return
       if (!this.#rate.take(nowMs)) return this.#stepAt(this.#rate.nextMs)
       transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
@@ -634,7 +655,7 @@ export class JobRound {
     const { clock } = this.#context
     if (this.#nextRow === undefined && this.#instances.size + this.#writer.length === 0) {
       // No row is left to start, but some rows have no result. Their units were deleted, or they failed without a unit
-      // just before the leader changed.
+      // just before the leader changed. Search for unfinished rows from the first row again.
       this.#status = { ...this.#status, nextRow: 1 }
       if (transaction.operations.length > 0) return this.#stepAt(0)
     }
@@ -764,7 +785,10 @@ export class JobRound {
     )
   }
 
-  /** A result waits on its machine while the leader has no room for it, or while the machine's node restarts. */
+  /**
+   * Whether the instance has ended, even if its report has not arrived yet. A result waits on its machine while the
+   * leader has no room for it, or while the machine's node restarts.
+   */
   async #hasEndedOnMachine(instance: Instance): Promise<boolean> {
     if (await this.#isResultOnReadyMachine(instance)) return true
     for (const placement of this.#options.placements.of(instance)) {
@@ -787,7 +811,8 @@ export class JobRound {
     }
     this.#stepAt(this.#sampledMs + this.#history.stepMs + sampleDelayMsMax)
     if (then.length === 0) {
-      // The other fields change together with other records, except for `nextRow`, which can wait.
+      // Only these three fields need comparing. The others change only in a transaction that writes other records too,
+      // except for `nextRow`, which can wait.
       const isMinor = status.message === before.message
       if (isMinor && status.running === before.running && status.waiting === before.waiting) return
       const dueMs = this.#committedMs + countsEveryMs

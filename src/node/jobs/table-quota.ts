@@ -1,7 +1,8 @@
 /**
- * Limits the disk space of tables to the setting `tables-quota-mib`. The quota covers the tables of all jobs and
- * schedules, and the blocks uploaded to this node in the last hour. Every block is counted at its maximum size, because
- * records do not have the sizes of blocks.
+ * Limits the disk space of job tables (the parameters of a job, stored as blocks of rows) to the setting
+ * `tables-quota-mib`. The quota covers the tables of all jobs and schedules, and the blocks uploaded to this node in
+ * the last hour. Every block is counted at its maximum size, because the records of jobs and schedules do not contain
+ * the actual sizes.
  */
 import { toHex } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'

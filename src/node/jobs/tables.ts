@@ -1,4 +1,7 @@
-/** Stores the table of a job as blobs, and reads its rows. */
+/**
+ * Stores and reads the table of a job, which has one row of parameters for each run. The rows are grouped into
+ * *blocks*. Each block is a blob: a file that the members store by its hash.
+ */
 import { concat, fromUtf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { jobLimits, type JobRow } from '../../base/units/jobs.ts'
@@ -18,7 +21,10 @@ import type { JobBlobs } from './context.ts'
  * image.
  */
 const blobBytesMax = 2 ** 20
-/** The time that a machine gets to copy a block or pack, before the next machine is tried. Both are small. */
+/**
+ * The time that a machine gets to copy a block of rows or a pack of results, before the next machine is tried. It is
+ * short because such blobs are small.
+ */
 export const copyTimeoutMs = 5000
 
 /** Stores `bytes` on this node, and resolves with their digest. */
@@ -38,7 +44,7 @@ export async function storeBlob(
   return { digest, copies: await blobs.replicate(digest, copyTimeoutMs) }
 }
 
-/** Rejects with JGD_TOO_LARGE if the blob has more than `bytesMax` bytes, and like `Blobs.read`. */
+/** Rejects with JGD_TOO_LARGE if the blob has more than `bytesMax` bytes, and with the errors of `Blobs.read`. */
 export const readBlob = (
   blobs: Pick<JobBlobs, 'read'>,
   { digest, bytesMax }: { readonly digest: string; readonly bytesMax: number },
@@ -106,7 +112,7 @@ export class TableReader {
     this.#table = table
   }
 
-  /** Rejects with JGD_BAD_REQUEST if the row's blob is not a block, and like `Blobs.read`. */
+  /** Rejects with JGD_BAD_REQUEST if the row's blob is not a block, and with the errors of `Blobs.read`. */
   async read(row: number, signal: AbortSignal): Promise<JobRow> {
     const table = this.#table
     if (table === undefined) return { row, values: {} }

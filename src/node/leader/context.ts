@@ -17,7 +17,7 @@ export interface ControllerContext {
   readonly entropy: Entropy
   readonly log: Log
   readonly metrics: Metrics
-  /** The leader, whom `putEvent` records as the author. */
+  /** Returns the leader's identity, which `putEvent` records as the author of an event. */
   readonly author?: () => Author
 }
 
@@ -38,7 +38,7 @@ export function assertStillLeading({ signal, term }: LeaderTerm): void {
     throw new JangadaError('JGD_NOT_LEADER', `this member no longer leads in term ${term}`)
 }
 
-/** A view of `kind` that follows the store until the term ends. */
+/** Returns an in-memory copy of all records of `kind`, which a watch keeps up to date until the term ends. */
 export function watchRecords<T, Parts extends readonly string[]>(
   context: ControllerContext,
   kind: RecordKind<T, Parts>,

@@ -1,5 +1,5 @@
 /**
- * Keeps the store small: deletes old events, old redeemed nonces, crash records that no longer have an
+ * Keeps the store small: deletes old events, old records of used boot nonces, crash records that no longer have an
  * effect, the contents of removed directories of etcd's v2 API, and old history. It also revokes the keys of
  * machines whose removal was interrupted.
  */
@@ -25,18 +25,19 @@ export const eventsMax = 10_000
 /** The maximum number of events about refused requests, which are counted separately. */
 export const refusalEventsMax = 1000
 /**
- * The number of rounds for which history is kept, so that a reader that was away for a while can still catch
- * up.
+ * The number of rounds for which old revisions are kept before they are compacted, so that a watcher that was
+ * disconnected for a while can still catch up.
  */
 const historyRounds = 10
 /**
  * How long a redeemed nonce is kept, on this leader's monotonic clock, from when the leader first saw the
- * nonce. A new leader starts to count again.
+ * nonce. A new leader restarts this period.
  */
 const noncesKeptMs = 24 * 3_600_000
 /**
- * How long a machine that has left gets to stop its units before its key is revoked. Without a limit, a stolen worker
- * could keep its key by reporting a unit forever. The time is measured like `noncesKeptMs`, and begins after the drain.
+ * How long a machine that has left gets to stop its units before its key is revoked. Without a limit, a compromised
+ * worker could keep its key by reporting a unit forever. The time is measured like `noncesKeptMs`, and begins after the
+ * drain.
  */
 const stopUnitsMsMax = 3_600_000
 /** The maximum number of delete operations for events and nonces per round. An operation can delete a range of events. */
@@ -56,7 +57,10 @@ export class Housekeeping {
   #nextCrashKey = crashes.range.key
   /** The next round looks for removed directories from this key on; undefined: from the first key. */
   #nextSweepKey: string | undefined
-  /** The results of `findUnrevoked` in the last round, by id, with the monotonic time at which each was first found. */
+  /**
+   * The machines that had left but still had valid keys in the last round, by id. `sinceMs` is the monotonic time at
+   * which each was first found.
+   */
   #unrevoked: ReadonlyMap<string, { readonly sinceMs: number; readonly hasUnits: boolean }> =
     new Map()
 
@@ -136,7 +140,7 @@ export class Housekeeping {
   }
 
   /**
-   * Nonces that were redeemed so long ago that no node accepts them any more. Their age is measured on the
+   * Nonces that were redeemed so long ago that they have expired on every node. Their age is measured on the
    * monotonic clock, not by the dates in their records: a leader whose wall clock is ahead would delete a
    * record while other nodes still accept the nonce, and a second machine could redeem the nonce.
    */

@@ -37,14 +37,15 @@ export class ImageHolders {
     for (const report of reports) {
       if (report.kind !== 'state') continue
       const { image, imageDigest: id, active } = report.state
-      // Only an active container can make its image count as the newest.
+      // The image of an inactive container gets the time 0, so that it never replaces the image of an active one.
       const sinceMs = active === 'active' ? report.state.sinceMs : 0
       if (id === '' || image.length + id.length > textLengthMax) continue
       const images = this.#machines.get(machine) ?? new Map<string, HeldImage>()
       this.#machines.set(machine, images)
       const name = normalizeImageName(image)
       const known = images.get(name)
-      // An old container may still run after a pull has moved its name to a new image.
+      // Keep the image of the newer container. An old container may still run after a pull has moved the tag to a new
+      // image.
       const newest = known !== undefined && known.sinceMs > sinceMs ? known : { id, sinceMs }
       images.delete(name)
       images.set(name, { ...newest, reportedMs: nowMs })

@@ -32,7 +32,7 @@ import { VotersController } from './voters/voters.ts'
 
 const barrierRetryMs = 20
 
-/** What the other controllers know, for the alert rules. */
+/** The state of other controllers that the alert rules read. */
 export interface AlertSources {
   readonly placement: Pick<PlacementController, 'hasRecords' | 'records' | 'unplaced'>
   readonly quorum: () => QuorumReport
@@ -53,28 +53,31 @@ export interface LeaderControllersOptions {
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
   /** Starts the rollback controller. It is injected because it uses API code, which this folder cannot import. */
   readonly startRollbacks: (context: ControllerContext, leaderTerm: LeaderTerm) => void
-  /** Starts the autoscalers, which use API code too. */
+  /** Starts the autoscalers. Injected for the same reason as `startRollbacks`. */
   readonly startAutoscalers: (context: ControllerContext, leaderTerm: LeaderTerm) => void
-  /** Starts the controllers of `node/alerts`, which imports this folder. */
+  /** Starts the controllers of `node/alerts`. Injected to avoid an import cycle. */
   readonly startAlerts: (
     context: ControllerContext,
     leaderTerm: LeaderTerm,
     sources: AlertSources,
   ) => void
-  /** Starts the controller of `node/jobs`, which imports this folder. */
+  /** Starts the controller of `node/jobs`. Injected to avoid an import cycle. */
   readonly startJobs: (
     context: ControllerContext,
     leaderTerm: LeaderTerm,
     clocks: MemberClocks,
   ) => void
   readonly mayMoveInstance: MayMoveInstance
-  /** Creates the controller of `node/power`, which imports this folder. Returns the function to call after each plan. */
+  /**
+   * Creates the controller of `node/power`, and returns the function to call after each placement plan. Injected to
+   * avoid an import cycle.
+   */
   readonly createPowerController: (
     context: ControllerContext,
     leaderTerm: LeaderTerm,
     placement: PlacementController,
   ) => () => void
-  /** Starts the controller of `node/schedules`, which imports this folder. */
+  /** Starts the controller of `node/schedules`. Injected to avoid an import cycle. */
   readonly startSchedules: (
     context: ControllerContext,
     leaderTerm: LeaderTerm,
@@ -121,7 +124,7 @@ export class LeaderControllers {
     return this.#voters?.quorum()
   }
 
-  /** Undefined before the first plan. */
+  /** Undefined until the scheduler has made its first plan. */
   get unplacedUnitCount(): number | undefined {
     return this.#placement?.unplacedUnitCount
   }

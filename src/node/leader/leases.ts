@@ -1,6 +1,6 @@
 /**
- * The leader's part in leases: accepts keep-alives and revokes expired leases. A new leader gives every lease its
- * full TTL again, because it does not know of earlier keep-alives (ARCHITECTURE 5).
+ * The leader's controller for the store's leases: accepts keep-alives and revokes expired leases. A new leader gives
+ * every lease its full TTL again, because it does not know of earlier keep-alives (ARCHITECTURE 5).
  */
 import { describeError } from '../../base/errors.ts'
 import { LeaseDeadlines } from '../../core/store/lease-deadlines.ts'
@@ -12,7 +12,7 @@ import { assertStillLeading, type ControllerContext, type LeaderTerm } from './c
 
 const longestSleepMs = 500
 const revocationsMax = 64
-/** About one millisecond of work. */
+/** Taking over this many leases after an election takes about one millisecond. */
 const leasesPerBatch = 1000
 
 export class LeaseController {
@@ -125,8 +125,8 @@ export class LeaseController {
     const { store, log } = this.#context
     const { term } = this.#leaderTerm
     this.#revoking.add(id)
-    // Do not propose a second revocation while one is pending. The log may grant this id again after the first, and the
-    // second would then end the new lease.
+    // Do not propose a second revocation while one is pending. A client may be granted a lease with the same id between
+    // the two revocations, and the second one would then end that new lease.
     if (store.revocations.mayInclude(id)) return
     try {
       const { result } = await store.revocations.propose({ kind: 'leaseRevoke', id, term })

@@ -11,7 +11,8 @@ export interface MemberClocksOptions {
   /** The machine of the leader. */
   readonly machineId: string
   /**
-   * The machines that have a member. The clocks of other machines are ignored, because they may be restricted workers.
+   * The machines that run a Raft member. The clocks of other machines are ignored, because those machines may be
+   * restricted workers, which are not trusted.
    */
   readonly memberMachines: () => readonly string[]
 }
@@ -33,8 +34,8 @@ export class MemberClocks {
   }
 
   /**
-   * Returns the leader's own time, unless most members with a valid reading agree on a different time. Undefined while
-   * a new leader waits for a majority.
+   * Returns the leader's own time, unless most members with a valid reading agree on a different time. In that case it
+   * returns their time. Undefined while a new leader waits for readings from a majority.
    */
   wallMs(): number | undefined {
     const { clock, machineId, memberMachines } = this.#options

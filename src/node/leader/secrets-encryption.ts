@@ -1,4 +1,4 @@
-/** After a rotation of the CA, the leader encrypts all secrets for the new key. */
+/** After a rotation of the CA, the leader re-encrypts all secrets for the new CA key. */
 import { describeError } from '../../base/errors.ts'
 import { caCertificate } from '../../core/records/keyspace.ts'
 import { sleep } from '../../ports/clock.ts'

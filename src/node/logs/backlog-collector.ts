@@ -1,4 +1,7 @@
-/** Collects the past lines from the sources of one request, so that they can be merged by time. */
+/**
+ * Collects the backlog (the lines printed before the request) from all sources of one log request, so that they can be
+ * merged by time.
+ */
 import { lastItems } from '../../base/logs/output-lines.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Backlog, Emit } from './log-source.ts'

@@ -1,4 +1,7 @@
-/** Finds and reads the copies that members keep of the last log lines of other machines' containers. */
+/**
+ * Members keep copies of the last log lines of containers on other machines. This file finds and reads these copies. A
+ * *holder* is a member that keeps copies, and a *run* is one container of a unit, or its journal.
+ */
 import { isJangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/logs/output-lines.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -21,7 +24,10 @@ export class CopyFinder {
   readonly done: Promise<void>
   readonly #logs: LogAccess
   readonly #clock: Clock
-  /** Keyed by `machine/unit`: the copies that are listed so far, and a promise for the first of them. */
+  /**
+   * Keyed by `machine/unit`: the copies that are listed so far, and a promise that resolves when the first copy is
+   * listed.
+   */
   readonly #found = new Map<string, { copies: HeldCopy[]; first: PromiseWithResolvers<void> }>()
 
   /** Starts asking the members for their lists of copies. `onListed` gets the response of each member. */
@@ -75,7 +81,10 @@ export class CopyFinder {
   }
 }
 
-/** A member that fails is treated like one without copies. An error without a code is a bug. */
+/**
+ * A member that fails is treated like one without copies. Anything other than a `JangadaError` is a bug, and is
+ * rethrown.
+ */
 function ignoreJangadaError(error: unknown): undefined {
   if (!isJangadaError(error)) throw error
   return undefined

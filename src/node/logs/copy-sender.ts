@@ -1,11 +1,11 @@
 /**
- * Copies the last lines of this machine's containers to two members on other machines, so that the lines survive the
- * loss of this machine. These members are the *holders*. Each round reads the runs (containers or journals) that have
- * printed since the last round. So an idle container causes no work, and a container that prints without pause causes
- * one short read in each round.
+ * Copies the last log lines of this machine's containers to two members on other machines, so that the lines survive
+ * the loss of this machine. These members are the *holders*. Each round reads the runs (containers or journals) that
+ * have printed since the last round. So an idle container causes no work, and a container that prints without pause
+ * causes one short read in each round.
  *
- * A job may have a million rows. So an instance is copied only when it has run for a while, and its copy is deleted
- * together with its container.
+ * A job may run a million short-lived containers (its instances). So the lines of an instance are copied only when it
+ * has run for a while, and the copy is deleted together with its container.
  */
 import { inBatches } from '../../base/collections/batches.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -19,9 +19,15 @@ import { encodeCopy, sizeOfCopy } from './copy-store.ts'
 import { checkNames, copiedLinesMax, type RunCopy } from './messages.ts'
 import type { LocalRuns, Run } from './runs.ts'
 
-/** A line must have left the machine after 5 s. Half of this is left for reading and sending it. */
+/**
+ * The goal is to copy each line within 5 s. A round starts every 2.5 s, which leaves the other half for reading and
+ * sending.
+ */
 const roundMs = 2500
-/** A job instance that ends within this time causes no read and no call. Its result contains its output. */
+/**
+ * A job instance that ends within this time is neither read nor copied. The job's result for that instance contains its
+ * output anyway.
+ */
 const instanceDelayMs = 2000
 /**
  * A full holder deletes its oldest copies. The copies of idle containers are resent at this interval, so that the
@@ -69,7 +75,10 @@ interface Holder {
   sentSinceMs: number
 }
 
-/** The key includes the unit, because the journals of all host units have the same run id. */
+/**
+ * The key includes the unit, because all host units (which systemd runs, without a container) use the same run id for
+ * their journals.
+ */
 const keyOf = ({ unit, id }: Run): string => `${unit}/${id}`
 
 export class CopySender {
@@ -79,8 +88,8 @@ export class CopySender {
   readonly #newInstances = new Map<string, Timer>()
   readonly #reads = new ConcurrencyLimit(parallelReadsMax)
   /**
-   * Each task serves one holder, so that a holder that hangs does not delay the other one. Only one task tries other
-   * failure domains first, because they may be out of reach.
+   * Each task serves one holder, so that a holder that hangs does not delay the other one. Only one task prefers a
+   * holder in another failure domain, because other domains may be unreachable.
    */
   readonly #sendTasks = [true, false].map((prefersOtherDomain) =>
     this.#createSendTask(prefersOtherDomain),
@@ -134,7 +143,9 @@ export class CopySender {
     return tracked
   }
 
-  /** Reads the instance immediately. Waiting for the next round would delay the copy of its first log lines. */
+  /**
+   * Reads the instance's output immediately. Waiting for the next round would delay the copy of its first log lines.
+   */
   async #trackInstance(run: Run): Promise<void> {
     this.#newInstances.delete(run.id)
     if (!run.isRunning()) return
@@ -181,7 +192,8 @@ export class CopySender {
   async #read(tracked: TrackedRun): Promise<void> {
     const { clock, log } = this.#options
     const { run } = tracked
-    // Another read may have come first, or the run may be forgotten by now.
+    // While this read was queued, another read may have updated the copy, or the run may have been dropped from
+    // `#tracked`.
     if (!tracked.isStale || this.#tracked.get(keyOf(run)) !== tracked) return
     const timeout = new AbortController()
     const timer = clock.after(readTimeoutMs, () => timeout.abort())
@@ -201,7 +213,8 @@ export class CopySender {
       const { lastUs, bytes } = tracked.copy
       if (copy.lastUs !== lastUs || copy.bytes.length !== bytes.length) tracked.copy = copy
     } catch (error) {
-      // The engine refuses to read some log drivers. Asking again would not help.
+      // Retry in the next round, except after JGD_BAD_REQUEST: the engine cannot read logs with some log drivers, and a
+      // retry would not help.
       tracked.isStale = !isJangadaError(error, 'JGD_BAD_REQUEST')
       log.debug('cannot read the last lines', { unit: run.unit, cause: describeError(error) })
     } finally {

@@ -1,6 +1,7 @@
 /**
- * The copies of the last lines of other machines' containers, on a member. They stay compressed, and
- * never enter the Raft log: `docs/decisions/last-lines-are-copied-to-members.md`.
+ * A member's in-memory store for copies of the last log lines of other machines' containers. There is one copy for each
+ * *run* (a container of a unit, or its journal). The copies stay compressed, and never enter the Raft log:
+ * `docs/decisions/last-lines-are-copied-to-members.md`.
  */
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
@@ -18,11 +19,14 @@ import {
 
 /** Longer lines are truncated in a copy. */
 const copiedLineLengthMax = 2000
-/** The current run, and the one before it, which may tell why the unit was restarted. */
+/**
+ * The runs kept for each unit and machine: the current run, and the one before it, whose output may show why the unit
+ * was restarted.
+ */
 const runsMax = 2
-/** Longer than the default time that a unit has to stop. */
+/** How long copies are still accepted after a unit was taken off its machine. It exceeds the default stop timeout. */
 const stoppingMsMax = 120_000
-/** The memory of a copy besides its bytes. */
+/** The memory that a copy uses in addition to its `bytes`. */
 const overheadBytes = 600
 const storeLimits = { totalBytes: 192 * 1024 * 1024, bytesPerMachine: 16 * 1024 * 1024 }
 /** The maximum number of copies in one response. */
@@ -34,12 +38,12 @@ export function encodeCopy(lines: readonly OutputLine[]): Uint8Array {
   return new Uint8Array(deflateRawSync(utf8(JSON.stringify(cut))))
 }
 
-/** The bytes may come from a worker. Throws JGD_BAD_REQUEST. */
+/** The bytes are untrusted, because they may come from a worker. Throws JGD_BAD_REQUEST if they are invalid. */
 export function decodeCopy(bytes: unknown): readonly OutputLine[] {
   try {
     const json = inflateRawSync(bytes as Uint8Array, { maxOutputLength: copyBytesMax })
     const lines = checkLines(JSON.parse(fromUtf8(json)))
-    // With a newline, a worker could forge the label of another unit in a terminal.
+    // Drop lines that contain a newline. A worker could use one to print a line that seems to come from another unit.
     return lines.slice(-copiedLinesMax).filter(({ text }) => !text.includes('\n'))
   } catch (cause) {
     throw new JangadaError('JGD_BAD_REQUEST', 'the copy of the output is damaged', { cause })
@@ -48,7 +52,7 @@ export function decodeCopy(bytes: unknown): readonly OutputLine[] {
 
 interface StoredCopy extends RunCopy {
   readonly machine: string
-  /** When the first copy arrived without a placement, on the monotonic clock. */
+  /** When the first copy of this run arrived after its unit was taken off the machine, on the monotonic clock. */
   readonly unplacedSinceMs?: number
 }
 
@@ -79,12 +83,12 @@ export class CopyStore {
     return this.#bytes
   }
 
-  /** The machines that have copies. */
+  /** The machines from which this store has copies. */
   get machines(): readonly string[] {
     return [...this.#byMachine.keys()]
   }
 
-  /** All copies of the machine. The runs of each unit are listed oldest first. */
+  /** All copies that came from the machine. The runs of each unit are listed oldest first. */
   of(machine: string): readonly RunCopy[] {
     const units = new Set(
       this.#byMachine
@@ -114,7 +118,8 @@ export class CopyStore {
   ): true {
     const before = this.#runsOf(machine, unit)
     const same = before.find((each) => each.run === run)
-    // An agent that restarts sends empty copies before it has read its containers.
+    // Do not overwrite a copy with an empty one. An agent that restarts sends empty copies before it has read its
+    // containers.
     if (same !== undefined && lastUs === 0) return true
     if (same !== undefined) this.#remove(same)
     // Copy `bytes`: it is a view of the whole received message, which would otherwise stay in memory.

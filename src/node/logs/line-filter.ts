@@ -9,19 +9,28 @@ import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { LineFilter } from './messages.ts'
 
-/** In RE2's instructions. Each character of an expression takes about one, and `x{50}` takes 50. */
+/**
+ * The maximum size of a compiled expression, in RE2 instructions. Each character of an expression takes about one, and
+ * `x{50}` takes 50.
+ */
 const programSizeMax = 200
 /**
  * Limits the number of instructions multiplied by the number of characters searched in one line. At this limit, the
  * worst expressions take 30 ms.
  */
 const stepsPerLineMax = 400_000
-/** With `(?i)`, each range of characters that ends beyond ASCII can take 4 ms to compile. */
+/**
+ * The maximum number of character ranges that end beyond ASCII in one expression. With `(?i)`, each can take 4 ms to
+ * compile.
+ */
 const wideRangesMax = 4
 
 export type SelectLines = (lines: readonly OutputLine[]) => Promise<readonly OutputLine[]>
 
-/** The returned function works in time slices. Rejects with JGD_BAD_REQUEST if `grep` is not accepted. */
+/**
+ * The returned function yields to the event loop regularly while it searches. Rejects with JGD_BAD_REQUEST if `grep` is
+ * not accepted.
+ */
 export async function compileFilter(filter: LineFilter, clock: Clock): Promise<SelectLines> {
   const { sinceUs = 0, untilUs = Infinity, grep } = filter
   const isInTime = ({ timeUs }: OutputLine): boolean => timeUs >= sinceUs && timeUs <= untilUs
@@ -30,7 +39,7 @@ export async function compileFilter(filter: LineFilter, clock: Clock): Promise<S
   return async (lines) => {
     const slices = new TimeSlices(clock)
     const selected: OutputLine[] = []
-    // Many readers may have lines in the same turn of the event loop.
+    // Yield first. Many readers may get lines in the same turn of the event loop, and their searches would add up.
     await slices.yieldToEventLoop()
     for (const line of lines) {
       if (isInTime(line) && matches(line.text)) selected.push(line)
@@ -40,7 +49,7 @@ export async function compileFilter(filter: LineFilter, clock: Clock): Promise<S
   }
 }
 
-/** A request compiles the same expression for each of its units. */
+/** Caches the last expression, because a request needs the same expression for each of its units. */
 let lastCompiled: { readonly grep: string; readonly matches: (text: string) => boolean } | undefined
 
 async function compileGrep(grep: string): Promise<(text: string) => boolean> {

@@ -1,7 +1,7 @@
 /**
  * Reads the output of a unit on this machine, for a reader on any machine. Each reader has its own stream from the
- * engine, so a slow reader costs no memory here and delays nobody else. The reader remembers its position in each
- * run, and can continue from there after any interruption.
+ * engine, so a slow reader costs no memory here and delays nobody else. The reader remembers its position in each *run*
+ * (a container of the unit, or its journal), and can continue from there after any interruption.
  */
 import { inBatches } from '../../base/collections/batches.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -40,7 +40,10 @@ const reopenMs = 100
 const busyEngineMs = 5000
 /** The interval at which a long search sends an empty batch, to show that it is still running. */
 const progressMs = 200
-/** A reader's position is first searched among the last lines, because the engine reads all lines to find a time. */
+/**
+ * A reader's position is first searched among the last lines, because a search by timestamp makes the engine read the
+ * whole log.
+ */
 const recentLines = 1000
 /** The engine timestamps stdout and stderr separately, so lines may be out of order by this much. */
 const disorderUs = 1_000_000
@@ -62,7 +65,8 @@ export async function* readLocalLogs(
   const { filter, tail, sizeMax } = request
   const select = await compileFilter(filter, clock)
   const slices = new TimeSlices(clock)
-  // An extra line shows whether the output is longer, and gives a position even if no line is wanted.
+  // Read one line more than `tail`. It shows whether the log has more lines, and gives the reader a position even if
+  // `tail` is 0.
   const isSearch = filter.grep !== undefined || filter.untilUs !== undefined
   const options = { follow: false, ...(!isSearch && { tail: tail + 1 }) }
   const found = new LastLines(tail, sizeMax)
@@ -124,8 +128,8 @@ function positionAfter(lines: readonly OutputLine[]): LinePosition | undefined {
 }
 
 /**
- * Yields the lines after the reader's positions, and then each new line, also of runs that start later. All lines of
- * ended runs come before those of a new run. Rejects with JGD_ENGINE_DOWN.
+ * Yields the lines after the reader's positions, and then each new line, including the lines of runs that start later.
+ * All lines of ended runs come before those of a new run. Rejects with JGD_ENGINE_DOWN.
  */
 export async function* followLocalLogs(
   context: LocalLogsContext,
@@ -225,7 +229,10 @@ class UnitFollower {
     this.stop()
   }
 
-  /** A flood of lines may keep the engine from listing its containers in time. Reconnecting would add to its load. */
+  /**
+   * Retries the update if the engine is only busy: a flood of lines may keep it from listing its containers in time.
+   * Failing would make the reader reconnect, which adds to the load.
+   */
   async #updateFailed(error: unknown): Promise<void> {
     const { clock } = this.#context
     const isBusy = clock.monotonicMs() - this.#receivedMs < busyEngineMs
@@ -243,7 +250,8 @@ class UnitFollower {
     const runs = withPrevious(await this.#context.runs.previousRunOf(unit), current)
     this.#firstRuns ??= new Set(runs.map(({ id }) => id))
     for (const [id, { run, isDone }] of this.#followed) {
-      // An operator may start a container again, and a host unit may be installed again.
+      // Forget a finished run that is gone or runs again, so that it can be followed anew. An operator may restart a
+      // container, and a unit that systemd runs on the host may be reinstalled.
       const isGone = !runs.some((each) => each.id === id)
       if (isDone && (isGone || run.isRunning())) this.#followed.delete(id)
     }
@@ -281,7 +289,10 @@ class UnitFollower {
     }
   }
 
-  /** A new container is read completely, because the clock may have been set back. */
+  /**
+   * A container that started during this call is read from its beginning. A time limit could skip its lines if the
+   * clock was set back.
+   */
   #sinceUsOf({ id }: Run): number {
     return id === journalId || this.#firstRuns?.has(id) === true ? this.#sinceUs : 0
   }
@@ -339,7 +350,10 @@ async function* readAfter(
   }
 }
 
-/** Undefined if `last` is still to come. A power cut may have lost that line, so a much later line ends the search. */
+/**
+ * The lines that follow `last`; undefined if the search must continue in the next batch. A power cut may have lost the
+ * line `last`, so a line with a much later timestamp also ends the search.
+ */
 function linesAfter(
   lines: readonly OutputLine[],
   last: LinePosition,

@@ -32,7 +32,8 @@ const mergeWindowMs = 50
 /** The size limit of the queued lines, as measured by `sizeOfLines`. Each source may exceed it by one batch. */
 const queueSizeMax = 1024 * 1024
 /**
- * The size limit of past lines from a machine that the unit has left. A machine saves no more per removed container.
+ * The size limit of past lines from a machine that the unit has left. This is enough, because a machine saves at most
+ * this much of a removed container's output.
  */
 const earlierSizeMax = 256 * 1024
 /** The size of the records that are yielded together. */
@@ -42,7 +43,7 @@ const checkEveryMs = 1000
 
 export interface LogQuery extends SelectionOptions {
   readonly filter: LineFilter
-  /** The number of past lines of each unit; of a global unit, on each machine. */
+  /** The number of past lines to show for each unit. For a global unit, the number applies to each machine. */
   readonly tail: number
   readonly follow: boolean
   readonly previous: boolean
@@ -104,7 +105,10 @@ class LogReader {
   /** Records with the same `sequence` keep their order. */
   readonly #queue: BoundedQueue<{ readonly sequence: object; readonly records: Records }>
   readonly #collector: BacklogCollector
-  /** Keyed by `machine/unit`. Sources stay after their unit has left, so that its return repeats no line. */
+  /**
+   * Keyed by `machine/unit`. A source is kept after its unit has left the machine, so that no line is repeated if the
+   * unit comes back.
+   */
   readonly #sources = new Map<string, LogSource>()
   /** The sources that read past lines or follow new ones. Invariant: at most `sourcesMax`. */
   readonly #active = new Set<LogSource>()
@@ -150,7 +154,7 @@ class LogReader {
     const sequences = bySequence.values().map((parts) => parts.flatMap(({ records }) => records))
     let batch: Records[number][] = []
     let size = 0
-    // A notice comes directly after the line before it.
+    // Notices sort with time 0, so each one comes directly after the preceding line of its own sequence.
     for (const record of mergeByTime(sequences, (each) => (each.kind === 'line' ? each.atMs : 0))) {
       batch.push(record)
       size += sizeOfRecord(record)
@@ -204,7 +208,8 @@ class LogReader {
     if (machine === undefined || !mayReadMachine(machine) || this.#sources.has(key))
       return undefined
     const source = new LogSource(this.#context, unit.name, machine, unit.generationMin)
-    // Starts of job instances are announced only if the query names them, because a pattern may match a million.
+    // Starts of job instances are announced only if the query names them, because a pattern may match a million
+    // instances.
     const isInstance = unit.record === undefined || unitFileOf(unit.record).job !== undefined
     source.announcesRuns = this.#selection.names.has(source.unit) || !isInstance
     if (!this.#activate(source)) return undefined
@@ -269,8 +274,8 @@ class LogReader {
   }
 
   /**
-   * Resolves when the collector has the past lines. The source then goes on to follow, if the query wants that.
-   * `isGuess`: the query names the machine, but no record says that the unit has run there.
+   * Resolves when the collector has the past lines. If the query has `follow`, the source then follows new lines in the
+   * background. `isGuess` is true if the query names the machine, but no record says that the unit has run there.
    */
   async #readBacklog(source: LogSource, finder: CopyFinder, isGuess = false): Promise<void> {
     const { unit, isExpected: isPlaced } = source
@@ -300,7 +305,10 @@ class LogReader {
     this.#active.delete(source)
   }
 
-  /** Follows each unit to its machines. Resolves when no unit can print any more, which never happens with a pattern. */
+  /**
+   * Watches the placements, and follows each unit's output on every machine where it is placed. Resolves when no unit
+   * can print any more, which never happens with a pattern.
+   */
   async #followPlacements(): Promise<void> {
     const { clock, log, signal } = this.#context
     const { names, hasPatterns } = this.#selection

@@ -69,7 +69,7 @@ export const logRecordSchema = Type.Union(
     title: 'LogRecord',
   },
 )
-/** An item as it is sent. */
+/** An item on the wire. Unlike a `LogRecord`, it may pack several lines (`kind: 'lines'`). */
 export type SentLogRecord = Readonly<Type.Static<typeof logRecordSchema>>
 export type LogRecord = Exclude<SentLogRecord, { kind: 'lines' }>
 export type LogLine = Extract<LogRecord, { kind: 'line' }>

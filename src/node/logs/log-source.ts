@@ -1,6 +1,7 @@
 /**
- * The output of one unit on one machine, for one request. The source remembers the last line that it has passed on
- * from each run. So it loses and repeats no line when a connection breaks, or when the agent or the engine restarts.
+ * The output of one unit on one machine, for one request. The source remembers the last line that it has passed on from
+ * each *run* (a container of the unit, or its journal). So no line is lost or repeated when a connection breaks, or
+ * when the agent or the engine restarts.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { statusOf } from '../../base/machines/status.ts'
@@ -48,7 +49,10 @@ export interface LogsContext {
 /** The parts of a request that all its sources share. */
 export interface SourceContext extends LogsContext {
   readonly filter: LineFilter
-  /** Applies `filter` to copies. Machines apply it to their own lines. */
+  /**
+   * Applies `filter` to the copies of last lines that members keep. Lines read from the unit's machine arrive filtered
+   * already.
+   */
   readonly select: SelectLines
   readonly tail: number
   readonly previous: boolean
@@ -74,17 +78,17 @@ export class LogSource {
   /** Whether a notice announces each new run. */
   announcesRuns = true
   readonly #context: SourceContext
-  /** See `ReadRequest`. */
+  /** The unit's create revision. Runs of a lower generation belong to a destroyed unit of the same name. */
   readonly #generationMin: number
   /** The runs that were read, each with the last line that was passed on or filtered out. */
   readonly #runs = new Map<string, LinePosition | undefined>()
-  /** Why the machine does not provide the output; undefined while it does. */
+  /** Why the output cannot be read from the machine; undefined while reading works. */
   #failure: string | undefined
   /** The status of the machine when it was last read. */
   #status: MachineRecord['status'] = 'ready'
   /**
-   * Whether the machine itself was unreachable, rather than only its engine. If so, even an empty batch ends the
-   * failure.
+   * Whether the machine itself was unreachable, rather than only its engine. If so, even an empty batch shows that it
+   * has recovered, and clears `#failure`.
    */
   #wasDisconnected = false
   /** Whether the members' copies have been read since the machine's last batch. */
@@ -109,7 +113,7 @@ export class LogSource {
     return this.#isExpected
   }
 
-  /** While a run is expected, `follow` waits for it. */
+  /** While this is true, `follow` waits for the unit's next run instead of returning when the unit stops. */
   set isExpected(isExpected: boolean) {
     if (isExpected !== this.#isExpected) this.#call.abort()
     this.#isExpected = isExpected
@@ -156,9 +160,9 @@ export class LogSource {
   }
 
   /**
-   * Reads the copies of the runs that `readBacklog` did not get: all runs if the machine has failed, and otherwise
-   * those that it has lost, for example in a restart without a disk. `isGuess`: no record says that the unit has run on
-   * the machine. If no copy exists either, no output is reported as missing.
+   * Reads the members' copies of the runs that `readBacklog` did not get: all runs if the machine has failed, and
+   * otherwise those that it has lost, for example in a restart without a disk. `isGuess` is true if no record says that
+   * the unit has run on the machine. In that case, the notice about missing output is omitted unless a copy exists.
    */
   async readCopies(finder: CopyFinder, sizeMax: number, isGuess = false): Promise<Backlog> {
     const { tail, previous, select } = this.#context
@@ -169,7 +173,7 @@ export class LogSource {
       return isWanted && !this.#runs.has(run) && generation >= this.#generationMin
     })
     const found = new LastLines(tail, sizeMax)
-    // The last run of a unit that is still placed is its current run.
+    // For `previous`, skip the last run of a unit that is still placed here, because that is its current run.
     const shown = previous ? runs.slice(0, this.#isExpected ? -1 : undefined).slice(-1) : runs
     for (const { run, lines } of shown) {
       this.#advance({ run, lines, ...lastOf(lines) })
@@ -208,7 +212,10 @@ export class LogSource {
     }
   }
 
-  /** Resolves with the reason if the machine is known to be down. */
+  /**
+   * Makes one `logs.follow` call, and resolves with undefined when it ends. If the machine is known to be down, makes
+   * no call and resolves with the reason.
+   */
   async #followOnce(
     endsWhenStopped: boolean,
     abort: AbortSignal,
@@ -259,8 +266,8 @@ export class LogSource {
   }
 
   /**
-   * Passes on the rest of each copy that continues a run without a gap. Skipping ahead to another copy would lose the
-   * lines in between, which the machine may still deliver.
+   * Passes on the unread lines of the members' copies, but only of copies that continue a run without a gap. Skipping
+   * ahead to another copy would lose the lines in between, which the machine may still deliver.
    */
   async #continueFromCopies(emit: Emit): Promise<void> {
     const { unit, machine } = this
@@ -281,7 +288,10 @@ export class LogSource {
     setNewest(this.#runs, run, last ?? this.#runs.get(run), positionsMax)
   }
 
-  /** Why the machine is down according to its record; undefined if it is ready. A call to it would only time out. */
+  /**
+   * Why the machine is down according to its record; undefined if it is ready. Checking this first avoids a call that
+   * would only time out.
+   */
   async #readWhyDown(): Promise<string | undefined> {
     const { store, machineId } = this.#context
     const { id, name } = this.machine

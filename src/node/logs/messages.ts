@@ -1,4 +1,7 @@
-/** The calls between machines about the output of units. Each side checks what it receives. */
+/**
+ * The calls between machines about the output of units. Each side checks what it receives. A *run* is one container of
+ * a unit, or its journal.
+ */
 import * as Type from 'typebox'
 import { JangadaError } from '../../base/errors.ts'
 import {
@@ -9,7 +12,7 @@ import {
 } from '../../base/logs/output-lines.ts'
 import { checker } from '../replica/wire-schemas.ts'
 
-/** The maximum number of lines that a request gets from the past of one unit on one machine. */
+/** The maximum number of past lines that a request gets for one unit on one machine. */
 export const tailMax = 10_000
 /** The maximum number of pairs of a unit and a machine that one request reads. */
 export const sourcesMax = 1000
@@ -49,10 +52,10 @@ export type LineFilter = Readonly<Type.Static<typeof filterSchema>>
 const readSchema = Type.Object({
   unit: name,
   filter: filterSchema,
-  /** The number of lines that pass the filter. */
+  /** How many of the last lines to return, counted after filtering. */
   tail: Type.Integer({ minimum: 0, maximum: tailMax }),
   sizeMax: Type.Integer({ minimum: 0, maximum: backlogSizeMax }),
-  /** Only the run whose container was removed last. */
+  /** If true, only the run whose container was removed last is read. */
   previous: Type.Boolean(),
   /** The create revision of the unit. A removed run of a lower generation belongs to a destroyed unit of that name. */
   generationMin: natural,
@@ -67,8 +70,8 @@ const followSchema = Type.Object({
   /** The last line that the reader has of each run. */
   positions: Type.Array(Type.Object({ run: name, ...position }), { maxItems: positionsMax }),
   /**
-   * How long ago the reader began. Runs without a position are read from that time on. A duration needs no synchronised
-   * clocks.
+   * How long ago the reader began. Runs without a position are read from that time on. It is a duration and not a
+   * timestamp, so that the two clocks need not agree.
    */
   startedAgoMs: Type.Number({ minimum: 0 }),
   /** If true, the call ends when the unit is not running on the machine. Otherwise it waits for the next run. */
@@ -137,7 +140,7 @@ const copyFields = {
 export const runCopySchema = Type.Object({
   ...copyFields,
   bytes: Type.Unsafe<Uint8Array>(Type.Object({})),
-  /** The holder must delete its copy of this run. */
+  /** Tells the receiving member to delete its copy of this run. */
   isDeleted: Type.Optional(Type.Literal(true)),
 })
 export type RunCopy = Readonly<Type.Static<typeof runCopySchema>>

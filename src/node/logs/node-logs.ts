@@ -1,6 +1,6 @@
 /**
- * Connects the parts of this folder on one node: it answers the calls of other machines, makes such calls for the
- * API, copies the last lines to members, and forwards output to syslog.
+ * The log service of one node. It answers other machines' calls for unit output, makes such calls for the API, copies
+ * the last lines of local containers to members, and forwards output to syslog.
  */
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/limit.ts'
@@ -48,7 +48,10 @@ import { SavedCopies } from './saved-copies.ts'
 import { SyslogForwarder } from './syslog-forwarder.ts'
 import { SyslogProgress } from './syslog-progress.ts'
 
-/** The batches that a machine may send ahead of the reader. A request may read a thousand such streams. */
+/**
+ * The number of batches that a machine may send ahead of the reader. It is small, because one request may read a
+ * thousand streams.
+ */
 const batchesAheadMax = 2
 const holderTimeoutMs = 2000
 /** A connection for output is closed when the other machine has been silent for this long. */
@@ -194,7 +197,7 @@ export class NodeLogs implements LogAccess {
       holder === machineId
         ? this.#copies.read(key)
         : await this.#call(holder, 'logs.read-copy', key)
-    // A request may decode two thousand copies.
+    // Yield to the event loop, because one request may decode two thousand copies.
     await new TimeSlices(clock).yieldToEventLoop()
     return decodeCopy(bytes)
   }
@@ -256,8 +259,8 @@ export class NodeLogs implements LogAccess {
   }
 
   /**
-   * The members to which copies may be sent. Connected members come first, because each new connection adds pings for
-   * the member. Apart from that, the order differs between machines, to spread the load.
+   * The members to which copies may be sent. Connected members come first, because each new connection is one more that
+   * the member must exchange pings on. Apart from that, the order differs between machines, to spread the load.
    */
   #candidates(): readonly string[] {
     const { machineId, core } = this.#options
@@ -273,8 +276,9 @@ export class NodeLogs implements LogAccess {
   }
 
   /**
-   * The connection proves which machine has sent the copies, and they are stored under that machine. A unit must be
-   * placed there, except for the last lines of a known run. Resolves with the units that were refused.
+   * Stores copies under `machine`, the sender that the connection has authenticated. A copy is accepted only if its
+   * unit is placed on that machine, or if it has the final lines of a run that is already stored. Resolves with the
+   * units that were refused.
    */
   async #keep(machine: string, body: unknown): Promise<readonly string[]> {
     const { core, clock } = this.#options

@@ -4,7 +4,7 @@ import type { LogOptions } from '../../ports/engine/containers.ts'
 
 export const journalId = 'journal'
 
-/** One container of a unit, or the journal of a host unit. */
+/** One container of a unit, or the journal of a host unit (a unit that the machine's systemd runs). */
 export interface Run {
   readonly unit: string
   /** The id of the container, or `journalId`. */
@@ -26,7 +26,10 @@ export interface Run {
 }
 
 export interface LocalRuns {
-  /** The containers that have started, the oldest first, and the journals. Without containers while the engine is down. */
+  /**
+   * The containers that have started, the oldest first, and the journals. While the engine is down, only journals are
+   * listed.
+   */
   list(): readonly Run[]
   /** The part of `list` that belongs to one unit. Throws JGD_ENGINE_DOWN. */
   currentRunsOf(unit: string): readonly Run[]

@@ -1,7 +1,7 @@
 /**
- * Saves this member's copies of the output of lost machines in the state directory. A machine that is up sends its
- * copies again when this member has restarted, but a lost machine cannot. Each machine has one file, which is written
- * once.
+ * Members keep copies of other machines' last log lines in memory. This file saves the copies from lost machines in the
+ * state directory. A machine that is up sends its copies again when this member has restarted, but a lost machine
+ * cannot. Each machine has one file, which is written once.
  */
 import { pack } from 'msgpackr/pack'
 import { unpack } from 'msgpackr/unpack'
@@ -70,14 +70,15 @@ export class SavedCopies {
   async #load(): Promise<void> {
     const { copies, disk, log } = this.#options
     for (const machine of await disk.list(directory)) {
-      // A crash has interrupted `replaceFile`. The name of its temporary file must not become the id of a machine.
+      // A crash has interrupted `replaceFile`. Remove its temporary file, so that the name is not mistaken for a
+      // machine id.
       if (machine.endsWith('.new')) {
         await disk.remove(`${directory}/${machine}`)
         continue
       }
       try {
         const file = checkFile(unpack(await disk.readFile(`${directory}/${machine}`)))
-        // A machine that is back has sent newer copies.
+        // Copies that are already in memory are newer: the machine is back and has sent them.
         if (copies.of(machine).length === 0)
           for (const copy of file.copies) copies.put(machine, copy)
         this.#files.set(machine, { savedMs: file.savedMs, bytes: sum(file.copies.map(sizeOfCopy)) })
@@ -99,7 +100,7 @@ export class SavedCopies {
     const [savedMs, bytes] = [clock.wallMs(), sum(copies.map(sizeOfCopy))]
     this.#savedOrSkipped.add(machine)
     if (bytes + sum([...this.#files.values()].map((file) => file.bytes)) > savedBytesMax) return
-    // The entry comes first, so that the remains of a failed write are removed too.
+    // Add the entry before writing, so that `#remove` later deletes whatever a failed write leaves behind.
     this.#files.set(machine, { savedMs, bytes })
     await makeDurableDirectory(disk, directory)
     await replaceFile(disk, `${directory}/${machine}`, pack({ v: 1, savedMs, copies }))

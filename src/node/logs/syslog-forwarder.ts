@@ -24,14 +24,20 @@ import { positionsMax } from './messages.ts'
 import { journalId, type LocalRuns } from './runs.ts'
 import type { SentLine, SyslogProgress } from './syslog-progress.ts'
 
-/** As measured by `sizeOfLines`: about 25,000 ordinary lines. As many again may be on their way to the server. */
+/**
+ * The size limit of the queue, as measured by `sizeOfLines`: about 25,000 ordinary lines. The same amount may also be
+ * in memory while it is being sent.
+ */
 const queueSizeMax = 4 * 1024 * 1024
 /** The size of the lines in one write. */
 const writeSizeMax = 32_768
 const retryMs = 1000
 /** The pause after the engine has refused to read a container, for example because of its log driver. */
 const refusedMs = 60_000
-/** The maximum number of units whose positions are kept. A machine has fewer previous runs and ended containers. */
+/**
+ * The maximum number of units whose positions are kept. This is enough, because a machine keeps the output of fewer
+ * stopped containers than this.
+ */
 const stoppedUnitsMax = 4096
 /** `docker ps` shows a container's id with this length. */
 const shortIdLength = 12
@@ -65,8 +71,8 @@ export class SyslogForwarder {
   /** The ids of the existing runs whose lines are queued, or are being followed. */
   #followedRuns = new Set<string>()
   /**
-   * Keyed by unit, then by run: the last line that was queued. A unit that starts again must not repeat its previous
-   * run.
+   * Keyed by unit, then by run (container or journal): the last line that was queued. The entry outlasts the run, so
+   * that its lines are not sent again when the unit restarts.
    */
   readonly #positions = new Map<string, Map<string, LinePosition>>()
   /** The number of lines dropped since the last notice to the server about dropped lines. */

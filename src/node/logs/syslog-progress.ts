@@ -1,6 +1,7 @@
 /**
- * Remembers the last line of each run that was sent to the syslog server, so that forwarding continues there after a restart
- * of the node. The file contains no output.
+ * Remembers the position of the last line that was sent to the syslog server, for each *run* (a container or a
+ * journal), so that forwarding continues there after a restart of the node. The file contains only positions, and no
+ * log text.
  */
 import * as Type from 'typebox'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
@@ -62,7 +63,9 @@ export class SyslogProgress {
     this.#options = options
   }
 
-  /** A run without a position is forwarded from this long ago: since forwarding began, or `lookBackMs` at most. */
+  /**
+   * How far back to read a run that has no saved position: to the time when forwarding began, but at most `lookBackMs`.
+   */
   get startedAgoMs(): number {
     const agoMs = this.#options.clock.wallMs() - (this.#setting?.sinceMs ?? Infinity)
     return Math.max(0, Math.min(agoMs, lookBackMs))
@@ -93,7 +96,7 @@ export class SyslogProgress {
   setServer(url: string, revision: number): void {
     const before = this.#setting
     if (url === (before?.url ?? '')) return
-    // A member that starts may see earlier settings while it applies its log.
+    // Ignore an outdated "off": a member that starts may see earlier settings while it replays its Raft log.
     if (url === '' && revision < (before?.revision ?? 0)) return
     this.#setting =
       url === '' ? undefined : { url, revision, sinceMs: this.#options.clock.wallMs() }
@@ -125,7 +128,7 @@ export class SyslogProgress {
     const { runs, disk, log } = this.#options
     this.#saveTimer?.cancel()
     this.#saveTimer = undefined
-    // The positions of finished job instances would push out those of other units.
+    // Drop the positions of finished job instances, which would otherwise push out those of other units.
     const listed = new Set(runs.list().map(({ id }) => id))
     for (const [key, { run, isJobInstance }] of this.#sent) {
       if (isJobInstance && !listed.has(run)) this.#sent.delete(key)

@@ -37,7 +37,10 @@ export interface SelectionOptions {
 
 export interface SelectedUnit {
   readonly name: string
-  /** See `ReadRequest`. */
+  /**
+   * The create revision of the unit or its job. Output of a lower generation belongs to an earlier unit of the same
+   * name.
+   */
   readonly generationMin: number
   /** Undefined for a job instance that has ended. */
   readonly record: UnitRecord | undefined
@@ -124,7 +127,10 @@ export class UnitSelection {
     return found
   }
 
-  /** The unit of an instance is deleted when it ends, but members keep the copy of a run that died with its machine. */
+  /**
+   * Lists the instances of a job that were interrupted by the loss or restart of their machine. An instance's unit is
+   * deleted when it ends, but members still have a copy of the interrupted run's last lines.
+   */
   async #listInterrupted(name: string): Promise<readonly SelectedUnit[]> {
     const store = timeSlicedReader(this.#context)
     const job = await readLocalRecord(store, jobs, name)
@@ -162,7 +168,10 @@ export class UnitSelection {
     void follow({ ...this.#context, log, signal, range: placements.range, copy: this.#placements })
   }
 
-  /** Says why a unit will not run again by itself. Undefined if it may. It must be called regularly. */
+  /**
+   * Says why a unit will not run again by itself. Undefined if it might still run. Call this regularly, because the
+   * calls measure how long a unit has been stopped.
+   */
   async readEndReason(name: string): Promise<string | undefined> {
     const unit = (await this.readUnit(name))?.record
     if (unit === undefined) return `${name} was destroyed`

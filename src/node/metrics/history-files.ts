@@ -1,6 +1,7 @@
 /**
- * Keeps the metrics history on a member's disk, so that it survives a restart. A frame holds the rows of one table at
- * one time, and an archive holds the frames of one table at one resolution.
+ * Keeps the metrics history on a member's disk, so that it survives a restart. The history has one *table* each for the
+ * cluster, the machines and the units, with a *row* of values for each machine or unit. A *frame* holds the rows of one
+ * table at one time, and an *archive* holds the frames of one table at one resolution.
  *
  * The frames of an archive are appended to files named `TABLE-STEP_MS-NUMBER.v1`, and a file is removed when the history
  * has dropped all of its frames. On disk, a frame consists of a CRC-32 of the remaining fields, the length of the rows
@@ -18,7 +19,10 @@ import type { Log } from '../../ports/log.ts'
 
 export const historyDirectory = 'metrics'
 const headerBytes = 16
-/** A file gets no more frames when it has this many, or this size. Both bound the dropped frames that stay on the disk. */
+/**
+ * A new file is started at this number of frames, or at this size. Only whole files are deleted, so these limits bound
+ * the disk space that expired frames occupy.
+ */
 const fileFramesMax = 30
 const fileBytesMax = 4 * 2 ** 20
 /** This much disk space is left for the Raft log. With less free space, new frames stay in memory only. */
@@ -82,7 +86,7 @@ export class HistoryFiles {
     this.#options.log.warn('cannot keep the history of metrics on the disk', { cause })
   }
 
-  /** Leaves a file of another format alone, for the release that wrote it. */
+  /** A file of another format is neither read nor deleted, because the release that wrote it may need it again. */
   async #loadFile(name: string): Promise<void> {
     const { history, disk, clock } = this.#options
     const [, tableName, step, number] = /^(\w+)-(\d+)-(\d+)\.v1$/.exec(name) ?? []

@@ -2,9 +2,9 @@
  * Keeps one day of the cluster's metrics on every member, outside the Raft log
  * (`docs/decisions/members-keep-the-history-of-metrics.md`).
  *
- * Every machine sends a report to one member, which relays it to the leader. The leader makes a frame of all reports
- * every ten seconds. The other members copy the frames that they lack from the leader, and a new leader copies those
- * that it lacks from them.
+ * Every machine sends a report to one member, which relays it to the leader. Every ten seconds (a *step*), the leader
+ * combines the reports into *frames*: the values of the cluster, of all machines or of all units at that time. The
+ * other members copy the frames that they lack from the leader, and a new leader copies those that it lacks from them.
  */
 import { assertNever } from '../../base/assert.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -54,14 +54,15 @@ const responsePauseMs = 50
 const loadsAgeMsMax = 60_000
 /** The maximum age of the values that `latestUsage` returns. It tolerates one missed frame. */
 const usageAgeMsMax = 2.5 * finestStepMs
-/** A machine deletes its history when it has had no member for this long. */
+/** A machine deletes its history when it has not been a Raft member for this long. */
 const withoutMemberMsMax = 600_000
 
 /** The history as the API reads it. Neither method checks permissions. */
 export interface MetricsHistory {
   /**
-   * A scope without values has series of nulls. Rejects with JGD_BAD_REQUEST for a range above `historyMs`. On a machine
-   * without a member, it also rejects like a call to a member, and with JGD_FORBIDDEN on a restricted worker.
+   * If nothing was recorded for the query's scope, the series contain only nulls. Rejects with JGD_BAD_REQUEST for a
+   * range above `historyMs`. A machine that is not a member forwards the query to a member, and also rejects with the
+   * errors of that call: JGD_FORBIDDEN if it is a restricted worker.
    */
   read(query: HistoryQuery): Promise<TimeSeries>
   /** The latest usage of all ready machines. Rejects like `read`. */
@@ -270,7 +271,10 @@ export class HistoryKeeper implements MetricsHistory {
     leading.recorder.receive(machine, report)
   }
 
-  /** Undefined unless this machine leads. The first call of a term starts to catch up. */
+  /**
+   * Undefined unless this machine leads. The first call of a term starts copying the missing frames from the other
+   * members.
+   */
   #leadingNow(): Leading | undefined {
     const store = this.#options.core().memberStore
     if (store?.member.leadership.role !== 'leader') this.#leading = undefined
@@ -324,7 +328,7 @@ export class HistoryKeeper implements MetricsHistory {
     const rows = frames.find(({ table }) => table === 'units')?.rows
     if (rows !== undefined) leading.latestUnits = { rows, madeMs: clock.monotonicMs() }
     await this.#add(frames)
-    // A coarse frame never changes, so it is not made while finer frames may still arrive.
+    // A downsampled frame is never recomputed, so do not downsample while frames from other members may still arrive.
     if (!leading.hasCaughtUp) return
     await this.#files.save(await slices.runToEnd(this.#history.downsample(nowMs)))
   }
@@ -386,7 +390,7 @@ export class HistoryKeeper implements MetricsHistory {
     return this.#loaded
   }
 
-  /** The id of the leader's machine, which is not this one. */
+  /** The id of the leader's machine. Rejects with JGD_NOT_LEADER if that is this machine. */
   async #otherLeader(): Promise<string> {
     const { core, machineId } = this.#options
     const leader = await core().leaderMachine()

@@ -31,7 +31,10 @@ export function jobTotalSamples(
   ]
 }
 
-/** A job that has ended has no series, because a schedule may start thousands of jobs. */
+/**
+ * The number of a job's rows (its parameter sets, each run once) in each state. A job that has ended has no series,
+ * because a schedule may start thousands of jobs.
+ */
 export function jobRowSamples(status: JobStatusRecord): Sample[] {
   if (status.state !== 'running') return []
   const { name, total, waiting, running, done, failed } = status
@@ -56,7 +59,10 @@ export class JobUsage {
     }))
   }
 
-  /** Call this with each measurement. An empty one may mean that the engine does not answer. */
+  /**
+   * Call this with each measurement. An empty one may mean that the engine does not answer, so it does not reset the
+   * remembered counters.
+   */
   update(containers: readonly MeasuredContainer[], nowMs: number): void {
     for (const [job, { usage, seenMs }] of this.#jobs) {
       if (nowMs - seenMs > keepMs) this.#jobs.delete(job)

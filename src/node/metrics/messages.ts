@@ -35,7 +35,10 @@ export const checkRelay = checker(Type.Object({ machine: id, report: reportSchem
 const archiveFields = { table: Type.Enum(tableNames), stepMs: Type.Integer({ minimum: 1 }) }
 const framesMax = Math.max(...resolutions.map((resolution) => resolution.framesMax))
 
-/** `metrics.frames`, between members: asks for the frames that the sender lacks. */
+/**
+ * `metrics.frames`, between members: asks for the frames (the values recorded at one time) that the sender lacks.
+ * `contents` lists the time ranges that it has.
+ */
 export const checkFramesRequest = checker(
   Type.Object({
     contents: Type.Array(
@@ -59,7 +62,7 @@ export const checkFramesResponse = checker(
   }),
 )
 
-/** `metrics.read`, from a machine without a member. */
+/** `metrics.read`, from a machine that is not a member, and so has no history of its own. */
 const querySchema = Type.Object({
   scope: Type.Union([
     Type.Object({ kind: Type.Literal('cluster') }),

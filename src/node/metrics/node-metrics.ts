@@ -1,4 +1,7 @@
-/** The metrics of one node: it measures its machine, answers scrapes, and takes part in the cluster's history. */
+/**
+ * The metrics of one node: it measures its machine, answers scrapes, and sends reports for the cluster's metrics
+ * history.
+ */
 import * as Type from 'typebox'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { finestStepMs } from '../../core/metrics/series.ts'

@@ -1,4 +1,8 @@
-/** The leader keeps the latest report of each machine, and makes the history's highest-resolution frames from them. */
+/**
+ * The leader keeps the latest report of each machine, and turns them into the highest-resolution *frames* of the
+ * metrics history. A frame has the values of one table (cluster, machines or units) at one time, with a *row* for each
+ * machine or unit.
+ */
 import { utf8 } from '../../base/encoding/bytes.ts'
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { type MachineStatus, statusOf } from '../../base/machines/status.ts'
@@ -70,14 +74,17 @@ interface ReceivedReport {
   readonly receivedMs: number
   readonly key: RowKey
   readonly usage: Values
-  /** The result of `keysOfUnit` by name. Hashing would otherwise be most of the work for the next report. */
+  /**
+   * Caches the result of `keysOfUnit` by unit name. Otherwise hashing would be most of the work for the machine's next
+   * report.
+   */
   readonly unitKeys: ReadonlyMap<string, readonly RowKey[]>
   /** The rows of the machine's units and of their templates. */
   readonly unitRows: Uint8Array
   readonly unitCounts: UnitCounts
 }
 
-/** Lasts for one term of a leader. */
+/** The leader creates a new recorder for each term. */
 export class Recorder {
   readonly #options: RecorderOptions
   readonly #beganMs: number

@@ -21,7 +21,10 @@ export function countUnits(states: readonly Pick<UnitStateRecord, 'active'>[]): 
   return counts
 }
 
-/** The counters of a container at its start. Network counters are omitted: an older container may share them. */
+/**
+ * The counters of a container at its start. Network counters are omitted: they need not start at 0, because the
+ * container may share its network with an older one.
+ */
 const usageAtStart: ResourceUsage = {
   cpuMs: 0,
   memoryBytes: 0,

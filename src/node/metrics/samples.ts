@@ -1,4 +1,7 @@
-/** The metrics that are read for each scrape. Their series end with the container, the member or the leader's term. */
+/**
+ * The metrics that are read for each scrape. A series disappears when its container, its member or the leader's term
+ * ends.
+ */
 import { noMember } from '../../base/ids.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { quotaAlarm } from '../../core/records/keyspace.ts'

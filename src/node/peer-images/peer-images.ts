@@ -37,7 +37,10 @@ const transfersMax = 2
 /** A machine does not send an image if less than this share of its disk would stay free meanwhile. */
 const freeShareMin = 0.1
 const locateTimeoutMs = 2000
-/** The longest silence of a source. It includes the time in which its engine prepares the archive. */
+/**
+ * A copy is aborted when the source sends nothing for this long. This includes the time that its engine needs to
+ * prepare the archive.
+ */
 export const idleTimeoutMs = 120_000
 const copyMsMax = 3_600_000
 /** While the sources are busy, a machine waits this long for them, or for new sources. */
@@ -82,7 +85,7 @@ type CopyOptions = Parameters<CopyImage>[1]
 
 export class PeerImages {
   readonly #options: PeerImagesOptions
-  /** Each receiver gets one transfer at most, so that a stolen worker cannot occupy both slots. */
+  /** Each receiver gets one transfer at most, so that a compromised worker cannot occupy both slots. */
   readonly #transfers = new TransferLimit(transfersMax, 1)
   /** Many units on a machine may need the same missing image. Only the first unit copies it. */
   readonly #copies = new KeyedQueues()
@@ -97,8 +100,9 @@ export class PeerImages {
   async copy(reference: string, options: CopyOptions): Promise<boolean> {
     const { images, clock, log } = this.#options
     const name = normalizeImageName(reference)
-    // A loaded image has no registry digest, so the engine could not find it by digest. Images built by the cluster
-    // are fetched as blobs.
+    // Do not copy an image that is referenced by digest: `docker load` drops the registry digest, so the engine would
+    // not find the copy. Images built by the cluster are not copied either, because they come from the members' blob
+    // storage.
     if (/@|^sha256:/.test(name) || blobOfImage(reference) !== undefined) return false
     return this.#copies.run(name, async () => {
       if (options.signal.aborted) return false
@@ -208,9 +212,9 @@ export class PeerImages {
   }
 
   /**
-   * A restricted worker may not send images: an attacker there could replace an image, and so run code in the
-   * containers of other machines. A machine with restricted labels may have private images, which stay among machines
-   * with those labels.
+   * A restricted worker (a machine admitted without the right to vote) is not allowed to send images: an attacker there
+   * could replace an image, and so run code in the containers of other machines. A machine with restricted labels may
+   * have private images, which stay among machines with those labels.
    */
   #maySend(sourceId: string, receiverId: string): boolean {
     const [source, receiver] = [sourceId, receiverId].map((id) => this.#options.core().machine(id))

@@ -11,7 +11,10 @@ import { noLongerNeedsMachine, unitFileOf } from '../cluster-state/unit-files.ts
 import { findUnitVolume } from '../leader/upgrade/machines.ts'
 import { findJobThatNeeds } from './job-copies.ts'
 
-/** See `PowerFacts.unit`. It reads few records, so it is a cheap first check for many machines. */
+/**
+ * Returns a unit that keeps the machine on, if there is one (`PowerFacts.unit`). It reads few records, so it is a cheap
+ * first check for many machines.
+ */
 export async function findUnitOn(store: RecordReader, id: string): Promise<string | undefined> {
   for (const { value } of await listRecords(store, keyspace.placements, 'local', { under: [id] })) {
     const unit = (await readLocalRecord(store, keyspace.units, value.unit))?.value

@@ -1,4 +1,7 @@
-/** Keeps two machines on while a job runs, because a row is done only when two machines hold its result. */
+/**
+ * Keeps two machines on while a job runs, because each result of a job must be stored on two machines before it counts
+ * as done.
+ */
 import { supportsJobs } from '../../core/records/features.ts'
 import { jobStatuses, machines } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -14,7 +17,10 @@ async function findRunningJob(store: RecordReader): Promise<string | undefined> 
   return statuses.find(({ value }) => value.state === 'running')?.value.name
 }
 
-/** See `PowerFacts.job`. Lists all machines only if a job runs and fewer than two other members can hold results. */
+/**
+ * Returns a running job that needs `machine` to stay on to store its results (`PowerFacts.job`). Lists all machines
+ * only if a job runs and fewer than two other members can hold results.
+ */
 export async function findJobThatNeeds(
   store: RecordReader,
   machine: MachineRecord,
@@ -34,7 +40,7 @@ export async function findJobThatNeeds(
 
 /**
  * Returns a running job and a machine to wake for it, preferably with a disk. Undefined while at least two machines are
- * ready or waking. `isWakeable` excludes machines that no packet can reach.
+ * ready or waking. `isWakeable` excludes machines that no Wake-on-LAN packet can reach.
  */
 export async function findMachineToWakeForJob(
   store: RecordReader,
@@ -46,7 +52,7 @@ export async function findMachineToWakeForJob(
     ({ status, power }) => status === 'ready' || power?.state === 'waking',
   )
   if (running.length >= 2) return undefined
-  // An operator who has drained a machine is probably working on it.
+  // Do not wake a drained machine: the operator who drained it is probably working on it.
   const off = able.filter(
     ({ id, status, power, drain }) =>
       status === 'lost' && power?.state === 'off' && drain === undefined && isWakeable(id),

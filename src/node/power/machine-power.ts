@@ -18,7 +18,7 @@ import { failureText } from '../upgrade/failure-text.ts'
 import type { CallMethods } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 
-/** Restricted workers may send neither call (`workerCalls`). */
+/** Restricted workers are not allowed to make either of these calls (see `workerCalls`). */
 const prepareMethod = 'power.prepare'
 const shutDownMethod = 'power.shut-down'
 /** Long enough for three runs of ethtool. */

@@ -1,4 +1,4 @@
-/** Finds the machines to wake so that the cluster can have its number of voters again. */
+/** Finds the machines to wake so that the cluster can reach its configured number of voters again. */
 import { admissions, votingPreferences } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
@@ -6,8 +6,9 @@ import { readLocalRecord, type RecordReader } from '../cluster-state/record-acce
 import { isEligibleVoter } from '../leader/voters/voters.ts'
 
 /**
- * For each missing voter, returns one machine that is off and may vote. Standbys and waking machines count as voters,
- * so nothing is woken while a standby can fill the gap. `isWakeable` excludes machines that no packet can reach.
+ * For each missing voter, returns one machine that is off and is allowed to vote. Standbys and waking machines count as
+ * voters, so nothing is woken while a standby can fill the gap. `isWakeable` excludes machines that no Wake-on-LAN
+ * packet can reach.
  */
 export async function findVotersToWake(
   store: RecordReader,
@@ -29,7 +30,7 @@ export async function findVotersToWake(
   const running = claimed.filter(({ status, power }) =>
     status === 'ready' ? power === undefined : status === 'lost' && power?.state === 'waking',
   )
-  // An operator who has drained a machine is probably working on it.
+  // Do not wake a drained machine: the operator who drained it is probably working on it.
   const off = claimed.filter(
     ({ id, status, power, drain }) =>
       status === 'lost' && power?.state === 'off' && drain === undefined && isWakeable(id),

@@ -1,7 +1,7 @@
 /**
- * The leader's power controller: wakes machines for waiting units, missing voters and the results of jobs, and switches
- * machines off. The decisions are made in `core/power` and `core/placement/wake-plan.ts`. Everything that the next
- * leader needs is in the field `power` of the machines.
+ * The leader's power controller: switches machines off, and wakes them when units wait for a machine, when voters are
+ * missing, or when a job needs a second machine to store its results. The decisions are made in `core/power` and
+ * `core/placement/wake-plan.ts`. Everything that the next leader needs is in the field `power` of the machines.
  */
 import { sumOf } from '../../base/collections/sum.ts'
 import { describeError } from '../../base/errors.ts'
@@ -25,7 +25,10 @@ import { Wakes, type WakesOptions } from './wakes.ts'
 const passEveryMs = 1000
 /** Units must wait this long before a machine is woken, because capacity is often free again within a moment. */
 const waitBeforeWakeMs = 2000
-/** A wake plan examines the whole cluster. The pause after it is this many times as long as the plan took. */
+/**
+ * A wake plan (the choice of machines to wake for waiting units) examines the whole cluster. The pause after it is this
+ * many times as long as the plan took.
+ */
 const pausePerPlanTime = 10
 /**
  * While `wakeDemand` is unchanged, the plan is repeated at this interval. Its result may still change, because backoffs
@@ -53,7 +56,10 @@ export class PowerController {
     demand: '',
     reserved: new Set() as ReadonlySet<MachineId>,
   }
-  /** For each machine that is off: the revision of its record when no global units were left to remove. */
+  /**
+   * For each machine that is off: the revision of its record when no global units were left to remove. The check is
+   * skipped until the record changes.
+   */
   readonly #revisionWithoutGlobalUnits = new Map<string, number>()
 
   constructor(options: PowerControllerOptions) {
@@ -64,8 +70,8 @@ export class PowerController {
   }
 
   /**
-   * Call this after each plan of the scheduler. The controller runs only while an idle time is set, or a machine has
-   * the field `power`.
+   * Call this after each plan of the scheduler. The controller runs only while `powerOffIdleSeconds` is set, or a
+   * machine has the field `power`.
    */
   readonly afterPlan = (): void => {
     if (!this.#isRunning && this.#isInUse) void this.#run()

@@ -42,8 +42,8 @@ export class PowerRecords {
   }
 
   /**
-   * Replaces or removes the field `power`. Resolves to false if the record has changed since it was read. Rejects like
-   * the store.
+   * Replaces or removes the field `power`. Resolves to false if the record has changed since it was read. Rejects with
+   * the store's errors.
    */
   async write(
     stored: StoredMachine,

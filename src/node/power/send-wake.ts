@@ -1,4 +1,4 @@
-/** Finds a node on the link of a machine, and lets it send the Wake-on-LAN packets. */
+/** Finds a node on the same network link as the machine to wake, and asks that node to send the Wake-on-LAN packets. */
 import type { MachineId } from '../../base/ids.ts'
 import { WakeSenders } from '../../core/power/wake-senders.ts'
 import { bindingsByMachine } from '../../core/records/keyspace.ts'

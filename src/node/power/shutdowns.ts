@@ -37,7 +37,7 @@ export class Shutdowns {
   readonly #idleTimes = new IdleTimes()
   /** Notices units that come and go between two passes. It keeps no records. Created when it is first needed. */
   #placementChanges: Pick<ChangeTrackingView<unknown, [string]>, 'takeChangedKeys'> | undefined
-  /** Keyed by machine: the last reported reason why it cannot be woken. */
+  /** Keyed by machine: the last reported reason why it could not be woken again, and therefore stays on. */
   readonly #reported = new Map<string, string>()
 
   constructor(options: ShutdownsOptions, records: PowerRecords) {
@@ -69,7 +69,8 @@ export class Shutdowns {
     const reader = new PowerFactsReader(store)
     for (const id of candidates) {
       if (checks >= idleChecksMax) return
-      // A machine that stays on is examined again after the idle time.
+      // Restart the idle timer, so that a machine that stays on is not examined again until another idle time has
+      // passed.
       this.#idleTimes.markUsed(id, context.clock.monotonicMs())
       if (reserved.has(machineId(id)) || (await findUnitOn(store, id)) !== undefined) continue
       checks += 1
@@ -129,7 +130,7 @@ export class Shutdowns {
         return
       }
       case 'request-shutdown': {
-        // A machine that is shutting down does not answer.
+        // Ignore a failed call, because a machine that is shutting down does not answer.
         const why = await machinePower.requestShutdown(machineId(id)).catch(() => '')
         if (why !== '') await this.#cancel(stored, { why, isFailure: true })
         return

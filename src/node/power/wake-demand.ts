@@ -1,5 +1,6 @@
 /**
- * A cheap check of whether a wake plan is worth making. A plan is expensive: it reads and schedules the whole cluster.
+ * A cheap check of whether it is worth making a wake plan, which chooses the machines to switch on for waiting units. A
+ * plan is expensive: it reads and schedules the whole cluster.
  */
 import type { Plan } from '../../core/placement/decisions.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -7,8 +8,8 @@ import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 
 /**
- * Returns a fingerprint of the waiting units and the machines' records. Undefined if waking a machine could help no
- * waiting unit. Global units are ignored. Units that wait for their old copy to stop are also ignored, because the
+ * Returns a fingerprint of the waiting units and the machines' records. Undefined if no waiting unit could benefit from
+ * waking a machine. Global units are ignored. Units that wait for their old copy to stop are also ignored, because the
  * scheduler has not tried to place them yet.
  */
 export function wakeDemand(

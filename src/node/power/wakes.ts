@@ -42,7 +42,7 @@ export interface WakesOptions {
 
 interface SentPackets {
   readonly lastMs: number
-  /** The ids of the nodes that claim to have sent them, the latest one last. */
+  /** The ids of the nodes that claim to have sent Wake-on-LAN packets, the latest one last. */
   readonly senders: readonly string[]
 }
 
@@ -90,7 +90,7 @@ export class Wakes {
     return plan
   }
 
-  /** Marks machines as `waking` if too few of the running machines may vote. */
+  /** Marks machines as `waking` if too few of the running machines are allowed to vote. */
   async beginForVoters(
     all: readonly MachineRecord[],
     settings: ClusterSettingsRecord,
@@ -156,7 +156,7 @@ export class Wakes {
     if (step === 'wait') return
     const earlier = sent?.senders ?? []
     const sender = await this.#send(stored.value, senders(), earlier)
-    // Once a packet was sent, the machine may be booting even if the sender is gone.
+    // Postpone only if no packet was ever sent. After a packet, the machine may be booting even if the sender is gone.
     if (sender === undefined && sent === undefined) return this.#postpone(stored, power)
     const latest =
       sender === undefined ? earlier : [...earlier.filter((each) => each !== sender), sender]

@@ -17,9 +17,9 @@ export const unknownOutcomeError = (why: string): JangadaError =>
   })
 
 /**
- * Awaits `write`, the response to a write that was sent to the leader. An error without a code, or with JGD_INTERNAL,
- * becomes JGD_OUTCOME_UNKNOWN, because it may occur after the write has entered a log. Any other error is rethrown: its
- * code already indicates whether the write may have happened.
+ * Awaits `write`, the response to a write that was sent to the leader. An error that is not a `JangadaError`, or has
+ * the code JGD_INTERNAL, becomes JGD_OUTCOME_UNKNOWN, because it may occur after the write has entered a log. Any other
+ * error is rethrown: its code already indicates whether the write may have happened.
  */
 export async function withOutcomeUnknown<T>(write: Promise<T>): Promise<T> {
   try {

@@ -33,7 +33,7 @@ const heartbeatSchema = Type.Object({
   bootId: Type.String({ maxLength: 128 }),
   /** The id of the member on this machine, or 0 without one. A wiped machine reports 0. */
   memberId: Type.Integer({ minimum: 0 }),
-  /** How long the agent will be silent from now on, because it is restarting; 0 for no silence. */
+  /** How long the agent will send no heartbeats from now on, because it is restarting; 0 if it plans no pause. */
   silentForMs: Type.Number({ minimum: 0, maximum: silentForMsMax }),
   /** The agent is shutting down deliberately. Older agents show this by `silentForMs` alone. */
   agentStops: Type.Optional(Type.Literal(true)),
@@ -153,7 +153,7 @@ export type Verdict = 'ok' | 'register'
 export interface AgentHeartbeatResponse {
   readonly term: number
   readonly verdict: Verdict
-  /** Another machine with the same identity was already running. */
+  /** Set if another machine with the same identity was already running. */
   readonly isDuplicateIdentity?: true
 }
 

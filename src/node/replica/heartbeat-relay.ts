@@ -1,7 +1,8 @@
 /**
  * Relays heartbeats on a voter. The relay receives heartbeats from agents and keeps a table of them. It forwards them
- * to the leader in one frame every 50 ms, and returns the leader's verdicts to the agents. A heartbeat with unit states
- * is forwarded at once, unless other states were forwarded within the last 50 ms.
+ * to the leader in one message (a *frame*) every 50 ms, and returns the leader's verdicts (`ok`, or `register` again)
+ * to the agents. A heartbeat with unit states is forwarded at once, unless other states were forwarded within the last
+ * 50 ms.
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { isMachineId, type MachineId, noMember } from '../../base/ids.ts'
@@ -40,7 +41,7 @@ const relayTimeoutMs = 1000
 /** `ages` leaves out heartbeats older than this, because they do not show whether a machine is alive. */
 const tableWindowMs = 60_000
 /**
- * The planned silence that is assumed for an agent that ended without announcing its stop. It is longer than
+ * How long a machine does not count as lost after its agent has ended without announcing its stop. It is longer than
  * an agent takes to start again on a busy machine. The machine's containers keep running meanwhile.
  */
 const crashSilenceMs = 10_000
@@ -144,9 +145,9 @@ export class HeartbeatRelay {
   /**
    * Call this when a machine closes the connection that carried its agent's heartbeats. The machine is then
    * alive, because a machine that loses power closes no connection. If the agent did not announce its stop,
-   * this voter announces a planned silence for it, so that no unit is moved while the agent restarts. If the agent is
-   * still alive, its second heartbeat from now cancels the silence. The first might not, because it can have the same
-   * sequence number as the announcement.
+   * this voter announces a pause in the heartbeats on the agent's behalf, so that no unit is moved while the agent
+   * restarts. If the agent is still alive, its second heartbeat from now cancels the pause. The first might not,
+   * because it can have the same sequence number as the announcement.
    */
   onConnectionEnd(peer: PeerIdentity): void {
     const { machineId: machine } = peer

@@ -10,13 +10,12 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 import { checker } from './wire-schemas.ts'
 
-/** How long to wait for responses. Members may be unreachable because the whole rack is starting. */
+/** How long to wait for responses. Members may be unreachable because all machines are starting at the same time. */
 const responseTimeoutMs = 1000
 /**
  * The longest wait if only the process was restarted, and not the machine. The cluster may need
- * this member's vote to elect a leader, and without a leader, fencers kill healthy containers after
- * 2 s. If a copy of this machine has started in the meantime, the leader still detects it by its
- * heartbeats.
+ * this member's vote to elect a leader, and without a leader, healthy containers with `Fencing=stop` are killed after 2
+ * s. If a copy of this machine has started in the meantime, the leader still detects it by its heartbeats.
  */
 const restartTimeoutMs = 250
 /**
@@ -53,8 +52,8 @@ export type IdentityResponse = Type.Static<typeof responseSchema>
 export const checkIdentityResponse = checker(responseSchema)
 
 /**
- * `isRefused`: the asking machine found its identity in use and does not start. The request reports this to
- * the cluster.
+ * `isRefused` is true if the sender has found its identity in use and will not start. The request then only reports
+ * this to the cluster.
  */
 export const checkIdentityRequest = checker(Type.Object({ isRefused: Type.Boolean() }))
 
@@ -63,7 +62,7 @@ export interface IdentityCheckOptions {
   readonly bootId: string
   /** True if an agent has already passed this check since the kernel started. */
   readonly isRestart: boolean
-  /** Other machines with members. */
+  /** The ids of the other machines that run a Raft member. */
   readonly members: readonly string[]
   readonly ask: (machine: string) => Promise<IdentityResponse>
   readonly clock: Clock

@@ -1,9 +1,10 @@
 /**
- * The local replica: at most one member on this machine. The leader can ask the machine to start a
- * member. The member ends when it is removed or its log fails, and the machine keeps running.
+ * The local replica: the Raft member on this machine, if there is one, with its log and its copy of the store. The
+ * leader can ask the machine to start a member. The member ends when it is removed or its log fails, and the machine
+ * keeps running.
  *
- * A log that can no longer be trusted is set aside: its directory is renamed. The machine comes back
- * as a new member, because a member that has lost a part of its log could break a promise, such as a vote.
+ * A log that can no longer be trusted is set aside: its directory is renamed. The machine then rejoins under a new
+ * member id, because a member that has lost a part of its log could break a promise, such as a vote.
  */
 import * as Type from 'typebox'
 import { toHex } from '../../base/encoding/bytes.ts'

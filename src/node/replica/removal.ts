@@ -3,9 +3,9 @@
  * configuration no longer includes it. The member may therefore never learn of its removal, especially if it was
  * offline when it was replaced. Its machine would read an old copy of the store for ever.
  *
- * A member that has lost contact with the leader therefore asks the other members. A member's record is written
- * before the member enters the configuration and deleted only after it has left, and its id is never reused. If a
- * linearizable read does not find the record, the member has been removed permanently.
+ * A member that has lost contact with the leader therefore reads its own record through the other members. A member's
+ * record is written before the member enters the configuration and deleted only after it has left, and its id is never
+ * reused. If a linearizable read does not find the record, the member has been removed permanently.
  */
 import { describeError } from '../../base/errors.ts'
 import { members } from '../../core/records/keyspace.ts'

@@ -1,6 +1,6 @@
 /**
- * Keeps reporting the id of a member that is not running but whose log is intact. If the machine
- * reported no member, the leader would create a new one there, and the intact log would be set
+ * Lets a machine keep reporting ("claiming") its member id to the leader while the member is not running but its log is
+ * intact. If the machine reported no member, the leader would create a new one there, and the intact log would be set
  * aside. The claim expires after `claimMs`, so that another machine can then take the member's
  * place.
  */

@@ -27,10 +27,10 @@ export type Consistency =
 
 export interface StoreAccess {
   /**
-   * Commits and applies a transaction, and forwards it to the leader if necessary. A transaction
-   * with a `term` is never forwarded. Rejects with JGD_NO_QUORUM or JGD_NOT_LEADER (nothing
-   * happened), JGD_STALE_TERM, JGD_OVERLOADED, JGD_TOO_LARGE, JGD_STORE_FULL, or
-   * JGD_OUTCOME_UNKNOWN (the transaction may still happen).
+   * Commits and applies a transaction, and forwards it to the leader if necessary. A transaction with a `term` is valid
+   * only on the leader of that term, and is never forwarded. Rejects with JGD_NO_QUORUM or JGD_NOT_LEADER (nothing
+   * happened), JGD_STALE_TERM, JGD_OVERLOADED, JGD_TOO_LARGE, JGD_STORE_FULL, or JGD_OUTCOME_UNKNOWN (the transaction
+   * may still happen).
    */
   transact(transaction: Transaction): Promise<TransactionResult>
   /** Rejects with JGD_NO_QUORUM when linearizable and no quorum answers, or JGD_COMPACTED. */

@@ -26,7 +26,10 @@ const rangeSchema = Type.Object({
 /** `command` has the encoding of the log (`core/store/command-codec`), and its decoder checks it. */
 const proposeSchema = Type.Object({
   command: binary,
-  /** Marks the later commands of a revocation. A leader of an earlier release ignores it. */
+  /**
+   * Revoking a lease can take several commands, and this marks all but the first. A leader of an earlier release
+   * ignores it.
+   */
   isContinuation: Type.Optional(Type.Boolean()),
 })
 
@@ -83,8 +86,8 @@ export interface ProposeCall {
 }
 
 /**
- * Decodes and checks a proposal. Commands with a term guard are refused: only the leader's controllers use
- * them, and they always propose locally.
+ * Decodes and checks a proposal. Commands with a term guard (`term`: valid only in that leader term) are refused: only
+ * the leader's controllers use them, and they always propose locally.
  */
 export function checkPropose(body: unknown): ProposeCall {
   const { command: bytes, isContinuation = false } = proposeChecker(body)

@@ -19,7 +19,7 @@ export async function parseCalendar({
     mode: '5-or-6-parts',
     fixedTimeRule: 'no-wildcard',
   } as const
-  // croner reads a text with a colon as a single date.
+  // croner would parse an expression with a colon as a date, for a single run.
   if (expression.includes(':')) throw expressionError(expression, 'it has a colon')
   // The count is checked here, because croner's error message says that seven fields are allowed.
   const fields = expression.match(/\S+/g) ?? []

@@ -18,12 +18,18 @@ import { parseCalendar } from './calendar.ts'
 import { type FoundSchedule, guardsOf, readSchedule } from './decisions.ts'
 import { decideDue } from './runs.ts'
 
-/** The longest sleep, because the wall clock may be changed meanwhile. It is also the pause after an error. */
+/**
+ * The longest sleep. Sleeps are limited because the wall clock can be changed during one. It is also the pause after an
+ * error.
+ */
 const waitMsMax = 5000
-/** The pause after a conflicting write, and while a new leader waits for the clocks of the members. */
+/**
+ * The pause after a conflicting write, and while a new leader waits to compare its clock with those of the other
+ * members.
+ */
 const retryMs = 50
 
-/** A schedule needs no step while its record is unchanged and the wall clock is in this span. */
+/** `#step` is skipped for a schedule while its record is unchanged and the wall clock is in this span. */
 interface Idle {
   readonly modRevision: Revision
   readonly fromMs: number
@@ -96,7 +102,10 @@ export class ScheduleController {
     }
   }
 
-  /** Resolves with the time of the next step. A step may be repeated, or interrupted at any point. */
+  /**
+   * Does the next piece of work for a schedule: starts a due run, or clears outdated jobs. Resolves with the time at
+   * which to call it again. It is safe to repeat a step, or to interrupt it at any point.
+   */
   async #step(name: string, nowMs: number): Promise<number> {
     const found = await readSchedule(this.#context.store, name)
     if (found === undefined || found.schedule.value.isPaused) return Infinity
@@ -133,7 +142,7 @@ export class ScheduleController {
     const { name } = found.schedule.value
     const toStop = await this.#readJobs(name, outdated?.toStop)
     const toRemove = await this.#readJobs(name, outdated?.toRemove)
-    // A user may have rerun a job since.
+    // Keep running jobs: a user may have rerun a job after it became outdated.
     const ended = toRemove.filter(({ state }) => state !== 'running')
     // The record of a job can be large, so each job gets its own transaction.
     for (const { compare, then } of [

@@ -1,4 +1,7 @@
-/** Decides how the records of a schedule change for a user's request. The caller checks the sender's permissions. */
+/**
+ * Decides how the records of a schedule change for a user's request. The calling code must check the user's
+ * permissions.
+ */
 import { JangadaError } from '../../base/errors.ts'
 import { scheduledJobName, scheduleLimits } from '../../base/units/schedules.ts'
 import { sumOf } from '../../base/collections/sum.ts'

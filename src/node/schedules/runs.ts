@@ -1,4 +1,7 @@
-/** Turns a run that is due into the one transaction that creates its job and records its time. */
+/**
+ * Builds the transaction for a schedule's run that is due. The same transaction creates the job and records the run's
+ * time.
+ */
 import { isJangadaError } from '../../base/errors.ts'
 import { isJobOfSchedule, scheduledJobName, utcText } from '../../base/units/schedules.ts'
 import { cutText } from '../../base/text/text.ts'
@@ -108,7 +111,7 @@ async function decideRun(
   try {
     const job = { name: scheduledJobName(name, scheduledMs), spec, permissions, schedule: name }
     const start = await decideStart(context, job)
-    // The quota does not apply to the leader's writes, so the job is checked as if a user had started it.
+    // The leader's own writes bypass the store's quota. Check the quota here, as if a user had started the job.
     const transaction = { compare: start.compare, then: start.then, otherwise: [] }
     context.store.gate.check({ kind: 'transaction', transaction })
     return { ...start, value: { scheduledMs, outcome: 'started', reason: '' } }
@@ -119,7 +122,10 @@ async function decideRun(
   }
 }
 
-/** Oldest first. It includes the jobs of a removed schedule of the same name, which the status does not list. */
+/**
+ * Returns the schedule's jobs, oldest first. This includes the jobs of a removed schedule of the same name, which the
+ * status does not list.
+ */
 async function readJobStates(store: RecordReader, schedule: string): Promise<EarlierJob[]> {
   const key = jobStatuses.key(`${schedule}-`)
   const { items } = await listAll(store, { key, rangeEnd: prefixEnd(key) }, 'local')

@@ -17,7 +17,7 @@ const name = Type.String({ pattern: '^[^/\\0]{1,256}$' })
 const checkRequest = checker(Type.Object({ unit: name, name }))
 const checkComparison = checker(Type.Object({ name, value: Type.String() }))
 
-/** `context` is called for each request, because the context is created after these methods. */
+/** `context` is a function, because the context does not exist yet when these methods are created. */
 export const secretMethods = (context: () => EnrolContext): CallMethods => ({
   calls: new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
     [
@@ -60,7 +60,7 @@ export async function askForSecret(voters: Voters, request: SecretRequest): Prom
   throw new JangadaError('JGD_INTERNAL', 'a voter sent no secret')
 }
 
-/** Asks the voters whether a secret of a project has this value. Rejects like `askVoters`. */
+/** Asks the voters whether a secret that belongs to a Compose project has this value. Rejects like `askVoters`. */
 export async function askWhetherSecretMatches(
   voters: Voters,
   request: SecretComparison,

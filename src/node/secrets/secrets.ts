@@ -40,7 +40,7 @@ export interface SecretChange {
    * every unit.
    */
   readonly units: readonly string[] | undefined
-  /** The project that stores the secret. Without it, the secret no longer belongs to a project. */
+  /** The Compose project that owns the secret. If omitted, the secret no longer belongs to any project. */
   readonly project?: string
 }
 
@@ -140,8 +140,8 @@ export interface SecretComparison {
 }
 
 /**
- * Whether a secret of a project has this value. False for all other secrets, so that this call cannot be used to
- * guess them. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's key.
+ * Whether a secret that belongs to a Compose project has this value. False for all other secrets, so that this call
+ * cannot be used to guess them. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's key.
  */
 export async function compareSecret(
   { store, clusterKeys: keys }: Pick<EnrolContext, 'store' | 'clusterKeys'>,

@@ -1,5 +1,5 @@
 /**
- * The machine's side of a system image upgrade: it stores the image in a boot slot, stops its
+ * The machine's side of a system image upgrade: it stores the image in a boot slot (an A/B slot on its disk), stops its
  * units, and reboots. Each request carries the boot id that it applies to, so a late or repeated request cannot cause a
  * second reboot.
  */

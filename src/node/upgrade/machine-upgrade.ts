@@ -25,7 +25,10 @@ import {
 import { readTrial, writeTrial } from './trial.ts'
 
 const confirmRetryMs = 100
-/** Only one machine at a time needs the binary. The extra slots keep a stolen worker from blocking that machine. */
+/**
+ * Only one machine at a time needs the binary. The limit is higher, so that a compromised worker cannot block that
+ * machine by keeping a transfer open.
+ */
 const transfersMax = 4
 
 export interface MachineUpgradeOptions {
@@ -83,8 +86,8 @@ export class MachineUpgrade {
     const isRunning = (await program.running()).sha256 === sha256
     const isSame = (other: { readonly sha256: string; readonly attempt: number }): boolean =>
       other.sha256 === sha256 && other.attempt === attempt
-    // A netbooted machine keeps the trial file on its disk, but a reboot discards the new binary even if it was
-    // confirmed.
+    // The trial file (`trial.ts`) records the last replacement of the binary. On a netbooted machine that file survives
+    // a reboot, but the new binary does not, even if it was confirmed. It must then be installed again.
     const isLostByReboot = trial?.state === 'confirmed' && trial.bootId !== bootId
     const wasInstalled = trial !== undefined && isSame(trial) && !isLostByReboot
     // No matter why the new node exited, the same attempt must not install the binary a second time.
@@ -92,10 +95,10 @@ export class MachineUpgrade {
       const reason = 'the new node did not work in time, so this machine runs the earlier one again'
       return { state: 'failed', reason }
     }
-    // The trial is still running. A healthy node confirms it promptly.
+    // The new binary is still on trial. A healthy node ends the trial promptly, in `confirm`.
     if (this.#work === undefined && trial?.state === 'trial')
       return { state: 'working', reason: '' }
-    // This node may still be copying a different binary, and would then restart into it.
+    // Do not report `done` while this node is still copying a different binary, because it will restart into that one.
     const isReplacing = this.#work !== undefined && this.#work.failure === undefined
     if (isRunning && !isReplacing) return { state: 'done', reason: '' }
     const mayBegin = this.#work?.failure !== undefined && !isSame(this.#work)
@@ -174,7 +177,10 @@ export class MachineUpgrade {
     throw lastError
   }
 
-  /** Serves only the binaries that the current upgrade names, because the caller may be a stolen worker. */
+  /**
+   * Serves only the binaries that the record of the current upgrade lists, because the caller might be a compromised
+   * worker.
+   */
   async *#read(body: unknown): AsyncGenerator<Uint8Array> {
     const { sha256 } = checkProgramRead(body)
     const { program, store, clock, signal } = this.#options

@@ -57,9 +57,9 @@ export const checkMachineReport = checker(
 
 export const checkProgramRead = checker(Type.Object({ sha256: digest }))
 
-/** The leader repeats this call to the machine whose turn it is until the machine has the release. */
+/** The leader repeats this call to the machine that is being upgraded, until that machine has the release. */
 export const upgradeMethod = 'upgrade.machine'
-/** Like `upgradeMethod`, for a system image. A restricted worker may not send it (`workerCalls`). */
+/** Like `upgradeMethod`, for a system image. A restricted worker is not allowed to send it (see `workerCalls`). */
 export const imageUpgradeMethod = 'upgrade.image'
 /** Reads the new or the previous binary of the current upgrade. */
 export const readProgramMethod = 'upgrade.read'

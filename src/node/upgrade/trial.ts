@@ -12,7 +12,7 @@ import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 const trialPath = 'upgrade.json'
 
 /**
- * The time from the replacement until the new node must work. The cluster waits longer for the machine
+ * The node must work within this time after its binary was replaced. The cluster waits longer for the machine
  * (`upgradeSilenceMs`), so its units do not move if the previous binary has to be restarted.
  */
 export const trialMs = 40_000
@@ -27,7 +27,7 @@ const trialSchema = Type.Object({
   attempt: Type.Integer(),
   state: Type.Union([
     Type.Literal('trial'),
-    /** The node works with the cluster. */
+    /** The new binary works: the node has read from the cluster's store. */
     Type.Literal('confirmed'),
     /** The new binary did not work, and the machine runs the earlier one again. */
     Type.Literal('returned'),

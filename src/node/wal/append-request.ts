@@ -11,7 +11,10 @@ export interface AppendRequest {
    */
   readonly truncateFrom?: Index
   readonly entries: readonly Entry[]
-  /** A snapshot that replaces the whole log. Its file is already on the disk. `entries` follow it. */
+  /**
+   * A snapshot that replaces the whole log. Its file is already on the disk. `entries` come after the snapshot's last
+   * index.
+   */
   readonly snapshot?: SnapshotRef
   /**
    * False when the request need not be durable immediately. Only a request without entries may set it to false. True

@@ -35,8 +35,8 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
 }
 
 /**
- * Returns undefined when the bytes are not valid output of `encodeEntries`. `data` is a view of `bytes`
- * and keeps all of `bytes` in memory: copy `data` to keep it longer.
+ * Returns undefined when the bytes are not valid output of `encodeEntries`. Each entry's `data` is a view of `bytes`,
+ * so it prevents all of `bytes` from being freed. Copy `data` before you store it for long.
  */
 export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
   const result = readWhole(bytes, (reader) => {

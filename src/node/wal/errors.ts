@@ -85,8 +85,8 @@ export function unknownVersionError(file: string, version: number, known: number
 /**
  * Gives a disk error its error code. `operation` is what failed, such as "opening the log".
  * - `JGD_DISK_FULL`: the log is intact, because all acknowledged data was synced before.
- * - `JGD_DISK_READ_ONLY`: the log is intact, even if a sync failed, because the file system must be mounted again
- *   anyway.
+ * - `JGD_DISK_READ_ONLY`: the log is intact. This is true even after a failed sync, because the file system must be
+ *   mounted again before the log can be reopened.
  * - `JGD_DISK_REFUSED`: the log is intact, because the system refused the call before any file changed.
  * - `JGD_DISK_FAILED`: the log cannot be trusted. This includes every other failed sync, even on a full disk:
  *   later reads may return cached data that never reached the disk (PostgreSQL's "fsyncgate", 2018).

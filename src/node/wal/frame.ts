@@ -1,5 +1,5 @@
 /**
- * A frame is the data that a single write and sync add to a segment.
+ * A frame is the data that a single write and sync add to a segment (one file of the log).
  *
  *     magic  length  CRC of payload  CRC of header  payload  end mark  zeros up to a multiple of 16 bytes
  *

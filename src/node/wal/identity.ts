@@ -1,7 +1,7 @@
 /**
  * The identity of the member that a log directory belongs to. A member's promises (its votes and
  * its acknowledgements) are in its log. A directory without an identity therefore always belongs to
- * a new member: no member may return under its old id with an empty log.
+ * a new member: a member must never return under its old id with an empty log.
  */
 import { crc32 } from 'node:zlib'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'

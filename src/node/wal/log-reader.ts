@@ -22,8 +22,8 @@ export interface LogRead {
   readonly current: Segment
   readonly currentMaxIndex: number
   /**
-   * Segments before a gap in the sequence. They can be removed if the log after the gap is
-   * complete.
+   * The paths of the segments before a gap in the sequence numbers. They can be removed if the snapshot and the
+   * segments after the gap form a complete log.
    */
   readonly segmentsBeforeGap: readonly string[]
   /** The number of bytes of a torn write that were cut off. */
@@ -43,10 +43,10 @@ export async function readLog(
     const path = paths.segment(sequence)
     const bytes = await disk.readFile(path)
     const scanned = scanSegment(bytes, path, identity, sequence)
-    // A segment is sealed only when the next one is durable with its header. So the successor of a sealed segment
-    // always has a header.
+    // A full segment is sealed (gets its closing record) only after the next segment's header is durable. So a missing
+    // header here is damage, not the result of a crash.
     if (scanned.kind === 'unused') throw damagedLogError(path, 0, 'its header is missing')
-    // Old segments are removed only once a newer segment has a frame. So the oldest segment can be empty only
+    // Old segments are not removed until a newer segment has a frame. So the oldest segment can be empty only
     // if it is the first segment of a new log.
     if (position === 0 && sequence > 1 && scanned.frames.length === 0) {
       throw damagedLogError(paths.segment(sequence - 1), 0, 'it is missing')
@@ -100,8 +100,8 @@ async function listSegments(
 }
 
 /**
- * Applies the records of a segment. Returns the highest index in it. Entries before a reset in the same segment are
- * ignored.
+ * Applies the records of a segment. Returns its highest entry index, not counting entries that a `reset` record in the
+ * same segment has discarded.
  */
 function replaySegment(
   replay: Replay,

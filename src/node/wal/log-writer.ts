@@ -1,7 +1,6 @@
 /**
  * Writes the log. Appends that arrive during a write wait together and go out in one write and one
- * sync (group commit). Throughput therefore grows with load, and a single append does not wait for
- * others.
+ * sync (group commit). Throughput therefore grows with load, and an append to an idle log is written without delay.
  *
  * A failed write or sync is never retried, because the content of the disk is then unknown
  * (PostgreSQL's fsync post-mortem, 2018). From then on the writer rejects every call.
@@ -27,9 +26,12 @@ const frameExtraBytes = 128
 
 export interface LogWriterOptions {
   readonly segmentBytes: number
-  /** A frame takes more requests until it reaches this size. A longer request gets a frame of its own. */
+  /**
+   * Requests are added to a frame (the data of one write and sync) until it reaches this size. A longer request gets a
+   * frame of its own.
+   */
   readonly maxBatchBytes: number
-  /** Makes a staged snapshot the newest one of the directory, durably. */
+  /** Durably renames the request's snapshot from its temporary name, which makes it the newest snapshot. */
   readonly activateSnapshot: (request: AppendRequest) => Promise<void>
   /** Called once, with the error that all later calls reject with. */
   readonly onFailure: (error: JangadaError) => void
@@ -196,8 +198,7 @@ export class LogWriter {
     const [first] = requests
     const syncsHardState =
       this.#lazyHardState !== undefined && requests.some(({ mustSync }) => mustSync)
-    // These requests contain no records and only waited for earlier requests, which are durable
-    // now.
+    // Requests without records need no write. They only waited for earlier requests, which are durable now.
     if (!syncsHardState && requests.every((each) => recordsOf(each).next().done === true)) return
     if (first?.snapshot !== undefined) await this.#options.activateSnapshot(first)
     const bytes = requests.reduce((sum, request) => sum + sizeOf(request), frameExtraBytes)

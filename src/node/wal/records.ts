@@ -1,6 +1,6 @@
 /**
- * The records of a frame. They are applied in order and together, because a frame is either
- * complete or missing. A record is one byte for its kind, followed by its fields.
+ * The records of a frame (one write to the log: see `frame.ts`). They are applied in order and together, because a
+ * frame is either complete or missing. A record is one byte for its kind, followed by its fields.
  */
 import { assertNever } from '../../base/assert.ts'
 import { type ByteReader, MalformedBytesError, readWhole } from '../../base/encoding/byte-reader.ts'
@@ -23,8 +23,8 @@ export interface LogEnd {
 
 export type WalRecord =
   /**
-   * The first record of every segment: the end of the log and the hard state at that point. With
-   * it, older segments can be released.
+   * The first record of every segment: the end of the log and the hard state at that point. Replay can therefore begin
+   * at any segment, and older segments can be deleted.
    */
   | { readonly kind: 'start'; readonly last: LogEnd; readonly hardState: HardState }
   | { readonly kind: 'hardState'; readonly hardState: HardState }

@@ -56,8 +56,8 @@ export class Replay {
   }
 
   /**
-   * Removes the entries from `from` on. The segments that contained them may be deleted already,
-   * because a snapshot covers their indexes. The log then begins at `from`.
+   * Removes the entries from `from` on. `from` can lie before the first known entry, if older segments were deleted
+   * because a snapshot covers their indexes. In that case the log now begins at `from`.
    */
   #truncate(from: Index): string | undefined {
     const startsBeforeLog = from <= this.base.index

@@ -19,7 +19,7 @@ import { readRecords, type WalRecord } from './records.ts'
 export const segmentFormat = 1
 /** The header has its own sector, so that no write of a frame can damage it. */
 export const firstFrameOffset = 512
-/** The space that is always kept free for the last frame, which seals the segment: no frame may follow. */
+/** The space that is always kept free for the last frame, which seals the segment (marks it as full and closed). */
 export const sealBytes = frameLength(1)
 const magic = utf8('JGDWALS\n')
 const headerLength = 64

@@ -1,7 +1,7 @@
 /**
  * The snapshots of a log directory. The name of a file ends in `.part` or `.staged` until the
  * snapshot is complete, durable and in use. The last two snapshots are kept. If one of them is
- * damaged, nothing is lost as long as the log reaches back to the other.
+ * damaged, nothing is lost as long as the log still has all entries after the other.
  */
 import { assert } from '../../base/assert.ts'
 import { isJangadaError } from '../../base/errors.ts'
@@ -25,7 +25,7 @@ const digits = 16
 export interface SnapshotReading {
   readonly snapshot: SnapshotRef
   /**
-   * The pieces can be read once. Throws JGD_WAL_DAMAGED or the errors of `diskErrorOf`. The file is
+   * The pieces can be read only one time. Throws JGD_WAL_DAMAGED or the errors of `diskErrorOf`. The file is
    * closed at the end.
    */
   readonly pieces: AsyncGenerator<Uint8Array, void, undefined>
@@ -73,7 +73,9 @@ export class SnapshotFiles {
     return this.#kept.at(-1)
   }
 
-  /** The index that the log must reach back to: 0 as long as there is only one snapshot. */
+  /**
+   * The log must keep all entries after this index. It is that of the second newest snapshot, or 0 if there is none.
+   */
   get oldestKeptIndex(): number {
     return this.#kept.length < snapshotsKept ? 0 : this.#kept.at(-snapshotsKept)!.index
   }

@@ -190,8 +190,8 @@ export class Wal {
   /**
    * Resolves once this request and all earlier ones are durable. Rejects with a disk error or
    * JGD_INTERNAL; it is then unknown which requests are durable. Rejects with JGD_SHUTTING_DOWN
-   * after `close`. The entries must not change after the call. A `snapshot` must have been staged
-   * before.
+   * after `close`. The entries must not change after the call. A request's `snapshot` must already have been written
+   * with `stageSnapshot`.
    */
   append(request: AppendRequest): Promise<void> {
     return this.#writer.append(request)
@@ -212,9 +212,9 @@ export class Wal {
   }
 
   /**
-   * Writes a snapshot of this member's own state. It is durable when the promise resolves. `chunks`
-   * may be slow, because appends continue in the meantime. Rejects like `stageSnapshot`, or with an
-   * error of `chunks`. The snapshot then does not exist.
+   * Writes a snapshot of this member's own state. It is durable when the promise resolves. A slow `chunks` does no
+   * harm, because appends continue in the meantime. Rejects like `stageSnapshot`, or with an error of `chunks`. The
+   * snapshot then does not exist.
    */
   async writeSnapshot(
     snapshot: SnapshotRef,
@@ -323,7 +323,8 @@ function combineLogAndSnapshot(
     const what = `the log begins after entry ${base.index}, the snapshot ends at ${snapshot.index}`
     throw damagedLogError(paths.segments, 0, `a segment or snapshot is missing: ${what}`)
   }
-  // Without its term, the entry before the log may or may not be the snapshot's last entry.
+  // Term 0 means that the term of `base` is unknown. It is then impossible to verify that the log continues the
+  // snapshot.
   if (base.index === snapshot.index && base.index > 0 && base.term === 0) {
     const what = `the term of entry ${base.index} is unknown`
     throw damagedLogError(paths.segments, 0, `a segment or snapshot is missing: ${what}`)

@@ -55,7 +55,8 @@ export class AddressBook {
   }
 
   /**
-   * Whether this process can reach the machine. A machine whose port is blocked can only make outgoing connections.
+   * Whether this process has opened a connection to the machine. Incoming connections do not count, because a machine
+   * whose port is blocked can still make them.
    */
   hasReached(machine: string): boolean {
     return this.#reached.has(machine)

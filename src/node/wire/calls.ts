@@ -24,7 +24,10 @@ const shortResponseBytes = 65_536
 const pingEveryMs = 300
 /** A peer gets no ping if each side has sent something more recently than this. */
 const quietMs = 150
-/** `closeAfterResponses` closes the stream after this time. A committed write is answered within a round trip. */
+/**
+ * `closeAfterResponses` closes the stream after this time. That is enough, because a committed write is answered within
+ * a round trip.
+ */
 const lastResponsesMs = 2000
 
 export interface CallStreamOptions {
@@ -212,7 +215,8 @@ export class CallStream {
 
   /**
    * Ignores the peer from now on, but answers the calls that it has made, and closes the stream after `lastResponsesMs`.
-   * Streaming calls get no more items, except those of `finishedMethods`. Returns the underlying stream. Idempotent.
+   * Streaming calls get no more items, unless their method is in `finishedMethods`, the methods that are allowed to
+   * finish. Returns the underlying stream. Idempotent.
    */
   closeAfterResponses(finishedMethods: readonly string[]): Stream {
     this.#lastResponsesTimer ??= this.#clock.after(lastResponsesMs, () => this.close())
@@ -317,7 +321,7 @@ export class CallStream {
   }
 
   #request(fields: readonly unknown[]): boolean {
-    // An earlier release sends no window, and ignores the one that it receives.
+    // A peer of an earlier release sends no `window`, and ignores that field in the requests that it receives.
     const [id, method, body, isStreaming, window = streamingWindow] = fields
     if (typeof id !== 'number' || typeof method !== 'string') return false
     if (this.#incoming.has(id) || !Number.isSafeInteger(window) || Number(window) < 1) return false
@@ -397,7 +401,9 @@ export class CallStream {
     }
   }
 
-  /** A peer that does not read must not fill the memory with items of many streaming calls. */
+  /**
+   * Credit limits only one call. The byte limit keeps many calls of a peer that does not read from filling the memory.
+   */
   #mustWait({ credit }: IncomingStreamingCall): boolean {
     return credit === 0 || this.#stream.bufferedBytes > bufferedItemBytesMax
   }

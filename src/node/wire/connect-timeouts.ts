@@ -1,6 +1,6 @@
 /**
  * The time limits for opening connections to peers. The limit is short, so that a caller soon tries another member.
- * But an overloaded machine may always need longer for its handshake, and could then never be reached. So the limit
+ * But an overloaded machine might exceed it in every handshake, and could then never be reached. So the limit
  * for a host doubles each time that the host's kernel accepts a connection but the handshake times out.
  */
 const timeoutMsMin = 1000

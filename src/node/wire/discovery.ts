@@ -35,7 +35,7 @@ export interface DiscoveryOptions {
   readonly port: number
   readonly clusterId: string
   readonly machineId: string
-  /** Only members reply: a machine that knows one member finds all other machines. */
+  /** Only Raft members reply. That is enough, because a machine that reaches one member can find all other machines. */
   readonly isMember: () => boolean
   /** The time since the leader last answered this machine. */
   readonly msWithoutContact: () => number

@@ -53,7 +53,7 @@ export class FrameReader {
       })
       at = end
     }
-    // A complete frame is found only after all chunks have been joined.
+    // If a frame was found or nothing was buffered, `available` has all pending bytes, so its rest replaces `#chunks`.
     if (at > 0 || this.#buffered === 0) this.#keep(available, at)
     return frames
   }

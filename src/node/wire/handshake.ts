@@ -1,7 +1,7 @@
 /**
- * The exchange of hellos. The side that connects sends its hello first. The other side answers or closes the
- * stream. Nothing else is processed until both hellos have arrived. Bytes that came after the hello are
- * passed on.
+ * The exchange of hellos, the first frames of a stream, in which the two nodes identify themselves. The side that
+ * connects sends its hello first. The other side answers or closes the stream. Nothing else is processed until both
+ * hellos have arrived. Bytes that came after the hello are passed to the stream's next owner (see `attach`).
  */
 import type { Clock } from '../../ports/clock.ts'
 import { type Stream, StreamError, type StreamHandlers } from '../../ports/network/streams.ts'

@@ -20,8 +20,7 @@ export const helloSchema = Type.Object({
   /** The member that sends the hello, or 0 for a worker. */
   memberId: Type.Integer({ minimum: 0 }),
   /**
-   * The member that the sender wants to reach, or 0 for any. If another member answers, the stream is
-   * refused.
+   * The member that the sender wants to reach, or 0 for any. If a different member answers, the stream is refused.
    */
   toMemberId: Type.Integer({ minimum: 0 }),
   featureLevel: Type.Integer({ minimum: 0 }),

@@ -8,7 +8,7 @@ import { type Clock, Sleeper } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerStreams } from '../../ports/network/streams.ts'
 
-/** Well below the time after which a machine counts as lost (1 s at least). */
+/** Well below the time without heartbeats after which the cluster declares a machine lost (at least 1 s). */
 const updateEveryMs = 250
 
 /** The sources of this machine's addresses. */

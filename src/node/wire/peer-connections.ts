@@ -23,17 +23,18 @@ import { firstToConnect } from './first-to-connect.ts'
 import { acceptHello, type HandshakeResult, type HandshakeRules, offerHello } from './handshake.ts'
 import { type Hello, wireFormat } from './hello.ts'
 
-/** How long the peer of a call stream may be silent. */
+/** A call stream is closed when its peer has been silent for this long. The limit depends on the kind of stream. */
 const idleTimeoutsMs = {
   /**
-   * Three or four unanswered pings. A worker watches its placements through a member on another machine. If that
-   * machine dies, its units are placed elsewhere after a second, perhaps on this worker. By then the worker must have
-   * failed over to another member, or it learns of those placements too late.
+   * For streams that this node opened: three or four unanswered pings. The limit is short because of workers. A worker
+   * watches its placements through a member on another machine. If that machine dies, its units are placed elsewhere
+   * after a second, perhaps on this worker. By then the worker must have failed over to another member, or it learns of
+   * those placements too late.
    */
   opened: 1200,
   /**
-   * Failover does not depend on detecting that these streams are dead. A short limit would disconnect slow machines,
-   * and make them even slower with new TLS handshakes.
+   * For streams that the peer opened, and for long transfers. Failover does not depend on detecting that they are dead.
+   * A short limit would disconnect slow machines, and make them even slower with new TLS handshakes.
    */
   accepted: 15_000,
   transfer: 15_000,
@@ -48,7 +49,10 @@ export const kernelProbeTimeoutMs = 200
  * network, each attempt fails immediately, and every component that needs the machine tries again.
  */
 const attemptEveryMs = 100
-/** The maximum number of accepted call streams. The machines of a large cluster spread over its members. */
+/**
+ * The maximum number of accepted call streams. The machines of a large cluster are distributed over its members, so no
+ * member has a stream from all of them.
+ */
 const maxAcceptedStreams = 8192
 
 export interface PeerConnectionsOptions {
@@ -64,7 +68,7 @@ export interface PeerConnectionsOptions {
   readonly machineOf: (id: MemberId) => string | undefined
   readonly addresses: AddressBook
   readonly methods: CallMethods
-  /** A restricted worker takes no part in consensus. */
+  /** A restricted worker was admitted without the right to become a member, so its consensus streams are refused. */
   readonly isRestrictedWorker: (peer: PeerIdentity) => boolean
   /** Takes over a consensus stream. */
   readonly onRaftStream: (handshake: HandshakeResult) => void
@@ -276,7 +280,10 @@ export class PeerConnections {
     return known.length === 0 ? `machine ${machine}` : known.join(' or ')
   }
 
-  /** Calls `CallStream.closeAfterResponses` on the call streams that these peers have opened, and returns the streams. */
+  /**
+   * Calls `CallStream.closeAfterResponses` on the call streams that were opened by peers matching `isRefused`. Returns
+   * the underlying streams.
+   */
   closeAfterResponses(
     isRefused: (peer: PeerIdentity) => boolean,
     finishedMethods: readonly string[],
@@ -376,8 +383,8 @@ export class PeerConnections {
     if (peerHello.purpose !== 'calls' && peerHello.toMemberId !== ownMemberId) {
       return `the peer wants to reach member ${peerHello.toMemberId}; this is member ${ownMemberId}`
     }
-    // A machine may act only for its own member. If the member is not known here yet, this cannot be checked:
-    // its record may be in the data that the peer is about to send.
+    // A machine must use only the member id that was assigned to it. If the member is not known here yet, this cannot
+    // be checked: its record may be in the data that the peer is about to send.
     const senderId = peerHello.purpose === 'calls' ? 0 : peerHello.memberId
     const machine = senderId === 0 ? undefined : this.#options.machineOf(senderId as MemberId)
     if (machine !== undefined && machine !== peerHello.machineId) {

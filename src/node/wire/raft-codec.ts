@@ -16,7 +16,7 @@ import {
 import type { Entry, Message, ReadId, Session } from '../../core/raft/types.ts'
 import { decodeEntries, encodeEntries } from '../wal/entry-codec.ts'
 
-/** Snapshots are sent by calls, in chunks. Every other message is one frame. */
+/** Snapshots are sent in chunks, with separate RPC calls. Every other message is one frame. */
 export type FramedMessage = Exclude<Message, { kind: 'snapshot' }>
 
 /** The position in this list is the first byte of a message. Add new kinds at the end. */

@@ -1,7 +1,7 @@
 /**
- * Carries consensus messages between members. Each peer has two streams, so that heartbeats and votes never
- * wait behind a long append. A message that cannot be sent now is dropped, and Raft is notified. Raft then sends a
- * fresh message, whereas a queue would deliver stale messages.
+ * Carries consensus messages between members. Each peer has two streams, `control` and `bulk`, so that heartbeats and
+ * votes never wait behind a long append. A message that cannot be sent now is dropped, and Raft is notified. Raft then
+ * sends a fresh message, whereas a queue would deliver stale messages.
  */
 import { describeError } from '../../base/errors.ts'
 import type { MemberId } from '../../base/ids.ts'
@@ -19,7 +19,7 @@ const bulkFromBytes = 64 * 1024
 /** A stream with more buffered bytes than this takes no messages until it drains. */
 const maxBufferedBytes = 8 * 1024 * 1024
 /**
- * A control stream without a response for this long is closed. After a network cut, a new stream opens
+ * A control stream without a response for this long is closed. When a network partition heals, a new stream opens
  * immediately, but the kernel's retransmission on the old stream may pause for many seconds.
  */
 const responseTimeoutMs = 1200
@@ -44,8 +44,8 @@ interface MemberStream {
   dialing: boolean
   /**
    * The newest vote request or `timeoutNow` message that was sent while this stream was not open.
-   * Followers have no streams to each other, and a candidate asks only once. If its request were lost, every
-   * election would need two attempts.
+   * It is sent when the stream opens. Followers have no streams to each other, and a candidate requests each vote only
+   * once. If its request were lost, every election would need two attempts.
    */
   pending: FramedMessage | undefined
   /**

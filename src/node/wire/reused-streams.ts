@@ -34,7 +34,7 @@ export class ReusedStreams {
   /** Resolves with a stream that nobody else uses. The caller must `release` or close it. Rejects like `connect`. */
   async take(machine: string): Promise<TransferStream> {
     const calls = this.#removeIdle(machine)
-    // A new connection to a dead machine fails sooner than a call on an old one.
+    // Do not reuse a silent stream: if the machine is dead, a new connection fails sooner than a call on that stream.
     if (calls?.isResponsive === true) return calls
     calls?.close()
     return this.#connect(machine)

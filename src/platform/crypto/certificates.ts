@@ -68,7 +68,8 @@ export function issuerKeys(
 }
 
 /**
- * Undefined for an unknown algorithm. An issuer may have one, because the TLS handshake uses only the peer's own key.
+ * Undefined for an unknown algorithm. A peer can send an issuer's certificate with such a key, because the TLS
+ * handshake uses only the peer's own key.
  */
 function readableKeyOf(certificate: X509Certificate): KeyObject | undefined {
   try {
@@ -110,13 +111,13 @@ export function factsOf(certificate: X509Certificate): CertificateFacts | undefi
 
 /**
  * The organizational unit (OU) in the certificates of users. A machine's certificate has its role ceiling there
- * instead.
+ * instead: `voter` or `worker`, the highest role it is allowed.
  */
 export const userOrganizationalUnit = 'user'
 
 /**
- * The name in a user's certificate; undefined for all other certificates. The signature does not matter,
- * because the record of the user lists the key.
+ * The name in a user's certificate; undefined for all other certificates. The signature is not checked, because a user
+ * is authenticated by the key hash in the user's record.
  */
 export function userNameOf(certificate: X509Certificate): string | undefined {
   const subject = readSubject(certificate.subject)

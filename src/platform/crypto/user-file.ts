@@ -7,7 +7,7 @@ import { JangadaError } from '../../base/errors.ts'
 import type { PinnedTarget } from '../../ports/network/pinned-https.ts'
 import { keyHashOf, parseChain } from './certificates.ts'
 
-/** Throws JGD_USAGE. */
+/** In the result, `pin` is the hash of the CA's public key. Throws JGD_USAGE. */
 export function readUserFile(pem: string): Required<Pick<PinnedTarget, 'pin' | 'identity'>> {
   const certificates = parseChain(pem)
   const userCertificate = certificates.find(({ ca }) => !ca)

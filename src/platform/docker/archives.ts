@@ -50,16 +50,16 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
 
 /** The path of a layer or an image configuration, in the archive formats both before and since Docker 25. */
 const imagePartPattern = /^(?:blobs\/sha256\/[0-9a-f]{64}|[0-9a-f]{64}(?:\.json|\/layer\.tar))$/
-/** Before Docker 25, a layer that occurs twice in an image is a link. */
+/** Before Docker 25, the second occurrence of a layer in an image is stored as a symbolic link to the first. */
 const layerLinkPattern = /^\.\.\/[0-9a-f]{64}\/layer\.tar$/
 const manifestName = 'manifest.json'
 const manifestBytesMax = 2 ** 20
 
 /**
  * The engine gives a loaded image the names that its archive lists, and removes these names from other images. Any
- * `deploy` token may upload a blob, and that must not let it replace the image of a privileged unit. So the engine gets
- * a new archive, with only the layers, the configuration and a manifest without names. Throws JGD_IMAGE_PULL, and the
- * errors of `archive`.
+ * `deploy` token is allowed to upload an archive, and could use those names to replace the image of a privileged unit.
+ * So the engine gets a new archive, with only the layers, the configuration and a manifest without names. Throws
+ * JGD_IMAGE_PULL, and the errors of `archive`.
  */
 export async function* withoutImageNames(
   archive: AsyncIterable<Uint8Array>,
@@ -113,8 +113,8 @@ function manifestWithoutNames(manifest: string): string {
 }
 
 /**
- * BuildKit normally talks back to its client over gRPC, for files and for registry logins. It needs no such session
- * when the context is an archive and the base images are present.
+ * BuildKit normally talks back to its client over gRPC, for files and for registry logins. This function opens no such
+ * session. BuildKit needs none if the context is an archive and the base images are present.
  */
 async function* build(
   connection: DockerConnection,
@@ -176,7 +176,7 @@ async function* upload(
   }
 }
 
-/** dockerode's own methods for these requests cannot be aborted, or need gRPC. */
+/** Sends a raw request, because dockerode's own methods for these requests either cannot be aborted or need gRPC. */
 const openStream = (
   docker: Docker,
   request: Parameters<Docker['modem']['dial']>[0],

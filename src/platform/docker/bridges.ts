@@ -1,4 +1,4 @@
-/** The host's interfaces to the containers of a Docker engine. */
+/** Finds the bridge interfaces that connect the host to the containers of a Docker engine. */
 import { readdir } from 'node:fs/promises'
 import path from 'node:path'
 import type { DockerConnection } from './connection.ts'
@@ -11,7 +11,7 @@ export const bridgeNameOption = 'com.docker.network.bridge.name'
 export const jangadaBridgePrefix = 'jgd-'
 
 /**
- * Each network of the `bridge` driver has one interface on the host, a bridge. A bridge that is also
+ * Returns the names of the bridges. Each network of the `bridge` driver has one on the host. A bridge that is also
  * connected to the machine's own network is left out: packets from other machines enter through it, and its
  * containers have addresses of their own in that network. `root` is where this process sees the host's file
  * system: `/`, or another directory in tests. Rejects with JGD_ENGINE_DOWN.

@@ -62,7 +62,7 @@ function fieldsOf(message: Buffer): [number, Buffer][] {
   while (at < message.length) {
     const key = readInteger()
     const wireType = key % 8
-    // These messages have no fields of fixed size.
+    // Other wire types are not handled, because BuildKit's progress messages have no fixed-size fields.
     if (wireType !== wireTypes.integer && wireType !== wireTypes.bytes) break
     const value = readInteger()
     const length = wireType === wireTypes.bytes ? value : 0

@@ -11,8 +11,8 @@ import { engineError, statusOf } from './errors.ts'
 /** An engine that does not answer a read request in this time counts as down. */
 const readTimeoutMsDefault = 5_000
 /**
- * For requests that change something. Creating and starting a container use the disk and the kernel, and take
- * seconds on a busy machine.
+ * The time limit for requests that change something. Creating and starting a container use the disk and the kernel, and
+ * take seconds on a busy machine.
  */
 const changeTimeoutMs = 60_000
 /** An unused connection is closed after this time, as Node's own `http.Agent` does. */
@@ -36,7 +36,8 @@ type ModemCallback = (error: unknown, response: unknown) => void
 
 /**
  * docker-modem formats the options of each request for a debug message, including the `http.Agent` and all its
- * sockets, even when debug messages are off. That took the main thread 10 ms per request.
+ * sockets, even when debug messages are off. That took the main thread 10 ms per request. Objects with this property
+ * are formatted as `…` instead.
  */
 const briefDescription = { [inspect.custom]: () => '…' }
 
@@ -60,7 +61,7 @@ export class DockerConnection {
   /** The timeout signal for the requests that `#withTimeout` is starting; otherwise undefined. */
   #currentTimeout: AbortSignal | undefined
   /**
-   * The last version that the engine accepted. The engine may refuse it later, because engines are replaced
+   * The last API version that the engine accepted. It might refuse this version later, because Docker can be upgraded
    * while the node runs.
    */
   #apiVersion = apiVersion
@@ -99,7 +100,7 @@ export class DockerConnection {
     send: (docker: Docker, signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
     return this.call(async (docker) => {
-      // `AbortSignal.timeout` would also fire after each finished request.
+      // Avoid `AbortSignal.timeout`: it cannot be cancelled, so it would fire even after the request has finished.
       const timeout = new AbortController()
       const signal = Object.assign(timeout.signal, briefDescription)
       const timer = setTimeout(() => timeout.abort(), limitMs).unref()

@@ -47,7 +47,7 @@ export interface DockerOptions {
 
 export const defaultDockerSocket = '/var/run/docker.sock'
 
-/** The limit of simultaneous inspections. */
+/** The maximum number of simultaneous `docker inspect` requests. */
 const parallelRequestsMax = 8
 /** The time limit from SIGKILL until the engine reports the container's exit. */
 const killTimeoutMs = 30_000
@@ -175,7 +175,7 @@ class DockerEngine implements Containers {
       try {
         await this.#connection.read(request)
       } catch (error) {
-        // An error with an HTTP status is a response too.
+        // An error with an HTTP status shows that the engine has answered, so it does not count as a hang.
         if (statusOf(error) === undefined) return command
       }
     }
@@ -274,7 +274,8 @@ class DockerEngine implements Containers {
       // The engine also answers 404 for a missing plugin, such as the driver of a volume.
       const { message } = engineError(error)
       if (/\bplugin\b.* not found/.test(message)) throw new JangadaError('JGD_BAD_REQUEST', message)
-      // The cause is left out. It adds nothing, and users read this message in the state of the unit.
+      // The engine's error is not attached as the cause. It adds nothing, and users read this message in the state of
+      // the unit.
       throw new JangadaError('JGD_IMAGE_MISSING', `image ${spec.Image} is not on this machine`)
     }
   }

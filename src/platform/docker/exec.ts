@@ -15,7 +15,7 @@ import { splitOutput } from './streams.ts'
  */
 const detachKeys = 'ctrl-^,ctrl-^,ctrl-^,ctrl-^'
 
-/** A command that has not started after 5 s (100 checks, 50 ms apart) will not start. */
+/** `hangUp` gives up on a command that has not started after 5 s (100 checks, 50 ms apart). */
 const startChecksMax = 100
 const startCheckMs = 50
 const attachTimeoutMs = 30_000
@@ -81,7 +81,7 @@ export async function dockerAttach(
     )
     return StatusCode
   }
-  // The container of a job may be removed before a slow client has read its output.
+  // Start to wait now, because a job's container might be removed before a slow client asks for the exit code.
   const nextExit = waitUntil('next-exit')
   nextExit.catch(() => undefined)
   return processOn(stream, hasTerminal, {
@@ -103,7 +103,7 @@ interface ProcessRequests extends Pick<ExecProcess, 'exitCode'> {
 }
 
 function processOn(stream: Duplex, hasTerminal: boolean, requests: ProcessRequests): ExecProcess {
-  // Input that arrives after the end of the process causes an error on the closed stream.
+  // Ignore write errors: input that arrives after the process has ended causes one on the closed stream.
   stream.on('error', () => undefined)
   const output = untilDestroyed(stream)
   return {

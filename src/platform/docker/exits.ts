@@ -42,7 +42,7 @@ export class AnnouncedExits {
     if (event.Action !== 'die' || before?.state !== 'running') return
     const exitCode = Number.parseInt(event.Actor?.Attributes?.exitCode ?? '', 10)
     const finishedAtMs = Math.floor((event.timeNano ?? 0) / 1e6)
-    // An event that is read late may belong to the run before the inspected one.
+    // An event that is read late may be about an earlier run of the container than the one that `before` describes.
     const isOfThisRun = finishedAtMs > (before.startedAtMs ?? Infinity)
     if (!isOfThisRun || Number.isNaN(exitCode) || this.#needsInspection.has(id)) return
     const { health: _health, ...facts } = before

@@ -102,8 +102,8 @@ export class DockerImages {
   }
 
   /**
-   * Removes one name after the other and then the id, never by force: before the last name is removed, the
-   * engine itself checks again whether a container uses the image.
+   * Removes one name after the other and then the id, never by force. Without force, the engine itself checks again
+   * that no container uses the image before it removes the last name.
    */
   async remove(id: string, names: readonly string[]): Promise<void> {
     const image = await this.#inspect(id)
@@ -132,8 +132,9 @@ export class DockerImages {
   }
 
   /**
-   * Reads the data directories from the engine's `info`. The agent requests `info` when it first connects, not for each
-   * disk check, because the engine does not answer `info` while a DNS lookup for a registry hangs.
+   * Reads the data directories from the engine's `info`. They are cached, so that disk checks need no `info` request.
+   * The agent requests `info` when it first connects. This matters because the engine does not answer `info` while a
+   * DNS lookup for a registry hangs.
    */
   setDataDirectories(info: Readonly<Record<string, unknown>>): readonly string[] {
     const { DockerRootDir, DriverStatus } = info as unknown as EngineData

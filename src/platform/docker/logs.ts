@@ -103,7 +103,7 @@ export class DockerLogs {
   }
 }
 
-/** All sockets read into this buffer, and each read is copied at once. */
+/** All sockets read into this buffer, and the data of each read is copied out immediately. */
 let readBuffer: Buffer | undefined
 
 /**
@@ -205,7 +205,7 @@ export class LogDecoder {
     return lines
   }
 
-  /** Returns the last lines, if they have no newline. */
+  /** Call this at the end of the response. Returns the remaining lines, which have no final newline. */
   end(): OutputLine[] {
     const lines: OutputLine[] = []
     if (this.#hasTerminal) this.#addMessage(lines, 'stdout', this.#rest, 0, this.#rest.length)
@@ -277,8 +277,8 @@ interface UnfinishedLine extends Pick<OutputLine, 'timeUs' | 'stream'> {
 }
 
 /**
- * Returns the text so far as a line. The rest of the text gets a serial number of at least 1000, which cannot collide
- * with those taken from timestamps (0 to 999).
+ * Returns the text so far as a line. `serial` distinguishes lines with the same `timeUs`. The rest of the text gets a
+ * serial of at least 1000, which cannot collide with those taken from the nanoseconds of timestamps (0 to 999).
  */
 function takeText(unfinished: UnfinishedLine): OutputLine {
   const { timeUs, serial, stream, parts } = unfinished

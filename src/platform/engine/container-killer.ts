@@ -1,6 +1,6 @@
 /**
- * Kills containers without the engine. It finds their processes in `/proc`. All work is synchronous and in
- * this thread, because the caller has no time to wait and memory may be short.
+ * Kills containers without going through the Docker engine. It finds their processes in `/proc`. All work is
+ * synchronous and in this thread, because the caller has no time to wait and memory may be short.
  */
 import { closeSync, constants, openSync, readdirSync, readFileSync, writeSync } from 'node:fs'
 

@@ -1,7 +1,7 @@
 /**
  * Checks that the firewall rules of the Docker engine exist. The engine creates them when it starts. When
- * another program loads a new set of rules, they are lost and nothing creates them again (moby/moby#12294,
- * docker/for-linux#1472).
+ * another program loads a new set of rules, the engine's rules are lost and nothing creates them again
+ * (moby/moby#12294, docker/for-linux#1472).
  */
 import { runCommand } from '../commands.ts'
 import { readEngineSettings, type EngineSettings } from './settings.ts'

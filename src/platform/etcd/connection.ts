@@ -1,4 +1,4 @@
-/** The parts that HTTP/1.1 and gRPC share on etcd's ports. */
+/** Code shared by the HTTP/1.1 and gRPC servers of the etcd-compatible API. */
 import type { Writable } from 'node:stream'
 import type { EtcdClient } from '../../node/api/etcd/exchange.ts'
 import type { HeldRequest } from '../limits/held-bytes.ts'
@@ -32,7 +32,10 @@ export function withToken(client: EtcdClient, authorization: unknown): EtcdClien
   return { ...client, bearer }
 }
 
-/** Resolves when `chunk` has been passed on to the kernel, or when `signal` aborts. Never rejects. */
+/**
+ * Resolves when `chunk` has been passed on to the kernel, or when `signal` aborts. Never rejects. Until then, the chunk
+ * counts against the port's memory limit: `held.hold` sets the request's total bytes, so passing 0 releases them.
+ */
 export function writeChunk(
   output: Writable,
   chunk: Uint8Array | string,

@@ -21,9 +21,10 @@ import { type EtcdConnection, withToken, writeChunk } from './connection.ts'
 import type { HeldRequest } from '../limits/held-bytes.ts'
 
 const sessionOptions = {
-  // Further calls wait in the client.
+  // Calls beyond `maxConcurrentStreams` wait in the client.
   settings: { maxConcurrentStreams: 1000, maxHeaderListSize: 16_384 },
-  // In megabytes. Node would refuse calls while one large response waits; `HeldBytes` limits the memory instead.
+  // In megabytes. With a low limit, Node would refuse calls while one large response is unsent. `HeldBytes` limits the
+  // memory instead.
   maxSessionMemory: 256,
 }
 const responseHeaders = { ':status': 200, 'content-type': 'application/grpc' }
@@ -156,7 +157,7 @@ function endWithTrailers(
 ): void {
   stream.on('wantTrailers', () => {
     stream.sendTrailers(trailers)
-    // The stream would stay open for as long as the client keeps its own half open.
+    // Close the stream explicitly. Otherwise it would stay open for as long as the client keeps its own half open.
     if (!stream.readableEnded) setImmediate(() => stream.close(constants.NGHTTP2_NO_ERROR))
   })
   stream.end(lastFrame)

@@ -7,7 +7,7 @@ import type { EtcdApi, EtcdClient } from '../../node/api/etcd/exchange.ts'
 import { type EtcdConnection, requestTimeoutMs, withToken, writeChunk } from './connection.ts'
 import type { HeldRequest } from '../limits/held-bytes.ts'
 
-/** Patroni reuses its connection every 10 s, and other clients less often. */
+/** Long, because clients leave connections idle between requests: Patroni for 10 s, and other clients for longer. */
 const keepAliveTimeoutMs = 300_000
 const timeoutsCheckEveryMs = 5000
 const loopbackHost = /^(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?$/i
@@ -70,7 +70,7 @@ export class EtcdHttpServer {
       return void response.end(result.body)
     }
     response.flushHeaders()
-    // A watch keeps its request in memory.
+    // A watch keeps its request body in memory, so count the body together with the unsent output.
     const output: HeldRequest = { ...held, hold: (bytes) => held.hold(body.length + bytes) }
     for await (const chunk of result.body) await writeChunk(response, chunk, output, signal)
     response.end()
@@ -99,8 +99,8 @@ function trackUntilClosed(
 /**
  * Returns the reason for refusing a request that a web page may have sent. A web page can make a browser on this
  * machine send requests to the loopback address. The browser then sends `Origin`, or, after DNS rebinding, the page's
- * own name as `Host`. The GET for an image or a script has only `Sec-Fetch-Site`, which is `none` if the user has typed
- * the address.
+ * own name as `Host`. A page's GET for an image or a script has no `Origin`, and is recognised by `Sec-Fetch-Site`.
+ * That header is `none` if the user has typed the address, which is allowed.
  */
 function refusalOf({ headers }: IncomingMessage, { mode }: EtcdClient): string | undefined {
   if (headers.origin !== undefined) return 'requests of web pages are refused; omit "Origin"'

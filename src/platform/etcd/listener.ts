@@ -34,7 +34,7 @@ export interface EtcdListenerOptions {
 
 const connectionsMax = 1024
 const connectionLimits: Readonly<Record<EtcdMode, ConnectionLimits>> = {
-  // All clients have the same address.
+  // All local clients use the loopback address, so only the total limit is meaningful.
   local: {
     total: connectionsMax,
     outside: connectionsMax,
@@ -42,7 +42,7 @@ const connectionLimits: Readonly<Record<EtcdMode, ConnectionLimits>> = {
     unauthenticated: connectionsMax,
     unauthenticatedPerAddress: connectionsMax,
   },
-  // The same as on the port of the API.
+  // The same limits as on the port of Jangada's own API.
   tls: {
     total: connectionsMax,
     outside: 768,
@@ -51,7 +51,7 @@ const connectionLimits: Readonly<Record<EtcdMode, ConnectionLimits>> = {
     unauthenticatedPerAddress: 256,
   },
 }
-/** See `HeldBytes`. This allows 16,384 open requests. */
+/** The memory limit for all open requests of the port (see `HeldBytes`). It allows at most 16,384 requests. */
 const heldBytesMax = 134_217_728
 /** TCP keepalive detects a watching client whose machine has lost power. */
 const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 }
@@ -118,7 +118,8 @@ export class EtcdListener {
   #createPlainServer(): Server {
     return createServer(socketOptions, (socket) => {
       socket.on('error', () => socket.destroy())
-      // With `route_localnet`, which Docker may set, the kernel delivers a container's packets to 127.0.0.1.
+      // Check the source address too. With `route_localnet`, which Docker may set, the kernel delivers a container's
+      // packets to 127.0.0.1.
       if (!plainAddress(socket.remoteAddress).startsWith('127.')) socket.destroy()
       else peek(socket, http2Start.length, (start) => this.#accept(socket, start === http2Start))
     })
@@ -128,7 +129,8 @@ export class EtcdListener {
     const options = {
       ...socketOptions,
       ...new TlsIdentity(this.#options.identity).contextOptions,
-      // Clients such as curl offer both protocols, and only gRPC is served over HTTP/2.
+      // Clients such as curl offer both protocols, and must get HTTP/1.1, because only gRPC is served over HTTP/2. So
+      // HTTP/1.1 comes first.
       ALPNProtocols: ['http/1.1', 'h2'],
       handshakeTimeout: requestTimeoutMs,
       requestCert: true,

@@ -94,7 +94,8 @@ export async function writeTarZstd(
     { signal },
   )
   const packed = packFiles(archive, files)
-  // A failure in either packing or writing aborts the other. The file is closed first, so that the caller can remove it.
+  // A failure in either packing or writing aborts the other. Wait for `written` first: the file is then closed, and the
+  // caller can remove it.
   packed.catch((error: unknown) => archive.destroy(error as Error))
   await written
   await packed

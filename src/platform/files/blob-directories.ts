@@ -1,4 +1,7 @@
-/** Implements `ports/BlobDirectories` with one directory for each copy of a blob. */
+/**
+ * Implements `ports/BlobDirectories` with one directory for each unpacked copy of a blob. A blob is a tar archive of
+ * files that a container mounts. Privileged and unprivileged units get separate copies.
+ */
 import {
   chmod,
   chown,
@@ -22,7 +25,7 @@ import { makeDurablePath, syncDirectory } from './disk.ts'
 import type { BlobDirectories } from '../../ports/files/blobs.ts'
 import { namesIn } from './file-tree.ts'
 
-/** An empty file that is written last. If a file has a later ctime, a container has changed it. */
+/** An empty file that is written after unpacking. If an unpacked file has a later ctime, a container has changed it. */
 const marker = 'unpacked'
 /** Marks the directory of a blob that is being unpacked or removed. */
 const temporarySuffix = '.part'
@@ -30,7 +33,7 @@ const temporarySuffix = '.part'
 const permissionBits = 0o777
 
 /**
- * Space to keep free, because a member's log may share the disk. It is small, because diskless machines have little
+ * Space to keep free, because the Raft log may be on the same disk. It is small, because diskless machines have little
  * to spare.
  */
 const defaultReservedBytes = 64 * 2 ** 20
@@ -41,7 +44,7 @@ export function blobDirectories(
   reservedBytes = defaultReservedBytes,
 ): BlobDirectories {
   const temporaryOf = (copy: string): string => path.join(directory, `${copy}${temporarySuffix}`)
-  // This runs once, before this process creates a temporary directory of its own.
+  // The cleanup runs only one time, before this process creates a temporary directory of its own.
   let cleanup: Promise<void> | undefined
   const cleanUp = (): Promise<void> => (cleanup ??= removeTemporaries(directory))
   return {

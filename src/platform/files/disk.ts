@@ -14,8 +14,8 @@ import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import { SyncWritePolicy } from './sync-write-policy.ts'
 
 /**
- * Zeros are written in pieces of this size. Newer kernels cache each piece as one folio, and ext4 then visits all blocks of
- * the folio for each small write to it.
+ * Zeros are written in pieces of this size. Larger pieces would slow down later writes: newer kernels cache each piece
+ * as one folio, and ext4 then visits all blocks of the folio for each small write to it.
  */
 const zeroChunkBytes = 128 * 1024
 
@@ -207,7 +207,7 @@ async function attempt<T>(operation: string, name: string, work: () => Promise<T
     return await work()
   } catch (error) {
     if (!isSystemError(error)) throw error
-    // A directory must be opened before it is synced. If only the open fails, no data was lost.
+    // Syncing a directory begins with opening it. A failed open loses no data, so it is not a sync failure.
     const isSyncFailure = operation.startsWith('sync') && error.syscall !== 'open'
     throw new DiskError(
       error.code,

@@ -1,4 +1,7 @@
-/** Implements `ports/ResultDirectories` below one directory. Containers write the content, so none of it is trusted. */
+/**
+ * Implements `ports/ResultDirectories` below one directory. A job's container writes its output files into a result
+ * directory, so none of it is trusted.
+ */
 import { constants } from 'node:fs'
 import { chmod, lstat, mkdir, opendir, readdir, readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
@@ -64,7 +67,7 @@ async function listFiles(top: string): Promise<string[] | undefined> {
   return files
 }
 
-/** A running container may remove or replace an entry while it is listed. */
+/** Resolves with undefined if the entry is gone: a running container can remove or replace it during the listing. */
 const unlessGone = <T>(access: Promise<T>): Promise<T | undefined> =>
   access.catch((error: NodeJS.ErrnoException) =>
     error.code === 'ENOENT' || error.code === 'ENOTDIR' ? undefined : Promise.reject(error),

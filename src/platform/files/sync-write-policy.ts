@@ -6,9 +6,9 @@
  * synchronous only if the last fdatasync was quick.
  */
 
-/** Copying more bytes takes longer than passing the write to another thread. */
+/** The largest synchronous write. Copying more bytes would take longer than passing the write to another thread. */
 const bytesMax = 64 * 1024
-/** A sync within this time shows that the disk is not busy. A hard disk takes ten milliseconds. */
+/** An fdatasync within this time shows that the disk is not busy. On an idle hard disk it takes ten milliseconds. */
 const quickSyncMs = 20
 /** A write that took longer was delayed by the disk, even if the syncs were quick. */
 const slowWriteMs = 3

@@ -1,12 +1,17 @@
-/** Reads the output of host units with `journalctl`. */
+/** Uses `journalctl` to read the output of host units: units that the machine's systemd runs, outside a container. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { lineLengthMax, type OutputLine } from '../../base/logs/output-lines.ts'
 import type { LogOptions } from '../../ports/engine/containers.ts'
 
-/** An entry with more characters of JSON is skipped. journald divides the output of a unit at 48 KiB. */
+/**
+ * An entry with more characters of JSON is skipped. That is rare, because journald splits a unit's output lines at 48
+ * KiB.
+ */
 const entryLengthMax = 4 * 1024 * 1024
-/** A program that calls journald directly may write a message of several lines. Further lines are left out. */
+/**
+ * A program that calls journald directly may write a message of several lines. Lines beyond this number are left out.
+ */
 const linesPerEntryMax = 1024
 
 /** When this process has no file descriptors left, the child has no `stdout`. */

@@ -1,4 +1,7 @@
-/** Finds the process at the other end of a Unix socket. Node.js cannot read SO_PEERCRED, so koffi does. */
+/**
+ * Finds the process at the other end of a Unix socket. Node.js cannot read SO_PEERCRED, so this calls `getsockopt`
+ * through koffi, an FFI library.
+ */
 import type net from 'node:net'
 import { loadKoffi } from '../koffi.ts'
 

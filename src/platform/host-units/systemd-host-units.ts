@@ -1,4 +1,7 @@
-/** Implements `ports/HostUnits` with files in `/run/systemd/system`, D-Bus and `journalctl`. */
+/**
+ * Implements `ports/HostUnits` with files in `/run/systemd/system`, D-Bus and `journalctl`. A host unit is a unit that
+ * the machine's systemd runs, outside a container.
+ */
 import { existsSync } from 'node:fs'
 import { chmod, chown, rename, rm, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -26,9 +29,9 @@ const unitDirectory = '/run/systemd/system'
 const anchorTarget = 'jangada-host-units.target'
 const proxySocket = 'jangada-docker-proxy.socket'
 const proxyService = 'jangada-docker-proxy.service'
-/** The proxy's `CacheDirectory=`. It loads native code from there, which `/run` may forbid. */
+/** The Docker proxy's `CacheDirectory=`. The proxy loads native code from there, because `/run` might be `noexec`. */
 export const proxyCacheDirectory = '/var/cache/jangada'
-/** A response of systemd is reused for this long, unless a signal says that it has changed. */
+/** A response of systemd is reused for this long, unless a D-Bus signal reports that the unit has changed. */
 const responseLifetimeMs = 4000
 const stopPollMs = { min: 20, max: 500 }
 const sigkill = 9
@@ -79,8 +82,8 @@ export class SystemdHostUnits implements HostUnits {
       const status = await this.#statuses
         .get(name, () => this.#manager.status(name))
         .catch(() => undefined)
-      // systemd can never start a unit whose permit file is gone. Report an empty hash, so that the agent reinstalls
-      // the unit.
+      // A unit with fencing starts only while its permit file exists, so it can never start again after the file was
+      // deleted. Report an empty hash, so that the agent reinstalls the unit.
       const isRevoked = owner.fence !== undefined && !existsSync(this.permitFileOf(owner.fence.id))
       return { name: name as UnitName, owner: isRevoked ? { ...owner, hash: '' } : owner, status }
     }
@@ -108,7 +111,8 @@ export class SystemdHostUnits implements HostUnits {
 
   async install(name: string, text: string, owner: HostUnitOwner): Promise<void> {
     const owners = await this.#readOwners()
-    // A permit file is written once. The fencer may have deleted it since.
+    // Write the permit file only at the first installation. If it is missing later, the fencer has deleted it on
+    // purpose.
     const needsPermit = owner.fence !== undefined && !owners.has(name)
     // Write the record first: a unit file without a record is taken for one of the machine's own units. The record has
     // no hash until systemd has read the file, so that an interrupted installation is removed.
@@ -229,7 +233,7 @@ export class SystemdHostUnits implements HostUnits {
     }
   }
 
-  /** The files of the anchor and of the Docker proxy, by name. */
+  /** The unit files of `anchorTarget` and of the Docker proxy, by name. */
   async #supportUnits(): Promise<ReadonlyMap<string, string>> {
     const { engineSocket, ownCommand, records } = this.#options
     // The proxy must admit no more users than the engine does.
@@ -261,7 +265,7 @@ export class SystemdHostUnits implements HostUnits {
 async function writeUnitFile(name: string, text: string): Promise<void> {
   const file = path.join(unitDirectory, name)
   await writeFile(file, text, { mode: 0o600 })
-  // systemd warns about a file that others cannot read, because it shows its settings to all users anyway.
+  // systemd warns about a unit file that is not world-readable, because all users can query the unit's settings anyway.
   await chmod(file, 0o644)
 }
 

@@ -36,9 +36,12 @@ const mark = Buffer.alloc(4096)
 mark.write('JANGADA is preparing this disk\n')
 const markAt = mebibyte / 2
 
-/** All known signatures are in the first or last bytes of a disk, or in one of the copies below. */
+/**
+ * All known file system and partition table signatures are within this many bytes of either end of a disk, or at
+ * `copiesAt`.
+ */
 const endBytes = 4 * mebibyte
-/** Copies of superblocks: of ext4 with blocks of 1 KiB and 4 KiB, and of btrfs. */
+/** The offsets of backup superblocks: of ext4 with blocks of 1 KiB and 4 KiB, and of btrfs. */
 const copiesAt = [8 * mebibyte, 128 * mebibyte, 64 * mebibyte] as const
 const copyBytes = 64 * 1024
 
@@ -135,8 +138,8 @@ async function readDevice(name: string): Promise<BlockDevice> {
 }
 
 /**
- * In sysfs, the path of a disk has the remote port (Fibre Channel) or the session (iSCSI) through which the kernel
- * found it.
+ * Whether the disk is attached over a network. The sysfs path of such a disk contains a remote port (Fibre Channel) or
+ * a session (iSCSI), or its NVMe transport is not PCIe.
  */
 export const isInStorageNetwork = (sysfsPath: string, transports: readonly string[]): boolean =>
   /\/(rport-|session)\d/.test(sysfsPath) || transports.some((transport) => transport !== 'pcie')
@@ -223,8 +226,9 @@ const isZero = async (disk: FileHandle, at: number, length: number): Promise<boo
   (await readBytes(disk, at, length)).equals(Buffer.alloc(length))
 
 /**
- * The label of a disk that has the mark. Undefined if the disk also has content that `prepare` did not write. Somebody
- * may have installed another system since then: partitioning tools do not overwrite the mark.
+ * The label of a disk that has the mark. Undefined if the disk also has content that `prepare` did not write. That
+ * happens if somebody installs another system after an interrupted `prepare`, because partitioning tools do not
+ * overwrite the mark.
  */
 async function readUnfinishedLabel(
   name: string,
@@ -275,7 +279,7 @@ async function hasOnlyOwnPartitions(name: string): Promise<boolean> {
   for (const [index, expected] of partitionNames.entries()) {
     const device = partitionPath(name, index + 1)
     const found = await probe(device)
-    // If this field is missing, `blkid` has failed and the content is unknown.
+    // If `PART_ENTRY_NAME` is missing, `blkid` has failed and the content is unknown.
     if (found.get('PART_ENTRY_NAME') !== expected) return false
     const isBlank = [...found.keys()].every((key) => /^(PART_ENTRY_.*|DEVNAME|)$/.test(key))
     const isOwnFileSystem =
@@ -283,7 +287,8 @@ async function hasOnlyOwnPartitions(name: string): Promise<boolean> {
       found.get('TYPE') === 'ext4' &&
       found.get('LABEL') === fileSystemLabel
     if (isOwnFileSystem) continue
-    // mkfs.ext4 writes the first block last. Encrypted data may have no signature, but it is not all zeros either.
+    // The first block must also be all zeros, to rule out encrypted data, which can lack a signature. An interrupted
+    // mkfs.ext4 passes this test, because it writes the first block last.
     const isZeroed = await withDevice(device, constants.O_RDONLY, (each) => isZero(each, 0, 4096))
     if (!isBlank || !isZeroed) return false
   }

@@ -20,7 +20,7 @@ import { readHostMemory } from './memory.ts'
 import { readMachineUsage, virtualLink } from './kernel-usage.ts'
 
 export interface HostOptions {
-  /** Called before the process ends, to flush the log; must not throw. */
+  /** Called before the process ends, so that the log can be flushed. It must not throw. */
   readonly beforeExit?: (code: number, reason: string) => void
 }
 
@@ -66,9 +66,8 @@ const urgentPriority = -14
  * heartbeat of the agent or of Raft looks like a failed machine. Returns false when the system does not allow
  * it.
  *
- * Each thread has its own priority, and V8's threads already exist. They are raised too: the main thread
- * waits for them in every garbage collection, and would wait for seconds if they ran after all other
- * processes.
+ * Each thread has its own priority, and V8's threads already exist. Their priority is raised too: the main thread waits
+ * for them in every garbage collection, and would wait for seconds if they had to compete with busy containers.
  */
 export function raisePriority(): boolean {
   // The main thread has the same id as the process.
@@ -86,7 +85,9 @@ export function nameProcess(name: string): void {
   }
 }
 
-/** Returns false when the system does not allow it, or when the thread has ended. */
+/**
+ * Raises the priority of one thread. Returns false when the system does not allow that, or when the thread has ended.
+ */
 function raiseThread(thread: number): boolean {
   try {
     os.setPriority(thread, urgentPriority)
@@ -130,8 +131,8 @@ async function readTextFile(file: string, bytesMax: number): Promise<string | nu
 }
 
 /**
- * `root` is `/`, or a directory with a `sys` and a `proc` in it. Facts are left out when their files are
- * missing.
+ * Reads the machine's hardware and kernel facts. `root` is `/`, or a directory with a `sys` and a `proc` in it. Facts
+ * are left out when their files are missing.
  */
 export async function readHostFacts(root: string): Promise<HostFacts> {
   const at = (name: string): string => path.join(root, name)
@@ -160,8 +161,9 @@ interface Interface {
 }
 
 /**
- * The permanent addresses of network cards. A machine that is simulated with a network namespace has no card. In that
- * case explicitly assigned addresses are used: they are equally stable, whereas random addresses change at every start.
+ * The permanent MAC addresses of the network cards. A machine that is simulated with a network namespace has no card.
+ * In that case explicitly assigned addresses are used: they are equally stable, whereas random addresses change at
+ * every start.
  */
 async function readMacs(directory: string): Promise<string[]> {
   const names = await readdir(directory).catch(() => [])

@@ -3,7 +3,7 @@
  * stats API reads the same files, but it needs one request per container, and it hangs whenever Docker hangs.
  *
  * All files are read one after another in libuv's thread pool. So a slow `memory.stat` does not block the event loop.
- * It occupies only one thread, which leaves the others free for writes to the Raft log.
+ * The reads occupy only one thread, which leaves the others free for writes to the Raft log.
  */
 import { closeSync, openSync, read } from 'node:fs'
 import { access, readdir, stat } from 'node:fs/promises'
@@ -19,7 +19,7 @@ const idPattern = /[0-9a-f]{64}/
 export const virtualLink = /^(docker|br-|jgd-|veth|virbr|cni|flannel|tap)/
 /** `/proc/stat` counts in USER_HZ, which is 100 on all supported architectures. */
 const tickMs = 10
-/** The statistics of disks count in these sectors, whatever the device uses. */
+/** The kernel's disk statistics are in sectors of this size, whatever the real sector size of the device is. */
 const sectorBytes = 512
 /** If a container's cgroup does not count disk I/O, the I/O of at most this many of its processes is read instead. */
 const processesMax = 64
@@ -92,8 +92,8 @@ export class ContainerUsageReader {
 
   /**
    * Sums the I/O of the processes of a container whose cgroup does not count it. The counters of a process include the
-   * children that it has reaped. The sum falls when any other process ends, such as a health check, so only its
-   * increases count.
+   * children that it has reaped. The sum falls when a process ends that no process of the container reaps, such as a
+   * health check. So only the increases of the sum are added to the total.
    */
   async #readProcessIo(id: string, { directory }: Cgroup): Promise<KnownContainer['processIo']> {
     const pids = (await readText(`${directory}/cgroup.procs`)).match(/\d+/g) ?? []
@@ -144,7 +144,8 @@ export async function readMachineUsage(root: string): Promise<MachineUsage | und
 
 /**
  * A machine that is itself a container sees the whole computer in `/proc`, and its own usage at the root of its cgroup
- * hierarchy. Undefined on other machines: the true root lacks `memory.current`, and only it has `release_agent`.
+ * hierarchy. Returns that usage, or undefined if the machine is not a container. The kernel's real root cgroup is
+ * recognised by its files: in v2 it lacks `memory.current`, and in v1 it is the only cgroup with `release_agent`.
  */
 async function readEnclosingCgroups(root: string): Promise<ResourceUsage | undefined> {
   const has = (name: string): Promise<boolean> => exists(path.join(root, 'sys/fs/cgroup', name))
@@ -155,7 +156,8 @@ async function readEnclosingCgroups(root: string): Promise<ResourceUsage | undef
 
 /**
  * Finds the cgroups in the text of `/proc/PID/cgroup`. A line is `4:cpu,cpuacct:/docker/ID`, or in version 2
- * `0::/docker/ID`. A container may have cgroups below its own.
+ * `0::/docker/ID`. The process may be in a child cgroup of its container, so the path is cut off after the container
+ * id.
  */
 function cgroupsOf(root: string, cgroupFile: string): Cgroups {
   const lines = [...cgroupFile.matchAll(/^\d+:([^:]*):(.*)$/gm)]
@@ -246,7 +248,10 @@ async function readLinks(root: string, pid: string): Promise<readonly Link[]> {
     .filter(({ name }) => name !== 'lo')
 }
 
-/** The network cards, without the bonds and VLANs on top of them. A machine that is a container has no card. */
+/**
+ * The network cards, without the bonds and VLANs on top of them. A machine that is a container has no card, so all its
+ * links except those of container engines are returned.
+ */
 async function outerLinks(root: string): Promise<readonly Link[]> {
   const links = (await readLinks(root, 'self')).filter(({ name }) => !virtualLink.test(name))
   const cards: Link[] = []
@@ -256,7 +261,7 @@ async function outerLinks(root: string): Promise<readonly Link[]> {
   return cards.length > 0 ? cards : links
 }
 
-/** Undefined without a link. */
+/** Undefined if `links` is empty. */
 const sumLinks = (links: readonly Link[]): NetworkUsage | undefined =>
   links.length === 0
     ? undefined

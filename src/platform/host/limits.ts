@@ -17,8 +17,8 @@ const ignoredFileSystems = new Set(
 )
 
 /**
- * The mount points that process 1 sees, because containers get their mounts from these. `root` is `/`, or a
- * directory with a `proc` in it.
+ * The mount points that process 1 sees. Its view is used because the bind mounts of containers come from its mount
+ * namespace. `root` is `/`, or a directory with a `proc` in it.
  */
 export async function readMountPoints(root: string): Promise<readonly string[] | undefined> {
   const lines = await readFile(path.join(root, 'proc/1/mountinfo'), 'utf8').catch(() => '')
@@ -73,8 +73,8 @@ export async function detectFileSystemFailure(
 export async function readKernelResources(root: string): Promise<readonly KernelResource[]> {
   const read = (name: string): Promise<string> =>
     readFile(path.join(root, 'proc', name), 'utf8').catch((error: unknown) => {
-      // A process at its limit cannot read these values. Leaving them out would clear the machine's conditions when
-      // they matter most.
+      // A process at its limit cannot read these values. Leaving them out would clear the machine's warnings about low
+      // resources just when a resource has run out.
       if (['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
       return ''
     })
@@ -88,7 +88,7 @@ export async function readKernelResources(root: string): Promise<readonly Kernel
   const [connections = 0] = await numbers('sys/net/netfilter/nf_conntrack_count')
   const [connectionsMax = 0] = await numbers('sys/net/netfilter/nf_conntrack_max')
   const socketPages = Number(/^TCP:.* mem (\d+)/m.exec(await read('net/sockstat'))?.[1] ?? 0)
-  // Only the machine's own network namespace has this file.
+  // Only the kernel's initial network namespace has this file.
   const [, , socketPagesMax = 0] = await numbers('sys/net/ipv4/tcp_mem')
   const descriptorsMax = Number(/^Max open files +(\d+)/m.exec(await read('self/limits'))?.[1] ?? 0)
   const resources: KernelResource[] = [
@@ -104,7 +104,10 @@ export async function readKernelResources(root: string): Promise<readonly Kernel
 const countDescriptors = async (root: string): Promise<number> =>
   (await readdir(path.join(root, 'proc/self/fd')).catch(() => [])).length
 
-/** The space of the file system with `directory`. Undefined if it has no size. Rejects like `statfs`. */
+/**
+ * The total and free space of the file system that contains `directory`. Undefined if that file system reports no size.
+ * Rejects like `statfs`.
+ */
 export async function readDiskSpace(directory: string): Promise<DiskSpace | undefined> {
   const {
     bsize,

@@ -15,7 +15,7 @@ export const systemPower = (): Power => ({
     if (!(await hasProgram('ethtool'))) return 'ethtool is not installed there'
     const cards = await cardsBelow('/sys/class/net', link)
     const problems = await Promise.all(cards.map(enableOnCard))
-    // A broadcast reaches every network card of a bond or bridge, so one is enough.
+    // A broadcast reaches every network card of a bond or bridge, so it is enough if one card has Wake-on-LAN enabled.
     return problems.includes(undefined) ? undefined : problems[0]
   },
   powerOff: async () => {
@@ -23,7 +23,10 @@ export const systemPower = (): Power => ({
   },
 })
 
-/** Returns the network cards below a bond, bridge or VLAN, or else `link` itself. The kernel allows no cycles. */
+/**
+ * Returns the network cards below a bond, bridge or VLAN, or else `link` itself. The recursion ends, because the kernel
+ * allows no cycles among links.
+ */
 export async function cardsBelow(directory: string, link: string): Promise<string[]> {
   const names = await readdir(path.join(directory, link)).catch(() => [])
   const lower = names.flatMap((name) => /^lower_(.+)/.exec(name)?.[1] ?? [])

@@ -1,4 +1,4 @@
-/** Reads the state of the machine from systemd, where systemd is process 1. */
+/** Reads the state of the machine from systemd, on machines where systemd is process 1. */
 import net from 'node:net'
 
 /** The socket through which root talks to systemd directly, without a bus daemon. `systemctl` uses it too. */

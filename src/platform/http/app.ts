@@ -47,7 +47,9 @@ export interface RegisterOptions {
 
 /** The largest body that is not a stream, in bytes. This is four times the size limit for unit files. */
 export const bodyBytesMax = 1_048_576
-/** The same for routes without authentication: requests to join are a few thousand bytes long. */
+/**
+ * The largest body for routes without authentication. A machine's request to join is only a few thousand bytes long.
+ */
 const openBodyBytesMax = 65_536
 /** Longer than any name in a URL. */
 const parameterLengthMax = 4096
@@ -63,7 +65,8 @@ export async function createApp(
   server: FastifyHttpOptions<Server>,
 ): Promise<FastifyInstance> {
   const { fastify } = await import('fastify')
-  // Without these, fastify would load its own schema compilers, which take several megabytes on every machine.
+  // Without these two functions, fastify would load its own schema compilers, which take several megabytes on every
+  // machine.
   const compilers: object = {
     buildValidator: () => api.compileSchema,
     buildSerializer: () => () => JSON.stringify,
@@ -121,7 +124,7 @@ export async function registerApi(
   }
 }
 
-/** For a plugin without a name, fastify searches all loaded modules for the name of its file. */
+/** Naming a plugin saves time: without a name, fastify searches all loaded modules for the plugin's file name. */
 const namePlugin = <Plugin extends object>(name: string, plugin: Plugin): Plugin =>
   Object.assign(plugin, { [Symbol.for('fastify.display-name')]: name })
 
@@ -155,7 +158,7 @@ function addRoute(
     config: { sendsFiles },
     exposeHeadRoute: answersHead && method === 'GET',
     bodyLimit: access === 'open' ? openBodyBytesMax : bodyBytesMax,
-    // Authorize before the body is read, so that nothing of an unauthorized request is buffered.
+    // Authorize before the body is read, so that the body of an unauthorized request is never buffered.
     onRequest: async (request: FastifyRequest) => {
       request.caller = await api.authorize(request.client, route)
     },
@@ -202,7 +205,8 @@ function registerBodyParsers(
     else void parse(request, text as string, done)
   })
   if (bodyFormat === 'json') return
-  // The connection stays open when the handler stops reading early, because the response has yet to be sent.
+  // `destroyOnReturn: false` keeps the connection open when the handler stops reading early, because the response has
+  // yet to be sent.
   scope.addContentTypeParser('*', (request, payload, done) =>
     done(
       null,
@@ -310,7 +314,7 @@ function ignoreAfterClose({ raw }: FastifyRequest, reply: FastifyReply, done: ()
   raw.socket.destroy()
 }
 
-/** Reads at most one chunk ahead, so that a slow client slows down the source. */
+/** Implements `reply.stream`. Reads at most one chunk ahead, so that a slow client slows down the source. */
 function streamOf(
   this: FastifyReply,
   chunks: AsyncIterable<Uint8Array | string>,

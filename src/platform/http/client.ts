@@ -88,7 +88,7 @@ function sendRequest(
       resolve({ status: response.statusCode ?? 0, chunks: chunksOf(response, socket, target) })
     })
     sendBody(raw, body, (error) => {
-      // A JangadaError comes from the source of the upload. The `error` event of the request reports all
+      // A JangadaError means that reading the data to upload has failed. The `error` event of the request reports all
       // other errors. Errors after the response are ignored: a server may refuse an upload before it has read all
       // of it.
       if (!answered && isJangadaError(error)) reject(error)

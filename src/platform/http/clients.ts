@@ -23,7 +23,7 @@ export class HttpClients {
   readonly #markAuthenticated: (socket: Socket) => void
   #closing = false
 
-  /** `markAuthenticated`: see `ApiClient`. */
+  /** `markAuthenticated` is documented in `ApiClient`. */
   constructor(
     listener: ApiListener,
     identity: () => TlsIdentity | undefined,
@@ -63,9 +63,8 @@ export class HttpClients {
   }
 
   /**
-   * fastify's own `request.signal` is unsuitable, because it aborts as soon as the body has been read. Each request
-   * has its own signal:
-   * a signal that `AbortSignal.any` combines with the listener's own signal would stay in memory until the
+   * fastify's own `request.signal` is unsuitable, because it aborts as soon as the body has been read. The signal is
+   * not built with `AbortSignal.any` from a listener-wide signal either, because it would then stay in memory until the
    * listener closes.
    */
   #signalOf(raw: ServerResponse): AbortSignal {
@@ -88,7 +87,7 @@ function tokenOf(authorization: string): string | undefined {
   if (scheme?.toLowerCase() !== 'basic') return credentials
   const text = Buffer.from(credentials ?? '', 'base64').toString()
   const colon = text.indexOf(':')
-  // People also paste the token into the first field.
+  // People also paste the token into the user name field.
   return text.slice(colon + 1).trim() || text.slice(0, colon).trim() || undefined
 }
 
@@ -102,8 +101,8 @@ function peerOf(
   if (certificate === undefined) return {}
   const name = userNameOf(certificate)
   if (name !== undefined) return { user: { name, keyHash: keyHashOf(certificate) } }
-  // The API checks whether the records list the key (`node/api/auth.ts`). If they do not, the machine has no
-  // permissions.
+  // Any key counts as listed here. The API checks later whether the machine's admission record lists the key
+  // (`node/api/auth.ts`). If it does not, the machine has no permissions.
   const check = checkPeer(socket, identity, () => 'listed')
   if (check.kind === 'accepted') return { machine: check.peer }
   return { certificateError: { code: check.code, message: check.message } }

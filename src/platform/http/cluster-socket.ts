@@ -1,4 +1,7 @@
-/** Implements `ports/SocketServer` with Node's HTTP server and a Docker engine. */
+/**
+ * Implements `ports/SocketServer`: one unix socket per unit, on which the unit's container can use a part of Docker's
+ * API. Uses Node's HTTP server and a Docker engine.
+ */
 import { once } from 'node:events'
 import { chmod, mkdir, rm } from 'node:fs/promises'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
@@ -15,14 +18,17 @@ import {
 import { sha256OfText } from '../crypto/digest.ts'
 import type { DockerConnection } from '../docker/connection.ts'
 
-/** The limit per socket. A proxy uses two or three connections. */
+/** The connection limit per socket. A reverse proxy that discovers containers through the socket uses two or three. */
 const connectionsMax = 32
 /** A client that has not read this many bytes of events is disconnected. It then lists all containers again. */
 const unreadBytesMax = 4 * 1024 * 1024
 /** After each request, the queue pauses for that request's computation time multiplied by this factor. */
 const pauseFactor = 3
 
-/** `parent` must be in a directory that only root can write to. It keeps an empty directory for each former unit. */
+/**
+ * `parent` must be in a directory that only root can write to. Each unit gets a subdirectory of `parent`, which stays
+ * behind, empty, after the unit is gone.
+ */
 export function socketServer(parent: string, connection: DockerConnection): SocketServer {
   // Hash the name, because a unit name may exceed the length limit for socket paths.
   const directoryOf = (unit: string): string => path.join(parent, sha256OfText(unit).slice(0, 24))

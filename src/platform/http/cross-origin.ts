@@ -1,7 +1,7 @@
 /**
- * Protects against cross-site request forgery. A browser attaches its password or certificate to every request to a
- * node, even when a page on another site sends it. The check is that of Go's `http.CrossOriginProtection`: browsers
- * name the source of a request in `Sec-Fetch-Site` or `Origin`, and other clients send neither header.
+ * Protects against cross-site request forgery. A browser attaches the user's password or certificate to every request
+ * to a node, even when a page on another site sends it. The check is that of Go's `http.CrossOriginProtection`:
+ * browsers name the source of a request in `Sec-Fetch-Site` or `Origin`, and other clients send neither header.
  */
 import type { IncomingHttpHeaders } from 'node:http'
 import { JangadaError } from '../../base/errors.ts'

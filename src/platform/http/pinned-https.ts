@@ -1,4 +1,7 @@
-/** Implements `ports/PinnedHttps`: HTTPS to a server whose CA has a known key, the pin. */
+/**
+ * Implements `ports/PinnedHttps`: HTTPS to a server that is verified by a pin, which is the hash of its CA's public
+ * key.
+ */
 import { request as httpRequest, type IncomingMessage } from 'node:http'
 import { connect as tlsConnect, type TLSSocket } from 'node:tls'
 import { concat } from '../../base/encoding/bytes.ts'
@@ -71,7 +74,7 @@ export function connectPinned(target: PinnedTarget, deadline: AbortSignal): Prom
 
 /**
  * The handshake proves that the server holds the leaf certificate's key. The leaf must be signed by a CA in
- * the chain that the server sent, and the key of that CA must match the pin. After a rotation, the pin may be
+ * the chain that the server sent, and the key of that CA must match the pin. After a CA rotation, the pin may be
  * that of an earlier CA, which has signed the key of the next CA. An attacker who has the CA's certificate
  * but not its key can send the right chain, but has no leaf certificate of its own that the CA has signed.
  */
@@ -108,7 +111,7 @@ function exchange(
   })
 }
 
-/** Rejects with JGD_TOO_LARGE. */
+/** Rejects with JGD_TOO_LARGE if the body is longer than `bytesMax`. */
 export async function readBody(response: IncomingMessage, bytesMax: number): Promise<Uint8Array> {
   const parts: Uint8Array[] = []
   let bytes = 0

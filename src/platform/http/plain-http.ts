@@ -1,4 +1,4 @@
-/** Fetches text over plain HTTP from a boot node on its boot link. */
+/** Fetches text over plain HTTP from a boot node, which is a node that boots other machines over the network. */
 import { get } from 'node:http'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { readBody } from './pinned-https.ts'

@@ -29,14 +29,14 @@ export interface ResponseLimits {
   /** The interval at which the limits are checked while there are unread responses. */
   readonly checkEveryMs: number
   /**
-   * The limit for the long responses to all clients without authentication together. Boot files are exempt.
+   * The bandwidth that all unauthenticated clients share for long responses. Boot files are exempt.
    */
   readonly anonymousBytesPerSecond: number
 }
 
 /** A longer response, or piece of a stream, is passed to the socket in slices of this size. */
 const sliceBytes = 65_536
-/** The same for files. Each slice costs a system call and wakes the client. */
+/** The slice size for file downloads. It is larger, because each slice costs a system call and wakes the client. */
 const fileSliceBytes = 262_144
 
 interface PendingResponse {
@@ -44,8 +44,8 @@ interface PendingResponse {
   readonly address: string
   readonly stalledMs: number
   /**
-   * When a part was last passed to the socket. Each part renews it, so a watcher does not count as slow when
-   * it gets a value after a long wait.
+   * When a part was last passed to the socket. Each new part resets this time, so a watch that was idle for long does
+   * not count as slow when its next value is sent.
    */
   progressMs: number
   /** The part of the response that is in memory for this client alone, and not in its socket yet. */
@@ -91,7 +91,7 @@ export class HttpResponses {
       return done(null, payload)
     }
     const bufferedBytes = bufferedBytesOf(request, payload)
-    // A response to a write is sent in any case, because the write has happened.
+    // Only GET requests are refused. The response to a write is always sent, because the write has already happened.
     if (bufferedBytes > 0 && request.method === 'GET' && !this.#hasRoom(address, bufferedBytes)) {
       this.#onLimit('unread-bytes', address)
       if (payload instanceof Readable) payload.destroy()
@@ -164,8 +164,8 @@ export class HttpResponses {
   }
 
   /**
-   * Disconnects slow clients, those with the longest responses first, until there is room for `bytes`. A single
-   * response may be longer than the limit.
+   * Disconnects slow clients, those with the longest responses first, until there is room for `bytes`. Returns whether
+   * there is room. If nothing else is unread, a single response is allowed to exceed the limit.
    */
   #makeRoom(responses: readonly PendingResponse[], bytes: number, bytesMax: number): boolean {
     let unread = responses.reduce((sum, response) => sum + unreadBytes(response), 0)
@@ -204,8 +204,8 @@ function unreadBytes({ raw, bufferedBytes, isFile }: PendingResponse): number {
 }
 
 /**
- * The bytes in memory for this response alone: its text, or what the handler declared for a stream. A
- * `Uint8Array` may be shared by many responses.
+ * The bytes in memory for this response alone: its text, or what the handler declared for a stream. A `Uint8Array` is
+ * not counted, because many responses may share it.
  */
 const bufferedBytesOf = (
   request: FastifyRequest,
@@ -230,7 +230,7 @@ function* slicesOf(payload: string | Uint8Array, bytes = sliceBytes): Generator<
 /**
  * Yields the first slice immediately, and each later one as soon as `bandwidth` allows it. If the first slice
  * waited too, a client could send request after request on the same connection, and all of them would wait
- * here: Node stops reading requests from a connection only while a response in it is not sent completely.
+ * here: Node stops reading requests from a connection only while response data is queued on that connection.
  */
 async function* sendInTurns(
   slices: Iterable<Uint8Array>,

@@ -66,7 +66,7 @@ export interface ListenerOptions {
 }
 
 const connectionsMax = 1024
-/** The limit from the first byte of a request to the end of its headers. */
+/** The time limit from the first byte of a request to the end of its headers. */
 const headersTimeoutMs = 10_000
 const keepAliveTimeoutMs = 15_000
 const handshakeTimeoutMs = 10_000
@@ -266,7 +266,9 @@ async function listen(app: FastifyInstance, address: ListenerAddress): Promise<v
   }
 }
 
-/** Only root may connect, from the moment that the socket exists. */
+/**
+ * Listens on a unix socket to which only root may connect. The umask enforces that from the moment the socket exists.
+ */
 async function listenPrivately(app: FastifyInstance, path: string): Promise<void> {
   await app.ready()
   const previousMask = process.umask(0o177)
@@ -303,7 +305,7 @@ function isListening(path: string): Promise<boolean> {
       socket.destroy()
       resolve(true)
     })
-    // EAGAIN means that the listener has not accepted its earlier connections yet.
+    // EAGAIN means that a process listens, but its backlog is full.
     socket.once('error', (error: NodeJS.ErrnoException) => resolve(error.code === 'EAGAIN'))
   })
 }

@@ -54,7 +54,8 @@ async function get(
       if (bytes > bodyBytesMax) return failed(`the response has more than ${bodyBytesMax} bytes`)
       chunks.push(chunk)
     }
-    // A body without a length ends with its connection, which the timeout closes too.
+    // A body without a length ends when its connection closes. The timeout closes the connection too, so a cut-off body
+    // would otherwise look complete.
     options.signal.throwIfAborted()
     return { kind: 'body', text: Buffer.concat(chunks).toString() }
   } finally {
@@ -63,8 +64,8 @@ async function get(
 }
 
 /**
- * Runs at most one lookup for each name. A lookup cannot be cancelled, so if the name server does not respond, the
- * lookups of requests that have timed out would pile up in the thread pool.
+ * Runs at most one DNS lookup at a time for each name. A lookup cannot be cancelled, so if the name server does not
+ * respond, the lookups of requests that have timed out would pile up in the thread pool.
  */
 function sharedLookup(): LookupFunction {
   const running = new Map<string, Promise<LookupAddress[]>>()

@@ -50,15 +50,15 @@ const noConnections: Readonly<Counts> = { total: 0, unauthenticated: 0 }
 type IsCounted = (connection: LimitedConnection, state: ConnectionState) => boolean
 
 /**
- * Invariant: after each call, no limit is exceeded. The connections are sorted by the time at which they
- * became idle.
+ * Invariant: after each call, no limit is exceeded. `#connections` is ordered by the time at which each connection
+ * became idle, oldest first.
  */
 export class LimitedConnections {
   readonly #limits: ConnectionLimits
   readonly #onClosed: (address: string) => void
   readonly #connections = new Map<LimitedConnection, ConnectionState>()
   /**
-   * Invariant: `#countsByAddress` and `#outsideCounts` are the counts of `#connections`. Without them, each
+   * Invariant: `#countsByAddress` and `#outsideCounts` are the counts of `#connections`. Without these counters, each
    * new connection of a flood would cost a pass over all connections.
    */
   readonly #countsByAddress = new Map<string, Counts>()

@@ -1,7 +1,8 @@
 /**
  * Limits the memory that the open requests of one port hold: bodies that have not arrived completely, and
- * responses that the client has not read. When the limit is exceeded, the address that holds the most loses its
- * largest request. So a client that floods the port cannot cause requests from other addresses to be closed.
+ * responses that the client has not read. When the limit is exceeded, the largest request of the client address that
+ * holds the most memory is closed. So a client that floods the port cannot cause requests from other addresses to be
+ * closed.
  */
 import { InFlightMap } from '../../base/collections/in-flight-map.ts'
 
@@ -30,7 +31,10 @@ interface AddressShare {
 export class HeldBytes {
   readonly #bytesMax: number
   readonly #onClosed: (address: string) => void
-  /** Invariant: every share has an entry, and its `bytes` are the sum of its entries. */
+  /**
+   * The open requests by client address. Invariant: every share has at least one entry, and its `bytes` are the sum of
+   * its entries.
+   */
   readonly #shares = new Map<string, AddressShare>()
   /** Invariant: the sum of all shares, and at most `#bytesMax`. */
   #bytes = 0

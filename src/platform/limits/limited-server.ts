@@ -18,7 +18,10 @@ type ClientSocket = Pick<Socket, 'remoteAddress' | 'remotePort'>
 
 export class LimitedServer {
   readonly #connections: LimitedConnections
-  /** The connections by remote address and port: a TLS server has two socket objects for each connection. */
+  /**
+   * The connections by remote address and port. The socket cannot be the key, because a TLS server has two socket
+   * objects for each connection.
+   */
   readonly #byClient = new Map<string, LimitedConnection>()
 
   constructor(server: Server, { limits, isMachineAddress, onLimit }: LimitedServerOptions) {

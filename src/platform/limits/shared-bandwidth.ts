@@ -2,7 +2,8 @@
  * Limits how fast long responses are sent to unauthenticated clients. Without a limit, these clients could use up a
  * node's processor time and saturate the link that it needs for heartbeats.
  *
- * Responses are sent round-robin: each sends one slice, then waits until all other responses have sent a slice.
+ * Responses are sent round-robin: each sends one slice (a fixed-size part of its body), then waits until all other
+ * responses have sent a slice.
  */
 export class SharedBandwidth {
   readonly #slicesPerTick: number

@@ -1,6 +1,6 @@
 /**
  * Implements `ports/AddressProbe` with ARP. Node.js cannot send ARP requests, but the kernel sends one before it
- * sends a datagram to a host of its own subnet. The kernel's table then shows whether a host has answered. Stale
+ * sends a datagram to a host of its own subnet. The kernel's ARP table then shows whether a host has answered. Stale
  * entries stay in the table for minutes or hours, and the kernel does not revalidate them at once. So an existing
  * entry is removed first.
  */

@@ -3,10 +3,10 @@
  * masqueraded with the address of its machine. So the receiver cannot tell whether a machine or one of
  * its containers sent the packet, and only the sending machine can block it.
  *
- * The rules apply to packets that enter through the bridges of the container engine. They name the addresses
- * of the cluster's machines, so that containers can still reach those ports on hosts outside the cluster.
- * Packets to this machine go through the INPUT chain. Packets to other machines go through DOCKER-USER,
- * Docker's chain for custom rules.
+ * The rules apply to packets that enter through the bridges of the container engine. They match only the destination
+ * addresses of the cluster's machines, so that containers can still reach those ports on hosts outside the cluster.
+ * Packets to this machine go through the INPUT chain. Packets to other machines go through DOCKER-USER, Docker's chain
+ * for custom rules.
  */
 import { overlayLinkPrefix } from '../../base/network/overlay.ts'
 import { runCommand } from '../commands.ts'
@@ -53,8 +53,8 @@ export class ContainerFirewall {
 
   /**
    * Writes the rules if they differ from the existing ones, all in one step. The rules of other programs stay
-   * as they are. Resolves with true when it has written. Rejects with JGD_COMMAND_FAILED, for example without
-   * iptables.
+   * as they are. Resolves with true if it wrote the rules, and with false if they were up to date. Rejects with
+   * JGD_COMMAND_FAILED, for example without iptables.
    */
   async apply(config: ContainerFirewallConfig): Promise<boolean> {
     const rules = rulesFor(config)

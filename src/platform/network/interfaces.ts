@@ -59,8 +59,8 @@ class InterfaceCache {
   readonly #socket: number
   readonly #message = Buffer.alloc(messageBytesMax)
   /**
-   * The last announced state of each existing link, by its index. It filters out repeats: the kernel announces a bridge
-   * again for each of its containers.
+   * The last announced state of each existing link, by its index. It is used to ignore notifications that change
+   * nothing: the kernel announces a bridge again for each of its containers.
    */
   readonly #links = new Map<number, string>()
   #interfaces: Interfaces | undefined
@@ -74,7 +74,8 @@ class InterfaceCache {
   read(): Interfaces {
     let errno = this.#readNotifications()
     if (errno !== EAGAIN) {
-      // Notifications were lost. Those that are still queued are older, so they must not stay in `#links`.
+      // Notifications were lost. Those that are still queued are older than the lost ones. So drain the queue first,
+      // and then forget all link states.
       while (errno === ENOBUFS) errno = this.#readNotifications()
       this.#links.clear()
       this.#interfaces = undefined

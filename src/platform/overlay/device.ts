@@ -66,8 +66,8 @@ export class KernelOverlay implements OverlayDevice {
     const lines = [...this.#staleConnections]
     this.#staleConnections.clear()
     if (lines.length === 0) return
-    // `cat` provides a pipe, because conntrack cannot open /dev/stdin when it is Node's socket. Failures are ignored,
-    // because the overlay works without conntrack.
+    // `cat` provides a pipe, because Node passes stdin as a socket, which conntrack cannot open as /dev/stdin. Failures
+    // are ignored, because the overlay works without conntrack.
     const input = `${lines.join('\n')}\n`
     await succeeds(runCommand('sh', ['-c', 'cat | conntrack --load-file -'], { timeoutMs, input }))
   })
@@ -77,7 +77,7 @@ export class KernelOverlay implements OverlayDevice {
     const wanted = { script: nftScript(tables), machines: JSON.stringify([own, publicKey, peers]) }
     const applied = this.#applied
     this.#applied = undefined
-    // The rules come first, because they guard the device.
+    // Apply the nftables rules before the device is created, so that its traffic is never unfiltered.
     if (applied?.script !== wanted.script) await run('nft', '-f -', wanted.script)
     if (applied?.machines !== wanted.machines) {
       await setUpDevice(own)
@@ -132,7 +132,7 @@ export class KernelOverlay implements OverlayDevice {
 /** Rejects if the device or the nftables table is missing. */
 async function matchesKernel(tables: OverlayTables): Promise<boolean> {
   const { peers, publicKey } = tables
-  // systemd-networkd removes the routes and rules of other programs when it restarts.
+  // Check the routes and rules, because systemd-networkd removes those of other programs when it restarts.
   const [routes, { marks }] = await Promise.all([listRoutes(), listRules()])
   return (
     routes.length === peers.length &&
@@ -161,7 +161,8 @@ async function setUpDevice(own: OverlayMachine): Promise<void> {
       ? []
       : [
           `link add ${vxlanDevice} address ${macOf(own)} mtu ${overlayMtu} type vxlan id 1 dstport ${vxlanPort} nolearning`,
-          // The rules are for IPv4. Without an address, the device accepts no IPv6 packet for this machine's services.
+          // The nftables rules filter only IPv4. So the device gets no IPv6 address, and accepts no IPv6 packet for
+          // this machine's services.
           `link set ${vxlanDevice} addrgenmode none`,
         ]),
     `address replace ${own.overlayAddress}/32 dev ${vxlanDevice}`,

@@ -1,7 +1,7 @@
 /**
- * The DNS server of the overlay. Containers ask Docker's own server at 127.0.0.11, which forwards the query here.
- * If this server answers REFUSED or does not run, Docker asks the machine's name servers next. So resolving names
- * outside the overlay does not depend on this process.
+ * The DNS server of the overlay, the network between containers on different machines. Containers ask Docker's own
+ * server at 127.0.0.11, which forwards the query here. If this server answers REFUSED or does not run, Docker asks the
+ * machine's name servers next. So resolving names outside the overlay does not depend on this process.
  */
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -10,7 +10,10 @@ import { nameServerPort } from '../../base/network/overlay.ts'
 import type { ResolveName } from '../../ports/network/overlay.ts'
 
 const refused = 5
-/** The containers of a service change within seconds. nginx and Java cache a response for its whole TTL. */
+/**
+ * The containers of a service change within seconds. So the TTL is short: nginx and Java cache a response for its whole
+ * TTL.
+ */
 const ttlSeconds = 1
 /** The maximum size of a response in RFC 1035. */
 const bytesMaxWithoutEdns = 512

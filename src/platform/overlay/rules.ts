@@ -1,4 +1,7 @@
-/** Writes the tables of the overlay as input for `nft`, `ip`, `bridge` and `wg`. */
+/**
+ * Turns the desired state of the overlay (`OverlayTables`), the network between containers on different machines, into
+ * input for `nft`, `ip`, `bridge` and `wg`.
+ */
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import {
   internalLinkPrefix,
@@ -24,7 +27,10 @@ export const macOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'>
     ...overlayAddress.split('.').map((part) => Number(part).toString(16).padStart(2, '0')),
   ].join(':')
 
-/** The firewall mark of connections that entered through the given machine, and the routing table for their replies. */
+/**
+ * The firewall mark of connections that entered the overlay through the given machine. The same number identifies the
+ * routing table for their replies.
+ */
 export const markOf = ({ overlayAddress }: Pick<OverlayMachine, 'overlayAddress'>): number =>
   parseIpv4(overlayAddress) ?? 0
 
@@ -98,8 +104,8 @@ function portChain(route: PortRoute): string {
 }
 
 /**
- * Only containers of the overlay reach other containers directly, and only machines of the cluster send VXLAN packets.
- * A peer that has a tunnel to this machine must use it.
+ * These chains enforce three rules. Only containers of the overlay may reach other containers directly. Only machines
+ * of the cluster may send VXLAN packets. A peer that has a WireGuard tunnel to this machine must use the tunnel.
  */
 const guardChains = ({ subnet, address, overlayAddress }: OverlayMachine): string => `
 chain guard { type filter hook prerouting priority raw;
@@ -129,8 +135,8 @@ chain guard-output { type filter hook postrouting priority filter;
 }`
 
 /**
- * Docker's chains have the priority `dstnat`. The name server comes before them, because a container may publish port
- * 53. Service ports come after them.
+ * Docker's chains have the priority `dstnat`. The chain for the name server runs before Docker's, because a container
+ * that publishes port 53 would otherwise get the DNS queries. The chains for service ports run after Docker's.
  */
 const natChains = ({ subnet, overlayAddress, address }: OverlayMachine): string => `
 chain names { type nat hook prerouting priority dstnat - 10;
@@ -156,7 +162,8 @@ chain source-addresses { type nat hook postrouting priority srcnat;
 
 /**
  * A container sees the real address of its client, even when the client connected to another machine. The reply must go
- * back through that machine, which undoes its translation. So the connection gets the mark of that machine.
+ * back through that machine, which reverses the address translation that it made. So the connection gets the mark of
+ * that machine (`markOf`), and replies are routed by the mark.
  */
 const returnPathChains = `
 chain remember-entry { type filter hook prerouting priority mangle;
@@ -183,7 +190,10 @@ export const routesTo = (peer: OverlayMachine, own: OverlayMachine): readonly st
   ]
 }
 
-/** The `bridge -batch` line that sets the VXLAN destination of a peer. WireGuard drops packets to a blocked peer. */
+/**
+ * The `bridge -batch` line that sets the VXLAN destination of a peer. A peer whose transport is `blocked` is also
+ * routed to the WireGuard device, which has no key for it and drops the packets.
+ */
 export function forwardingTo(peer: OverlayPeer): string {
   const target =
     peer.transport.kind === 'plain' ? peer.address : `${peer.overlayAddress} via ${wireguardDevice}`
@@ -191,9 +201,10 @@ export function forwardingTo(peer: OverlayPeer): string {
 }
 
 /**
- * The lines for `conntrack --load-file` that delete connections that the new tables would route elsewhere. The kernel
- * chooses a backend only for the first packet. So a client would repeat its SYN to a dead machine until it gives up,
- * and a UDP flow would never move. kube-proxy deletes UDP entries for the same reason. Open TCP connections stay.
+ * Returns input for `conntrack --load-file`: it deletes the connections that `after` would route differently than
+ * `before`. The kernel chooses a backend only for the first packet. So a client would repeat its SYN to a dead machine
+ * until it gives up, and a UDP flow would never move. kube-proxy deletes UDP entries for the same reason. Open TCP
+ * connections stay.
  */
 export function staleConnections(before: OverlayTables, after: OverlayTables): readonly string[] {
   const backendsOf = ({ ports }: OverlayTables): ReadonlySet<string> =>

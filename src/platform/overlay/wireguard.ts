@@ -1,7 +1,7 @@
 /**
  * The WireGuard device of the overlay. It carries only VXLAN packets, between the overlay addresses of the machines. No
- * route leads to it: the forwarding entries of the VXLAN device name it. So if the device disappears, the packets are
- * dropped instead of being sent unencrypted.
+ * route leads to it: instead, the forwarding entries of the VXLAN device specify it as their outgoing device. So if the
+ * device disappears, the packets are dropped instead of being sent unencrypted.
  */
 import { describeError } from '../../base/errors.ts'
 import {

@@ -7,7 +7,7 @@ let callbacks: (() => void)[] = []
 let isScheduled = false
 
 /**
- * Calls `callback` once at the end of this turn. If `callback` registers another callback, that one runs at
+ * Calls `callback` once at the end of this turn. If `callback` registers another callback, the new callback runs at
  * the end of this turn too. For example, one callback handles all messages of the turn and writes the
  * responses, and the next callback sends these responses together.
  */

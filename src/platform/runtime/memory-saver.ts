@@ -1,7 +1,7 @@
 /**
  * Makes V8 return unused memory to the system. V8 does so by itself only in a process that allocates almost nothing,
- * and heartbeats keep a node above that threshold. Without this class, a node keeps about 20 MB of garbage and empty
- * pages (docs/bench/footprint.md).
+ * and a node allocates too much for that because of its heartbeats. Without this class, a node keeps about 20 MB of
+ * garbage and empty pages (docs/bench/footprint.md).
  */
 import { setFlagsFromString } from 'node:v8'
 
@@ -13,7 +13,7 @@ export class MemorySaver {
     this.#setFlag = setFlag
   }
 
-  /** The saver is off on a member, because its more frequent collections would delay Raft's messages. */
+  /** The saver is off on a Raft member, because more frequent garbage collections would delay Raft's messages. */
   update({ isMember }: { readonly isMember: boolean }): void {
     if (this.#isOn === !isMember) return
     this.#isOn = !isMember

@@ -3,17 +3,18 @@
  * files by TFTP, the next ACK is usually there already. Reading it directly saves a turn of the event loop, and the
  * buffer, the address and the second system call that `node:dgram` needs for each datagram.
  *
- * The drain never waits for a datagram. `node:dgram` still watches the sockets, and wakes the process.
+ * `DatagramDrain` never waits for a datagram. `node:dgram` still watches the sockets, and wakes the process when one
+ * arrives.
  */
 import { linux, type SocketCalls } from './socket-calls.ts'
 
-/** After this time the event loop gets its turn, because Raft shares the thread. */
+/** Draining stops after this time and returns to the event loop, because Raft runs on the same thread. */
 const drainMsMax = 1
 
 /** The layout of `struct pollfd`. */
 const pollEntry = { bytes: 8, socketAt: 0, eventsAt: 4, resultAt: 6 } as const
 
-/** Holds the largest datagram. */
+/** The receive buffer. It is large enough for any datagram. */
 const received = new Uint8Array(65_536)
 
 export interface DrainedSocket {

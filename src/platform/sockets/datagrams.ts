@@ -34,8 +34,8 @@ export function sourceAddressTo(host: string): Promise<string | undefined> {
 }
 
 /**
- * Every interface except loopback that has an IPv4 address, with its first address. An interface without a
- * carrier is left out (libuv asks for IFF_RUNNING). Call this again after its cable is connected.
+ * Every interface except loopback that has an IPv4 address, with its first address. An interface without a carrier is
+ * left out (libuv requires IFF_RUNNING). It appears in a later call, after its cable is connected.
  */
 export function networkLinks(): readonly Link[] {
   const found: Link[] = []
@@ -67,9 +67,8 @@ function readInterfaceNumber(name: string, file: 'ifindex' | 'mtu'): number | un
  *
  * A port that receives broadcasts uses two sockets, because the kernel delivers broadcasts only to a socket on
  * 0.0.0.0. The other socket has the address of the link, and sends the unicast datagrams. Datagrams for a host
- * that does not answer ARP stay in the send buffer until the kernel gives up on the host, seconds later. On a
- * shared socket, a few hundred responses to a machine that has disappeared would delay every broadcast behind
- * them.
+ * that does not answer ARP stay in the send buffer until the kernel gives up on the host, seconds later. With a single
+ * socket for both, a few hundred responses to a machine that has disappeared would delay every broadcast behind them.
  *
  * Opening the first socket writes a temporary file to `codeDirectory`. Its file system must not be mounted noexec.
  */
@@ -103,7 +102,8 @@ export function udpDatagrams(codeDirectory: string): Datagrams {
         }
         const receiver = open('0.0.0.0', port, false)
         receiver.socket.setBroadcast(true)
-        // The first socket has shown that no other program uses the port. Only the second one may share it.
+        // The exclusive bind of `receiver` has shown that no other program uses the port. Allow sharing only while
+        // `sender` binds to it.
         setShared(codeDirectory, receiver.descriptor, true)
         const sender = open(link.address, receiver.socket.address().port, true)
         for (const { descriptor } of opened) setShared(codeDirectory, descriptor, false)
@@ -196,7 +196,7 @@ function bind(codeDirectory: string, options: BindOptions): BoundSocket {
   } catch (error) {
     throw error instanceof LinkSocketError ? bindError(error, options) : error
   }
-  // By default, a socket looks up each address before it sends, which would delay every reply.
+  // By default, a socket resolves each address with `dns.lookup` before it sends, which would delay every reply.
   const socket = createSocket({
     type: 'udp4',
     lookup: (numeric, _options, done) => done(null, numeric, 4),

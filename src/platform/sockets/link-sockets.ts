@@ -8,8 +8,8 @@ import type { Endpoint } from '../../ports/network/datagrams.ts'
 import { encodeSocketAddress, linux, loadSocketCalls } from './socket-calls.ts'
 
 /**
- * This receive buffer holds the requests of 3,000 machines. The default buffer holds only 127, so when a row of racks
- * is switched on, the remaining machines would have to retry seconds later.
+ * This receive buffer holds the DHCP requests of 3,000 machines. The default buffer holds only 127, so when several
+ * server racks are switched on at once, the remaining machines would have to retry seconds later.
  */
 const receiveBufferBytes = 2 * 1024 * 1024
 

@@ -15,7 +15,7 @@ export const hasAesInstructions = (cpuInfo: string): boolean =>
 
 /**
  * The first cipher is preferred. A server uses ChaCha20 for a client that prefers it, whatever the server itself
- * prefers.
+ * prefers (`SSL_OP_PRIORITIZE_CHACHA`).
  */
 export const cipherOptions = (hasAes: boolean): SecureContextOptions => ({
   ciphers: (hasAes ? [...aes, chacha] : [chacha, ...aes]).join(':'),

@@ -43,8 +43,8 @@ export class TlsIdentity {
   readonly contextOptions: SecureContextOptions
   /**
    * The TLS context of all outgoing connections. Most of its memory is outside of the JavaScript heap, so V8
-   * frees unused contexts late. If each attempt had its own context, a partitioned machine's memory use would keep
-   * growing.
+   * frees unused contexts late. If each connection attempt had its own context, a partitioned machine's memory use
+   * would keep growing.
    */
   readonly clientContext: SecureContext
 
@@ -75,7 +75,7 @@ export class TlsIdentity {
 
 /**
  * The certificates to send in a handshake. Clients may know only a hash of the CA's key, so the CA's
- * certificate must be among them. If the file has only the machine's own certificate, the CA was never
+ * certificate must be among them. If `certificatePem` has only the machine's own certificate, the CA was never
  * rotated, and its certificate is added here.
  */
 const withIssuers = ({ certificatePem, caCertificatePem }: IdentityFiles): string =>
@@ -83,9 +83,9 @@ const withIssuers = ({ certificatePem, caCertificatePem }: IdentityFiles): strin
 
 /**
  * Checks the peer of a finished handshake. TLS has already proven that the peer holds its key. The key is the
- * identity: if the records list it for the machine that the certificate names, neither the dates nor the
+ * identity: if the cluster's records list the key for the machine id in the certificate, neither the dates nor the
  * signature of the certificate matter. So a rotation of the CA locks nobody out. The signature of the cluster's CA is
- * required only for an unlisted key, while this machine's copy of the records may be stale.
+ * required only in one case: the key is not listed, but this machine's copy of the records may be too old to have it.
  */
 export function checkPeer(
   socket: TLSSocket,

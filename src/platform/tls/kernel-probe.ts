@@ -34,8 +34,8 @@ export function probeKernel(to: StreamAddress, timeoutMs: number): Promise<boole
     for (let number = 1; number < attempts; number += 1) {
       timers.push(setTimeout(attempt, (number * timeoutMs) / attempts).unref())
     }
-    // After a stall of this process, timers fire before pending responses are read. `setImmediate`
-    // runs after both.
+    // After a stall of this process, timers fire before pending responses are read. `setImmediate` delays the negative
+    // result until those responses have been read.
     timers.push(setTimeout(() => setImmediate(finish, false), timeoutMs).unref())
   })
 }

@@ -11,12 +11,13 @@ import {
 import { atEndOfLoopTurn } from '../runtime/loop-turn.ts'
 
 /**
- * The time limit after `close` for sending the bytes that were written before. A dead peer never reads them,
- * and a node must exit within one second.
+ * The time limit after `close` for sending the bytes that were written before. The limit is needed because a dead peer
+ * never reads them, and a node must exit within one second.
  */
 const closeLingerMs = 500
 /**
- * Keeps firewalls and NAT routers from dropping the connection. Heartbeats detect a dead peer much sooner.
+ * TCP keepalive only keeps firewalls and NAT routers from dropping the connection. It is not needed to detect a dead
+ * peer, which heartbeats do much sooner.
  */
 const keepAliveMs = 15_000
 /** A stream is closed if the peer has accepted no data for this long. */
@@ -120,7 +121,10 @@ export class TlsStream implements Stream {
     return this.#pendingBytes + this.#socket.writableLength
   }
 
-  /** Drops the bytes after `close`, or when the connection is gone; `onClose` reports that. */
+  /**
+   * Silently drops `bytes` if `close` was called or the connection is gone. The caller learns of the end through
+   * `onClose`.
+   */
   write(bytes: Uint8Array): void {
     if (this.#isClosing || this.#socket.destroyed) return
     // Every stream is written to several times a second, so the stall check needs no timer.

@@ -64,8 +64,8 @@ const streamsPerListenerMax = 16_384
 /** A machine needs two or three streams, but briefly has more after a network interruption. */
 const streamsPerMachineMax = 64
 /**
- * Limits for connections that have not finished their handshake. `outside` applies to addresses that belong to no
- * machine of the cluster. docs/operations.md lists these limits.
+ * Limits on the number of connections that have not finished their handshake. `outside` applies to addresses that
+ * belong to no machine of the cluster. docs/operations.md lists these limits.
  */
 const handshakeLimits: ConnectionLimits = {
   total: 1024,
@@ -76,7 +76,7 @@ const handshakeLimits: ConnectionLimits = {
 }
 /** The limit of bytes that wait to be sent, on all streams together. */
 const bufferedBytesMax = 268_435_456
-/** A stream must have been blocked for this long before `bufferedBytesMax` can close it. */
+/** When `bufferedBytesMax` is exceeded, only a stream that has been blocked for this long can be closed. */
 const blockedMsMin = 5000
 
 const acceptedByte = 0x41
@@ -305,7 +305,10 @@ class NodeTlsStreams implements TlsStreams {
   }
 }
 
-/** Waits for the server's byte. Bytes after it stay in the socket for the stream's handlers. */
+/**
+ * Waits for the byte with which the server accepts or refuses the connection. Bytes after it stay in the socket for the
+ * stream's handlers.
+ */
 function readResponseByte(
   socket: TLSSocket,
   done: (refusal: StreamError | undefined) => void,

@@ -12,15 +12,15 @@ export interface Containers extends Images {
    */
   info(): Promise<EngineInfo>
   /**
-   * Identifies this run of the engine. It changes when a restart of the engine ended all containers.
+   * An id of the current run of the engine's daemon. It changes when a restart of the engine ended all containers.
    * Undefined when containers outlive the engine (live-restore), or when the run has no identifier.
    */
   instance(): Promise<string | undefined>
   /**
-   * Sends cheap requests that need the engine's runtime and its list of containers, each with a deadline. An
-   * engine that hangs may still respond to a ping. Resolves with the first request that got no response,
-   * written as the command that an operator would run on the machine. Undefined when all requests got a response.
-   * Never rejects.
+   * Sends cheap requests that need the engine's runtime and its list of containers, each with a deadline. A ping is not
+   * enough, because an engine that hangs may still respond to it. Resolves with the first request that got no response,
+   * written as the command that an operator would run on the machine. Undefined when all requests got a response. Never
+   * rejects.
    */
   probeEngine(): Promise<string | undefined>
   /**
@@ -50,8 +50,8 @@ export interface Containers extends Images {
   /**
    * Sends `signal` (undefined: the container's own stop signal), then SIGKILL after `graceMs` (undefined:
    * never). Resolves once the container is stopped, or if it is absent. Rejects when `abort` aborts: a
-   * container that is still running is then not killed, and the next agent stops it again with its whole
-   * grace period.
+   * container that is still running is then not killed, and the agent stops it again, with its whole grace period,
+   * after the agent has restarted.
    */
   stop(
     id: string,
@@ -90,8 +90,9 @@ export interface Containers extends Images {
    */
   logs(id: string, options: LogOptions, signal: AbortSignal): AsyncIterable<readonly OutputLine[]>
   /**
-   * Calls `listener` once, as soon as the container may have printed a line since this call resolved, unless `signal`
-   * aborts first. Waiting costs the engine nothing. May reject with `JGD_NOT_FOUND` when the container is absent.
+   * Starts watching the container's output. After the promise has resolved, `listener` is called once, as soon as there
+   * may be a new line, unless `signal` aborts first. Waiting costs the engine nothing. May reject with `JGD_NOT_FOUND`
+   * when the container is absent.
    */
   watchLogs(id: string, listener: () => void, signal: AbortSignal): Promise<void>
 }
@@ -175,9 +176,9 @@ export interface ContainerFacts {
   readonly startedAtMs: number | undefined
   readonly finishedAtMs: number | undefined
   /**
-   * Identifies the run of the engine that reported the exit, like the result of `instance`. An engine reports no
-   * exits while it is shutting down. So a shutdown of this run did not cause the exit, though the shutdown of an
-   * earlier run may have. Present once the container has exited. It is set even with live-restore, because live-restore
+   * The id of the engine run that reported the exit, in the format of `instance`. It helps to tell whether an engine
+   * shutdown caused the exit. An engine reports no exits while it is shutting down, so only the shutdown of an earlier
+   * run can be the cause. Present once the container has exited. It is set even with live-restore, because live-restore
    * may have been off when the container was created.
    */
   readonly reportedBy?: string

@@ -42,11 +42,14 @@ export interface PullOptions {
 
 /** Each limit may be Infinity. */
 export interface PullLimits {
-  /** For the whole pull. */
+  /** The time limit for the whole pull. */
   readonly totalMs: number
-  /** Until the registry answers. */
+  /** The time limit for the first response of the registry. */
   readonly registryResponseMs: number
-  /** How long to wait for one of the engine's download slots. An engine has few slots for all of its pulls. */
+  /**
+   * How long to wait for one of the engine's download slots. An engine downloads only a few layers at a time, across
+   * all of its pulls.
+   */
   readonly downloadQueueMs: number
   /** The longest gap without data while the engine is downloading a layer. */
   readonly stallMs: number

@@ -1,10 +1,13 @@
-/** The ports that pack and unpack blobs (`base/units/blobs.ts`). Archives are plain tar. */
+/**
+ * Interfaces that pack and unpack blobs (`base/units/blobs.ts`). A blob is an archive that the cluster stores by its
+ * SHA-256, such as the files that a container mounts. Archives are plain tar.
+ */
 import type { BlobSource } from '../../base/units/blobs.ts'
 import type { LocalComputer } from '../../base/units/projects.ts'
 
 /** The unpacked blobs that the containers of this machine mount. They survive a reboot. */
 export interface BlobDirectories {
-  /** The names of all unpacked copies (`copyName`). */
+  /** The names of all unpacked copies of blobs. `copyName` builds such a name from a blob's digest. */
   list(): Promise<readonly string[]>
   /** The path of the blob's file or directory, as the container engine sees it. */
   pathOf(copy: string): string
@@ -30,7 +33,7 @@ export interface ImageArchives {
   ): AsyncGenerator<string, string>
   /** The archive of `docker save`. */
   save(id: string, signal: AbortSignal): AsyncIterable<Uint8Array>
-  /** Loads an archive of `save`, and gives the image this name. */
+  /** Loads an archive that `save` has produced, and tags the image as `name`. */
   load(archive: AsyncIterable<Uint8Array>, name: string, signal: AbortSignal): Promise<void>
 }
 

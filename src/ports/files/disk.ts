@@ -15,7 +15,10 @@ export interface Disk {
   /** The names in `path`, sorted. Empty when the directory is absent. */
   list(path: string): Promise<readonly string[]>
   exists(path: string): Promise<boolean>
-  /** Also creates missing parents. It syncs nothing, so call `makeDurableDirectory` instead. */
+  /**
+   * Also creates missing parents. It syncs nothing: use `makeDurableDirectory` if the directory must survive a power
+   * cut.
+   */
   makeDirectory(path: string): Promise<void>
   rename(from: string, to: string): Promise<void>
   /** Removes a file, or a directory with its contents. Does nothing when `path` is absent. */

@@ -9,8 +9,8 @@ export interface ResultDirectories {
   /** Creates an empty directory in which every user may write. Resolves with its path as the engine sees it. */
   create(name: string): Promise<string>
   /**
-   * Whether the content exceeds `jobLimits`, or has a path that is too long or not UTF-8. Reads no file, so the
-   * container may still be running.
+   * Whether the content exceeds `jobLimits`, or has a path that is too long or not UTF-8. Reads no file contents, so it
+   * can be called while the container is running.
    */
   isTooLarge(name: string): Promise<boolean>
   /**

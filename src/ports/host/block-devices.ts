@@ -5,14 +5,14 @@ export interface BlockDevices {
   /** All disks, without partitions and virtual devices. Never writes to a disk. */
   list(): Promise<readonly BlockDevice[]>
   /**
-   * Deletes everything on the disk, and creates the partitions and an empty file system. The label is
-   * `unfinished` until `finish`. Rejects when the disk is in use, or when a write fails.
+   * Deletes everything on the disk, and creates the partitions and an empty file system. The disk's label marks it as
+   * `unfinished` until `finish` is called. Rejects when the disk is in use, or when a write fails.
    */
   prepare(
     name: string,
     label: { readonly clusterId: string; readonly machineId: string; readonly preparedMs: number },
   ): Promise<void>
-  /** Completes the label. Everything on the file system must be durable by then. */
+  /** Marks the disk as finished in its label. The caller must first make everything on the file system durable. */
   finish(name: string): Promise<void>
   /**
    * Makes any repairs that cannot lose data, then mounts the file system. Rejects when it is still damaged.

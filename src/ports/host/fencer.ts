@@ -1,7 +1,7 @@
 /**
- * The fencer of this machine: a separate process that stops containers when its deadline passes, even if the
- * agent and the engine are dead. `core/liveness/fencer.ts` has its rules and describes the fields of a
- * request.
+ * The fencer of this machine. It keeps a unit from running twice when the machine is partitioned from the cluster. It
+ * is a separate process that stops containers when a deadline passes, even if the agent and the engine are dead.
+ * `core/liveness/fencer.ts` has its rules and describes the fields of a request.
  */
 export interface Fencer {
   /**

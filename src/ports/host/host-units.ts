@@ -1,4 +1,4 @@
-/** The systemd of this machine, which runs the host units. */
+/** The systemd of this machine. It runs the host units: units that run directly on the machine, not in a container. */
 import type {
   HostUnitOwner,
   HostUnitStart,
@@ -11,7 +11,10 @@ import type { LogOptions } from '../engine/containers.ts'
 export interface HostUnits {
   /** The socket through which host units reach the container engine; see `docs/host-units.md`. */
   readonly dockerSocket: string
-  /** The file that exists from the installation of a unit with `Fencing=stop` until the fencer deletes it. */
+  /**
+   * The path of the file that allows a unit with `Fencing=stop` to start. It is created when the unit is installed, and
+   * the fencer deletes it when it stops the unit.
+   */
   permitFileOf(fenceId: string): string
   /** The units that agents have installed since the machine started. Resolves even without systemd. */
   list(): Promise<readonly InstalledHostUnit[]>
@@ -19,7 +22,7 @@ export interface HostUnits {
   listOwners(): Promise<readonly InstalledHostUnit[]>
   /** Calls `listener` when the status of a listed unit may have changed, until `signal` aborts. */
   watch(listener: () => void, signal: AbortSignal): void
-  /** The units among `names` that systemd can load, and that no agent has installed. */
+  /** The machine's own units among `names`: systemd can load them, but no agent has installed them. */
   findMachineUnits(names: readonly string[]): Promise<ReadonlySet<string>>
   /** Writes or replaces the unit's file, and has systemd read it. */
   install(name: string, text: string, owner: HostUnitOwner): Promise<void>
@@ -33,11 +36,14 @@ export interface HostUnits {
    */
   stop(name: string, signal: AbortSignal): Promise<void>
   /**
-   * Clears the hash in the unit's record, so that a restarted agent also completes the removal. Deletes the unit's
-   * permit file.
+   * Clears the hash in the unit's record, which marks the removal as begun, so that the agent completes it even after a
+   * restart. Deletes the unit's permit file.
    */
   beginRemoval(name: string): Promise<void>
-  /** Deletes the file and the record of a stopped unit. Kills what is left in the slice of a fenced unit. */
+  /**
+   * Deletes the file and the record of a stopped unit. For a unit with `Fencing=stop`, also kills the processes left in
+   * its systemd slice.
+   */
   remove(name: string): Promise<void>
   /** The unit's journal, oldest first. With `follow`, it ends only when `signal` aborts. */
   logs(name: string, options: LogOptions, signal: AbortSignal): AsyncIterable<readonly OutputLine[]>

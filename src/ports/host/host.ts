@@ -35,7 +35,7 @@ export interface Host {
   /** The containers among `ids` that have a process. Asks the kernel, because the engine may be unresponsive. */
   containersWithProcesses(ids: readonly string[]): Promise<ReadonlySet<string>>
   /**
-   * Reads a file that a unit names, by its absolute path. Null when the file is absent. Rejects with
+   * Reads a file that a unit file refers to. `path` is absolute. Null when the file is absent. Rejects with
    * `JGD_TOO_LARGE`, or with `JGD_NOT_FOUND` when the file exists and cannot be read.
    */
   readTextFile(path: string, bytesMax: number): Promise<string | null>

@@ -39,7 +39,10 @@ export interface ConnectionOptions {
 }
 
 export interface DatagramConnection {
-  /** Sends each message as one datagram, and never fails. Messages of the same size cost less in one call. */
+  /**
+   * Sends each message as one datagram, and never fails. It is cheaper to pass messages of the same size in one call
+   * than in several.
+   */
   send(messages: readonly Uint8Array[]): void
   close(): void
 }

@@ -1,4 +1,7 @@
-/** HTTP to a node's API: over its Unix socket, or over TLS with the pin of its cluster's CA. */
+/**
+ * HTTP to a node's API: over its Unix socket, or over TLS, verified by the hash of the public key of its cluster's CA
+ * (the pin).
+ */
 export interface HttpClient {
   /**
    * Resolves with any status once the response headers have arrived. Rejects with JGD_UNREACHABLE, or with

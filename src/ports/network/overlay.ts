@@ -1,4 +1,7 @@
-/** The parts of the kernel's network configuration that belong to the overlay, and the socket of its name server. */
+/**
+ * The parts of the kernel's network configuration that belong to the overlay (the network between containers on
+ * different machines), and the socket of its name server.
+ */
 import type { Subnet } from '../../base/network/ipv4.ts'
 import type { OverlayTables, PlainReason } from '../../base/network/overlay.ts'
 
@@ -10,8 +13,9 @@ export type EncryptionSetup =
 export interface OverlayDevice {
   /**
    * Creates the WireGuard device with a new private key, unless it exists. Only the kernel has that key, so it lasts
-   * until the machine restarts. A device whose public key is in `takenKeys` gets a new key. Resolves without a key
-   * only if the machine lacks WireGuard. Rejects after any other failure, so that a failure never turns encryption off.
+   * until the machine restarts. `takenKeys` are the public keys that other machines have reported. If the device's key
+   * is among them, it gets a new key. Resolves without a key only if the machine lacks WireGuard. Rejects after any
+   * other failure, so that a failure never turns encryption off.
    */
   setUpEncryption(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup>
   /**
@@ -32,7 +36,7 @@ export interface OverlayDevice {
 }
 
 /**
- * Returns the IPv4 addresses of `name` for the container at the address `from`, in the order of the response. Undefined
- * for a name outside the cluster: the engine then asks the machine's name servers.
+ * Returns the IPv4 addresses of `name` for the container at the address `from`, in the order in which the DNS response
+ * should list them. Undefined for a name outside the cluster: the engine then asks the machine's name servers.
  */
 export type ResolveName = (name: string, from: string) => readonly string[] | undefined

@@ -1,7 +1,8 @@
 /**
  * HTTPS to a server that is authenticated only by the pin of its cluster's CA. The client sends no byte of a
  * request before the server has shown a certificate signed by a CA whose SubjectPublicKeyInfo has the pinned
- * hash. Certificate dates are not checked, because a blank machine has no clock to trust.
+ * hash. Certificate dates are not checked, because the clock of a machine that is booting for the first time may be
+ * wrong.
  */
 export interface PinnedHttps {
   /**

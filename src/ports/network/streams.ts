@@ -84,7 +84,10 @@ export interface PeerIdentity {
    */
   readonly machineId: string
   readonly clusterId: string
-  /** The role ceiling when the certificate was issued. The current ceiling is in the peer's admission. */
+  /**
+   * The highest role (voter or worker) that the peer was allowed when the certificate was issued. The current value is
+   * in the peer's admission record.
+   */
   readonly roleCeiling: RoleCeiling
   readonly remoteAddress: string
 }

@@ -21,7 +21,7 @@ export const globalOptions = {
   'cert-file': text(
     'Certificate file from "jangada user add", for an https endpoint; instead of a token [$JANGADA_CERT_FILE]',
   ),
-  // Users expect this option from other programs, so it is refused with an explanation.
+  // Users try this option because other programs have it. It is declared only to refuse it with an explanation.
   token: { hidden: true, type: 'string', coerce: refuseToken },
   json: { type: 'boolean', describe: 'Print JSON' },
 } as const

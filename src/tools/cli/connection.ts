@@ -1,6 +1,6 @@
 /**
- * Chooses the node that a command talks to, and the credentials. Options override variables, and variables
- * override the current context. `docs/command-line.md` has the rules for users.
+ * Chooses the node that a command talks to, and the credentials. Options override environment variables, which override
+ * the current context (a saved endpoint with its credentials). `docs/command-line.md` has the rules for users.
  */
 import { formatBearer, parseToken, rootNeedsNoToken } from '../../core/trust/token-text.ts'
 import type { HttpClient, NodeTarget } from '../../ports/network/http-client.ts'
@@ -38,7 +38,7 @@ export async function chooseConnection(args: ConnectionArguments): Promise<Conne
   const chosen = await chooseNode(args)
   const hasOption = (args['token-file'] ?? args['cert-file']) !== undefined
   // With `--context`, ignore credentials in environment variables. They may belong to another cluster, and a socket
-  // connection would not detect that, because it checks no CA pin.
+  // connection would not detect that, because it does not verify the cluster's CA.
   if (chosen.chosenBy === '--context' && !hasOption) return chosen
   const given = await readGivenCredentials(args, chosen.endpoint)
   return { ...chosen, credentials: given ?? chosen.credentials }

@@ -48,7 +48,7 @@ export async function documentedRemedy(
   return row?.split(' | ').at(-1)?.replace(/ \|$/, '').replaceAll('`', '')
 }
 
-/** Removes the comments, which are notes for the tests of the documentation. */
+/** Removes the HTML comments, which are notes for the tests of the documentation. */
 const withoutComments = (markdown: string): string => markdown.replace(/^ *<!--[^]*?-->\n/gm, '')
 
 /** Replaces links between pages by their text, plus the command that prints the linked page. */

@@ -16,7 +16,7 @@ import type { RestorePlan } from '../offline/restore.ts'
 import type { SnapshotReport } from '../offline/snapshot-file.ts'
 import type * as rackCommands from '../rack/commands.ts'
 
-/** The exit code when a unit is waiting because no machine may run it now. */
+/** The exit code when a unit is waiting because no machine can run it now. */
 export const noMachineCode = 3
 /** The exit code that a shell reports for a program killed by SIGINT. */
 export const interruptedCode = 130
@@ -145,7 +145,7 @@ export interface OfflineAccess {
   readonly verify: (path: string) => Promise<SnapshotReport>
   /** Creates a new cluster on this machine from a snapshot. Rejects like `init` and `verify`. */
   readonly restore: (path: string, config: MachineConfig) => Promise<RestoredCluster>
-  /** `logDirectory`: `wal` (default), or a log that was set aside, such as `wal.aside-TIME`. */
+  /** `logDirectory`: `wal` (default), or an old Raft log that the node has renamed, such as `wal.aside-TIME`. */
   readonly planRecovery: (stateDirectory: string, logDirectory?: string) => Promise<RecoveryPlan>
   readonly recover: (stateDirectory: string, logDirectory?: string) => Promise<RecoveryPlan>
 }

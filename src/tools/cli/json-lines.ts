@@ -4,7 +4,7 @@ import { JangadaError } from '../../base/errors.ts'
 /** In UTF-16 code units. A unit's longest log line, encoded as JSON, is less than half this long. */
 const lineLengthMax = 4 * 1024 * 1024
 
-/** Yields each value. Rejects with JGD_TOO_LARGE. */
+/** Yields each value. Rejects with JGD_TOO_LARGE if a line is too long. */
 export async function* jsonLines<T>(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<T> {
   for await (const values of jsonLineBatches<T>(chunks)) yield* values
 }

@@ -36,7 +36,10 @@ const yargsTexts = {
 /** The first line of yargs's own help for the program, which `overview` replaces. */
 const programUsage = 'jangada COMMAND'
 
-/** The command with this name, or else all commands. Registering all takes longer than parsing a line. */
+/**
+ * The command named `firstWord`, or all commands if there is none. Registering only one saves time, because registering
+ * all takes longer than parsing the command line.
+ */
 function commandsFor(firstWord: string | undefined): CommandModule[] {
   const named = commands.filter(({ command }) => String(command).split(' ')[0] === firstWord)
   return named.length > 0 ? named : [...commands]
@@ -134,8 +137,8 @@ export async function runCli(
     return errorCodes[error.code].exit === 2 ? 2 : 1
   }
   if (output !== '') filtered.printText(`${output}\n`)
-  // If the last argument is "help", yargs shows the help and does not run the command. Perhaps the word was
-  // meant as a value, so the exit code shows that nothing was done.
+  // If the last argument is "help", yargs shows the help and does not run the command. The user may have meant the word
+  // as a value, so exit with 2 to show that nothing was done.
   if (output !== '' && argv.at(-1) === 'help') return 2
   // If the user ended a wait with Ctrl-C, the exit code says "interrupted" instead of "failure".
   return exitCode === 1 && environment.signal.aborted ? interruptedCode : exitCode
@@ -175,7 +178,7 @@ interface Problem {
 }
 
 /**
- * All problems of a refused unit file. Empty when there is only one, because the error's message names it.
+ * All problems of a refused unit file. Empty when there is only one, because the error's message already describes it.
  */
 function problemsOf({ details }: JangadaError): readonly Problem[] {
   const { problems } = (details ?? {}) as { problems?: unknown }

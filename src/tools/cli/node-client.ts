@@ -10,7 +10,7 @@ import { connect, type ConnectionArguments } from './connection.ts'
 import type { CliEnvironment } from './environment.ts'
 import { type OperationRequest, Operations, type RequestQuery } from './generated/api.ts'
 
-/** The query of an operation that has no other argument. */
+/** The type of the query parameters of an operation whose only argument is its query. */
 export type QueryOf<Name extends keyof Operations> = NonNullable<Parameters<Operations[Name]>[0]>
 
 /** Larger than any response, even a list of 100,000 units with long names. */
@@ -36,7 +36,7 @@ export class NodeClient extends Operations {
     return this.#read<Body>(await this.#send(request))
   }
 
-  /** The response can be read while a body of bytes is still being sent. */
+  /** The response can be read while a streamed request body is still being sent. */
   protected override async requestStream(
     request: OperationRequest,
   ): Promise<AsyncIterable<Uint8Array>> {
@@ -80,7 +80,7 @@ export class NodeClient extends Operations {
   }
 }
 
-/** For example `?a=1&b=2`. Undefined values are left out, and a list repeats its name. */
+/** For example `?a=1&b=2`. Undefined values are left out, and a list becomes one `name=value` pair per element. */
 function formatQuery(query: RequestQuery): string {
   const pairs = Object.entries(query).flatMap(([name, values = []]) =>
     [values].flat().map((value) => `${name}=${encodeURIComponent(value)}`),

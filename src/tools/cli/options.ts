@@ -15,7 +15,7 @@ const unitsMs: Readonly<Record<string, number>> = {
  */
 const lastOf = <T>(value: T | readonly T[]): T => (Array.isArray(value) ? value.at(-1) : value) as T
 
-/** yargs passes false for `--no-NAME`. */
+/** The last value of a string option. Throws for `--no-NAME`, for which yargs passes false. */
 function lastText(value: unknown): string {
   const last = lastOf(value)
   if (typeof last === 'string') return last
@@ -27,8 +27,9 @@ export const text = (describe: string) =>
   ({ type: 'string', requiresArg: true, describe, coerce: lastText }) as const
 
 /**
- * The values that a shell can complete. Completion derives them from names such as `unit`, `machine` and `file`
- * (`completion/definitions.ts`). An option or positional argument with another name lists them in `completes`.
+ * The kinds of values that a shell can complete. Completion infers the kind from argument names such as `unit`,
+ * `machine` and `file` (`completion/definitions.ts`). An option or positional argument with another name declares its
+ * kinds with `completes`.
  */
 export type ValueKind =
   | 'units'

@@ -33,7 +33,7 @@ export interface CommandOutput {
    */
   readonly stdoutBytes: (bytes: Uint8Array) => Promise<void>
   readonly stderrBytes: (bytes: Uint8Array) => Promise<void>
-  /** Prints a text of several lines, such as JSON. On a terminal, it escapes the same characters. */
+  /** Prints a text of several lines, such as JSON. On a terminal, it escapes the same characters as `stdoutBytes`. */
   readonly printText: (text: string) => void
   /** Nothing is escaped. Use this only for prompts, and for a program that the user has attached to the terminal. */
   readonly unfiltered: Pick<CliEnvironment, 'stderr' | 'stdoutBytes' | 'stderrBytes'>
@@ -87,8 +87,8 @@ const escapeLine = (line: Line, paint: Paint): string =>
 const unfinishedSequence = /\p{Cc}(?:\[[0-9;:]{0,32})?$/u
 
 /**
- * Filters a stream that arrives in chunks. If a chunk ends within a control sequence, the beginning of the
- * sequence waits for the next chunk. If no chunk follows, it is dropped.
+ * Filters a stream that arrives in chunks. If a chunk ends within a control sequence, the incomplete sequence is
+ * buffered until the next chunk arrives, and is dropped if none does.
  */
 function filterBytes(
   write: (bytes: Uint8Array) => Promise<void>,

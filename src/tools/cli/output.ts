@@ -10,7 +10,7 @@ import type { tableOptions } from './options.ts'
 import type { CommandOutput } from './output-filter.ts'
 
 export function printJson({ printText }: CommandOutput, value: unknown): void {
-  // Escaping changes nothing for a program that reads the JSON.
+  // The escapes are valid JSON, so a program that parses the output gets the same values.
   printText(`${escapeTerminalControls(JSON.stringify(value, undefined, 2))}\n`)
 }
 

@@ -1,4 +1,7 @@
-/** `jangada rack`: a test cluster on this computer. */
+/**
+ * `jangada rack`: a test cluster on this computer. Its hosts are machines simulated with namespaces. Its blank machines
+ * are virtual machines without an operating system, which boot over the network.
+ */
 import type { InferredOptionTypes } from 'yargs'
 import { defineCommand, defineGroup, usageError, wordsAfterDashes } from './command.ts'
 import type { Firmware } from '../rack/firmware.ts'

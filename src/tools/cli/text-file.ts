@@ -1,4 +1,7 @@
-/** Reads files whose text the cluster stores. Decoding must not replace any of their bytes with U+FFFD. */
+/**
+ * Reads files whose text the cluster stores. Invalid UTF-8 is refused, because decoding would silently replace such
+ * bytes with U+FFFD.
+ */
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { findInvalidUtf8Line, invalidUtf8Reason } from '../../base/encoding/invalid-utf8.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -9,11 +12,14 @@ type Files = Pick<CliEnvironment, 'readBytes'>
 /** Matches a comment line. systemd refuses a unit file that is not UTF-8, but it does not check comment lines. */
 export const unitComment = /^\s*[#;]/
 
-/** Undefined when there is no such file. Rejects with JGD_USAGE. */
+/** Undefined when there is no such file. Rejects with JGD_USAGE when it is not UTF-8 or cannot be read. */
 export const readTextFile = (files: Files, path: string): Promise<string | undefined> =>
   readChecked(files, path, 'JGD_USAGE')
 
-/** Undefined when there is no such file. Rejects with JGD_UNIT_SYNTAX, and with JGD_USAGE when it cannot be read. */
+/**
+ * Undefined when there is no such file. Rejects with JGD_UNIT_SYNTAX when it is not UTF-8, and with JGD_USAGE when it
+ * cannot be read.
+ */
 export const readUnitFile = (files: Files, path: string): Promise<string | undefined> =>
   readChecked(files, path, 'JGD_UNIT_SYNTAX', unitComment)
 

@@ -1,7 +1,7 @@
 /**
  * `jangada image build` builds a bootable system from Debian's packages, as one file. The image does not
- * contain the `jangada` binary: a machine downloads it from its boot node. So a new version of Jangada needs
- * no new image, and a machine always runs the version of its boot node.
+ * contain the `jangada` binary: a machine downloads it from its boot node, the node that serves its network boot. So a
+ * new version of Jangada needs no new image, and a machine always runs the version of its boot node.
  */
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
@@ -158,7 +158,7 @@ interface Step {
 
 /**
  * Installs Debian, its kernel and Docker into a directory (see `installPackages`), or reuses an earlier
- * result. Tests also use it, for machines that run Debian from a disk. Rejects like `buildImage`.
+ * result. Tests also use this step, for machines that run Debian from a disk. Rejects like `buildImage`.
  */
 export async function packagesStep(
   cache: StepCache,
@@ -168,8 +168,8 @@ export async function packagesStep(
   const { codename, sources } = await machineSources()
   await makeDirectories(options.cacheDirectory)
   // Debian's servers publish new versions of packages under the same addresses, so the cache does not notice
-  // them. Downloaded packages are kept until a refresh is requested. The time of the refresh is stored, so
-  // that later builds use the refreshed packages.
+  // them. Downloaded packages are kept until a refresh is requested. The time of the last refresh is stored and is part
+  // of the cache key, so that later builds use the refreshed packages.
   if (options.refresh) {
     await writeText(stampFile(options.cacheDirectory), String(options.clock.wallMs()))
   }

@@ -51,9 +51,9 @@ export class StepCache {
   }
 
   /**
-   * Returns the result directory for these `inputs` and its key. On a cache miss, `make` fills the directory. A directory
-   * gets its final name only when it is complete, so later builds never use the result of an interrupted
-   * build.
+   * Returns the result directory for these `inputs` and its key. On a cache miss, `make` fills the directory. The
+   * directory is renamed to its final name only when it is complete, so later builds never use the result of an
+   * interrupted build.
    */
   async step(
     name: string,

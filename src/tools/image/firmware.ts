@@ -67,8 +67,8 @@ async function downloadFirmwarePackages(
 }
 
 /**
- * Returns the firmware files that the modules request, if they exist in the tree `firmware`. The paths are relative
- * to that tree. `files` lists the modules, as `moduleFiles` returns them.
+ * Returns the firmware files that the kernel modules `files` request, if they exist in the directory `firmware`. The
+ * paths are relative to that directory. `files` are paths as `moduleFiles` returns them.
  */
 export async function bootFirmware(
   firmware: string,

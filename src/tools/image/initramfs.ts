@@ -1,6 +1,6 @@
 /**
- * Builds the initramfs with which a blank machine boots and downloads the system image: busybox, drivers, and
- * Jangada's own init. The drivers are in a squashfs image, which later becomes a layer of the root file
+ * Builds the initramfs with which a machine without an operating system boots and downloads the system image: busybox,
+ * drivers, and Jangada's own init. The drivers are in a squashfs image, which later becomes a layer of the root file
  * system. So each driver is downloaded once, and only the drivers in use are unpacked.
  */
 import path from 'node:path'

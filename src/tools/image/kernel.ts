@@ -79,7 +79,7 @@ export async function moduleFilesAt(
   return moduleFiles(kernel, chosen.map(moduleName))
 }
 
-/** The modules in the initramfs, as `moduleFiles` returns them. The root image does not repeat them. */
+/** The modules in the initramfs, as `moduleFiles` returns them. They are left out of the root image. */
 export const initramfsModuleFiles = (kernel: KernelModules): Promise<readonly string[]> =>
   moduleFilesAt(kernel, initramfsDrivers, rootImageOnlyDrivers)
 

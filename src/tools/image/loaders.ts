@@ -1,6 +1,7 @@
 /**
  * Prepares GRUB for the disks of machines. The image contains it ready-made, so that a machine only has to copy
- * it onto its disk. Under UEFI, Debian's signed shim starts Debian's signed GRUB, so Secure Boot may be on.
+ * it onto its disk. Under UEFI, Debian's signed shim starts Debian's signed GRUB, so machines can boot with Secure Boot
+ * enabled.
  */
 import { open, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -9,11 +10,11 @@ import { runCommand } from '../../platform/commands.ts'
 
 const toolMsMax = 60_000
 
-/** The first sector of partition 1, which holds GRUB's core for BIOS. */
+/** The first sector of partition 1. This partition contains GRUB's core image for BIOS. */
 export const coreSector = 2048
 /** The size of partition 2, the EFI system partition. */
 const efiPartitionBytes = 64 * 1024 * 1024
-/** The volume id of a FAT file system is usually random, but the image must be reproducible. */
+/** The volume id of a FAT file system is usually random. This one is fixed, so that the image is reproducible. */
 const efiVolumeId = '4a474431'
 /** 1 January 1980 in seconds since 1970. FAT has no earlier dates. */
 const firstFatDate = 315_532_800

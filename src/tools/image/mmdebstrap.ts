@@ -12,8 +12,9 @@ const attemptsMax = 6
 const pauseMs = 30_000
 
 /**
- * Fails when the new root has no `/proc`, for example because this machine is not allowed to mount it. mmdebstrap would
- * only warn, and some installation scripts, such as systemd's, would then skip part of their work.
+ * A shell hook that aborts the installation when the new root has no `/proc`, for example because this machine is not
+ * allowed to mount it. mmdebstrap would only warn, and some installation scripts, such as systemd's, would then skip
+ * part of their work.
  */
 const procHook = `[ -e "$1/proc/self" ] || {
   echo "E: /proc cannot be mounted in the new root; use a machine where root may mount file systems" >&2
@@ -61,7 +62,7 @@ export async function installDebian(installation: DebianInstallation): Promise<v
   }
 }
 
-/** Finds apt's message in the last lines of the output, which are part of the error. */
+/** Whether apt reported a failed download. The error's message includes the last lines of apt's output. */
 const isFailedDownload = (error: unknown): boolean =>
   isJangadaError(error, 'JGD_COMMAND_FAILED') &&
   /^E: (Failed|Unable) to fetch /m.test(error.message)

@@ -1,6 +1,6 @@
 /**
- * Installs Debian packages in the root directory of the system image, and unpacks the packages of the kernel,
- * of busybox and of the loaders beside it.
+ * Installs Debian packages into the directory that becomes the root file system of the system image. The packages of
+ * the kernel, busybox and the boot loaders are only unpacked, into sibling directories.
  */
 import path from 'node:path'
 import { assert } from '../../base/assert.ts'
@@ -34,9 +34,9 @@ const accountDate = String(24 * 3600)
 const excludedPaths = ['/usr/share/doc/*', '/usr/share/man/*', '/usr/share/locale/*']
 
 /**
- * Downloads the packages of the kernel, of busybox and of the loaders into `$JANGADA_DEBS`. It uses the
- * sources and keys of the root's own apt, so that kernel and root come from the same state of the archive. It
- * runs outside the new root.
+ * Downloads the packages of the kernel, of busybox and of the loaders into `$JANGADA_DEBS`. This mmdebstrap hook runs
+ * outside the new root file system, but uses its apt configuration, so that the kernel and the installed packages come
+ * from the same state of the Debian archive.
  */
 const downloadHook = `set -e
 export APT_CONFIG="$MMDEBSTRAP_APT_CONFIG"
@@ -155,7 +155,7 @@ export const sourceLines = (
 
 /**
  * Unpacks a package. Since Debian 13, packages contain `usr/bin` and `usr/lib` instead of `bin` and `lib`.
- * Links let the build find the files under the old paths too.
+ * This function adds symbolic links, so that the build finds the files under the old paths too.
  */
 export async function unpack(deb: string, into: string): Promise<void> {
   await runCommand('dpkg-deb', ['-x', deb, into], { timeoutMs: unpackMsMax })

@@ -13,8 +13,8 @@ import { openFile } from '../../platform/files/file-tree.ts'
 const zstdMagic = '28b52ffd'
 
 /**
- * Undefined when the file is not an archive. Rejects with JGD_USAGE when it cannot be read, and with
- * JGD_IMAGE_FORMAT.
+ * Undefined when the file is not compressed with zstd. Rejects with JGD_USAGE when it cannot be read, and with
+ * JGD_IMAGE_FORMAT when it does not start with a valid manifest.
  */
 export async function readImageManifest(file: string): Promise<ImageManifest | undefined> {
   if (!(await isCompressed(file))) return undefined

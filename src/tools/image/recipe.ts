@@ -31,7 +31,7 @@ export const rootPackages = [
   // A machine uses these tools to partition and format its own disk.
   'gdisk',
   'e2fsprogs',
-  // The remaining packages are for the cloud-configs of profiles.
+  // The remaining packages apply the cloud-config that a machine's boot settings (`jangada profiles`) can include.
   'cloud-init',
   'openssh-server',
   'tzdata',
@@ -46,7 +46,7 @@ export const kernelMetaPackage = 'linux-image-amd64'
 export const busyboxPackage = 'busybox-static'
 
 /**
- * The loaders for a machine's own disk: shim and GRUB for UEFI, signed by Microsoft and Debian, and GRUB for
+ * The boot loaders for a machine's own disk: shim and GRUB for UEFI, signed by Microsoft and Debian, and GRUB for
  * BIOS. The packages are unpacked but not installed.
  */
 export const loaderPackages = [
@@ -187,7 +187,10 @@ export const removedModules = [
   'net/wireless',
 ]
 
-/** The modules that the initramfs needs before it can read the other drivers. They have no dependencies. */
+/**
+ * The modules that the initramfs needs in order to mount the image with the other drivers. They must have no
+ * dependencies.
+ */
 export const initramfsFirstModules = ['loop', 'squashfs', 'overlay']
 
 /**
@@ -225,7 +228,7 @@ export const initramfsDrivers = [
 
 /**
  * Drivers for storage network adapters, which are excluded from `initramfsDrivers` and are only in the root image.
- * They serve remote disks, and would make up a quarter of all drivers.
+ * They are for remote disks, and would make up a quarter of the drivers in the initramfs.
  */
 export const rootImageOnlyDrivers = [
   'drivers/nvme/host/nvme-fc',
@@ -289,7 +292,7 @@ export const initramfsPrograms = [
 ]
 
 /**
- * Programs that the initramfs takes from the root's packages, with the libraries that they need:
+ * Programs that are copied into the initramfs from the root file system, with the libraries that they need:
  * - `kmod` loads modules with their soft dependencies, which busybox ignores.
  * - `sha256sum` checks every byte that the machine will run, several times as fast as busybox's version.
  * - `zstd` unpacks the `jangada` binary.
@@ -344,7 +347,7 @@ export const maskedUnits = [
 ]
 
 export const maskedGenerators = [
-  // The node starts cloud-init.
+  // The Jangada node starts cloud-init, so systemd must not.
   'cloud-init-generator',
   'systemd-cryptsetup-generator',
   'systemd-getty-generator',
@@ -358,8 +361,8 @@ export const maskedGenerators = [
 ]
 
 /**
- * The node starts only when udev has applied its rules to every device. These rules are for desktops, or need the
- * hardware database or drivers in `removedModules`.
+ * udev rules that are masked to speed up the boot: the node starts only when udev has applied its rules to every
+ * device. These rules are for desktops, or need the hardware database or drivers in `removedModules`.
  */
 export const maskedDeviceRules = [
   '60-autosuspend',

@@ -21,7 +21,7 @@ import {
   removedModules,
 } from './recipe.ts'
 
-/** Where a running machine finds the loaders for its disk. */
+/** Where a running machine finds the boot loaders for its disk. */
 const loadersDirectory = 'usr/lib/jangada/loaders'
 
 const copyMsMax = 5 * 60_000
@@ -37,9 +37,10 @@ const zstd = (level: number, blockSize: string): readonly string[] => [
 ]
 
 /**
- * The options of mksquashfs. `root` adds minutes to the build, but makes the image a fifth smaller than `quick`,
- * which matters at every boot of every machine. Decompression is equally fast at every level. Large blocks have a price:
- * the kernel unpacks a whole block to read one small file, and keeps two blocks in memory for each possible processor.
+ * Presets of mksquashfs options. The preset `root` adds minutes to the build, but makes the image a fifth smaller than
+ * `quick` does, which matters at every boot of every machine. Decompression is equally fast at every level. Large
+ * blocks have a price: the kernel unpacks a whole block to read one small file, and keeps two blocks in memory for each
+ * possible processor.
  */
 export const squashOptions = {
   root: zstd(18, '512K'),
@@ -50,7 +51,7 @@ export const squashOptions = {
 /** Reads a file that is shipped with the product, as text. */
 export type ReadAsset = (name: string) => string
 
-/** The files of the root, other than packages and modules. */
+/** The files of the root file system, other than packages and modules. */
 export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
   const file = (target: string, asset: string): TreeEntry => ({
     kind: 'file',
@@ -79,7 +80,8 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
     file('usr/lib/jangada/apply-cloud-config', 'systemd/image/apply-cloud-config'),
     file('etc/cloud/cloud.cfg', 'systemd/image/cloud.cfg'),
     file('etc/ssh/sshd_config.d/jangada.conf', 'systemd/image/sshd.conf'),
-    // An empty file, not a missing one: systemd then creates an id for this run without a "first boot".
+    // If this file is empty, systemd creates a machine id at each boot. If it were missing, systemd would also run its
+    // first-boot setup.
     { kind: 'file', path: 'etc/machine-id', content: '', mode: 0o444 },
     { kind: 'file', path: 'etc/fstab', content: '', mode: 0o644 },
     { kind: 'file', path: 'etc/hosts', content: hosts, mode: 0o644 },

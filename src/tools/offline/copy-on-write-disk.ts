@@ -1,5 +1,6 @@
 /**
- * A disk whose changes stay in memory. It shows what opening a log would change, before anything is written.
+ * Wraps a disk so that all changes stay in memory. Opening a Raft log can modify its files, and this wrapper lets a
+ * tool open one without writing anything.
  */
 import { DiskError } from '../../ports/files/disk.ts'
 import type { Disk, DiskFile } from '../../ports/files/disk.ts'

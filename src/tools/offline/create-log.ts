@@ -1,4 +1,4 @@
-/** Creates the log of a cluster's only member from an existing state. */
+/** Creates a Raft log for a single-member cluster from an existing store. */
 import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { index, type MemberId, term } from '../../base/ids.ts'

@@ -46,7 +46,9 @@ const processesDirectory = '/proc'
 
 export interface RecoveryPlan {
   readonly stateDirectory: string
-  /** The log that is read, below the state directory: `wal`, or a log that was set aside. */
+  /**
+   * The log that is read, below the state directory: `wal`, or an earlier log that was set aside as `wal.aside-TIME`.
+   */
   readonly log: string
   readonly kept: StateReport
   /** The id of the member whose log is read. */
@@ -71,7 +73,7 @@ interface LoadedLog {
 }
 
 /**
- * Rejects with JGD_NOT_INITIALIZED, JGD_NOT_FOUND, JGD_CONFLICT (the directory is in use) or an error of the
+ * Rejects with JGD_NOT_INITIALIZED, JGD_NOT_FOUND, JGD_CONFLICT (the directory is in use) or an error from reading the
  * log.
  */
 export async function planRecovery(
@@ -160,8 +162,8 @@ async function loadLog(stateDirectory: string, logDirectory = walDirectory): Pro
 }
 
 /**
- * Restores the state from all entries of the log. The log might not know yet that its last entries were
- * committed and acknowledged.
+ * Restores the state from all entries of the log, including those after its commit index: the leader may have committed
+ * and acknowledged them before this member learned of it.
  */
 async function restoreState(
   wal: Wal,

@@ -3,7 +3,8 @@
  * own id, CA and keys, so no machine of the old cluster accepts it as its own. The records about the
  * old cluster's machines are left out, and so are its tokens, users and secrets. Everything else is restored,
  * such as units and settings. The labels of a machine apply again when a machine with the same id joins. Projects are
- * restored, but a snapshot does not have their blobs: their units wait until `jangada compose up` uploads them again.
+ * restored, but a snapshot does not contain their blobs (uploaded files and built images). Their units wait until
+ * `jangada compose up` uploads the blobs again.
  */
 import { type ClusterId, memberId } from '../../base/ids.ts'
 import * as keyspace from '../../core/records/keyspace.ts'

@@ -96,7 +96,7 @@ export function reportOf(clusterId: ClusterId, store: Store): StateReport {
   }
 }
 
-/** Yields every key that begins with `prefix`. Each read of the store is bounded. */
+/** Yields every key that begins with `prefix`. Reads the store in pages, to bound the size of each read. */
 export function* keysUnder(store: Store, prefix: string): Generator<string> {
   const rangeEnd = prefixEnd(prefix)
   for (let key = prefix; ;) {

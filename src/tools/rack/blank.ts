@@ -1,7 +1,7 @@
 /**
- * A blank machine: a QEMU virtual machine without boot settings, and with an empty disk or none. Everything
- * that it runs comes over the rack's LAN: there is no -kernel, -initrd, -append, -cdrom or -virtfs. -fw_cfg only switches
- * features of the firmware off.
+ * A blank machine of the rack (a test cluster on one computer): a QEMU virtual machine without an operating system or
+ * boot settings, and with an empty disk or none. Everything that it runs comes over the rack's LAN: there is no
+ * -kernel, -initrd, -append, -cdrom or -virtfs. -fw_cfg only switches features of the firmware off.
  */
 import { mkdir, open } from 'node:fs/promises'
 import path from 'node:path'
@@ -25,8 +25,9 @@ const translationCacheMb = 512
 /** UEFI takes several seconds until its first output, and longer on a busy computer. */
 const startTimeoutMs = 60_000
 /**
- * An emulated machine gets this many times the processor time of a host. It is ten times slower than a real
- * machine, but its services have the same time limits, and would exceed them on a busy computer.
+ * The CPU weight of an emulated machine, relative to a host of the rack. An emulated machine is ten times slower than a
+ * real one, but its services have the same time limits, and would exceed them on a busy computer without this extra
+ * weight.
  */
 const processorShare = 4
 
@@ -66,8 +67,8 @@ async function createDisk(file: string, bytes: number): Promise<void> {
 }
 
 /**
- * A simulated power cut kills only QEMU, and the written data survives in this computer's page cache. So QEMU may
- * ignore the machine's flush requests, which would slow down a busy computer.
+ * A simulated power cut kills only QEMU, and the written data survives in this computer's page cache. So QEMU can
+ * safely ignore the machine's flush requests, which would slow down a busy computer.
  */
 const diskArguments = (file: string): (readonly [string, string])[] => [
   ['-drive', `id=disk,if=none,format=raw,cache=unsafe,discard=unmap,file=${file}`],

@@ -1,4 +1,7 @@
-/** Turns a rack of hosts into a cluster, with the same commands that a user would type. */
+/**
+ * Forms a cluster from the hosts of a rack (machines simulated on one computer), with the same commands that a user
+ * would type.
+ */
 import type { Rack } from './rack.ts'
 import { withRackClock } from './slow-clock.ts'
 import { rackError, until } from './until.ts'
@@ -20,7 +23,10 @@ export interface ClusterOptions {
   readonly clusterHosts?: readonly string[]
   /** The hosts among them that never become voters. None by default. */
   readonly workers?: readonly string[]
-  /** The boot link of the nodes. Undefined means that they boot no blank machines. */
+  /**
+   * The network interface on which the nodes boot blank machines (machines without an operating system). Undefined
+   * disables network boot.
+   */
   readonly bootLink?: string
   /** The hosts that boot blank machines. All by default. */
   readonly bootHosts?: readonly string[]

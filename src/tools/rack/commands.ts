@@ -1,6 +1,6 @@
 /**
- * The actions of `jangada rack …`. The CLI parses the arguments and calls these functions. Each one
- * resolves with the exit code.
+ * The actions of `jangada rack …`, which manages a test cluster on this computer. The CLI parses the arguments and
+ * calls these functions. Each one resolves with the exit code.
  */
 import { JangadaError } from '../../base/errors.ts'
 import { isBinary } from '../../platform/assets.ts'
@@ -32,7 +32,10 @@ export interface RackCommandContext {
 export interface RackUpArguments extends RackLocation {
   readonly hosts: number
   readonly blanks: number
-  /** The size of the disk of each blank machine. Without it they have no disk. */
+  /**
+   * The disk size of each blank machine (a virtual machine without an operating system). If undefined, they have no
+   * disk.
+   */
   readonly diskBytes?: number
   /** The firmware of each blank machine. */
   readonly firmware?: Firmware
@@ -240,7 +243,7 @@ export async function dashboard(
   }
 }
 
-/** Runs until the user interrupts it, or the rack is removed. */
+/** Switches machines on when their Wake-on-LAN packets arrive, until the user interrupts it or the rack is removed. */
 export async function wakeOnLan(context: RackCommandContext, args: RackLocation): Promise<number> {
   const rack = await openRack(context.deps, args)
   const stop = await listenForWakeOnLan(rack, (machine) => context.print(`${machine} was woken`))

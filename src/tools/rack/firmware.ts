@@ -1,4 +1,4 @@
-/** The firmware of blank machines: QEMU's own BIOS, or Debian's build of OVMF for UEFI. */
+/** The firmware of the test cluster's virtual machines: QEMU's own BIOS, or Debian's build of OVMF for UEFI. */
 import { existsSync } from 'node:fs'
 import { copyFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -16,7 +16,7 @@ const files = {
   'secure-boot': { code: 'OVMF_CODE_4M.ms.fd', variables: 'OVMF_VARS_4M.ms.fd' },
 } as const
 
-/** The file with the boot entries and keys of a machine with UEFI. It is beside its serial log. */
+/** The file with the boot entries and keys of a machine with UEFI. The file is next to the machine's serial log. */
 const variablesFile = (serialFile: string): string =>
   path.join(path.dirname(serialFile), 'firmware-variables')
 

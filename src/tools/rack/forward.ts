@@ -1,4 +1,7 @@
-/** Lets programs of this computer, such as a browser, reach a port in the rack's network. */
+/**
+ * Lets programs of this computer, such as a browser, reach a TCP port in the isolated network of a rack (a test
+ * cluster).
+ */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer, type Server, type Socket } from 'node:net'

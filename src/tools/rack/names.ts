@@ -1,6 +1,6 @@
 /**
- * The names of everything in a rack. All of them follow from the rack's name, so that a new process can find and
- * remove whatever another process has left behind.
+ * The names of everything in a rack (a test cluster on one computer). All of them follow from the rack's name, so that
+ * a new process can find and remove whatever another process has left behind.
  */
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
@@ -23,8 +23,8 @@ export const hostsMax = 99
 export const blanksMax = 99
 
 /**
- * A rack name contains no `-`. So only the cgroups of the rack `jgd` begin with `jgd-`, and `down` of one
- * rack never affects another rack.
+ * A rack name contains no `-`. So only the cgroups of the rack `jgd` begin with `jgd-`, and removing one rack never
+ * affects another rack.
  */
 const rackNamePattern = /^[a-z][a-z0-9]{0,15}$/
 /** With the prefix `p-`, a machine's name must fit the 15 bytes of a Linux interface name. */

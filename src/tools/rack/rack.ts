@@ -1,7 +1,8 @@
 /**
- * A running rack and the operations on its machines. The class remembers nothing about the machines: every
- * operation reads the files and processes. So any process can continue with a rack that another process has
- * started.
+ * A running rack (a test cluster on one computer) and the operations on its machines. Its hosts are simulated with
+ * namespaces, and its blank machines are virtual machines without an operating system. The class remembers nothing
+ * about the machines: every operation reads the files and processes. So any process can continue with a rack that
+ * another process has started.
  */
 import { rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -112,7 +113,7 @@ export class Rack {
   }
 
   async #start(host: HostSpec): Promise<ProcessRef> {
-    // If the host died by itself, its port lingers until the kernel has cleaned up.
+    // If the host died by itself, its switch port lingers until the kernel has cleaned up. Remove all remains first.
     await killAll(this.#deps, this.#layout, cgroupName(this.spec.name, host.name))
     await removePort(this.spec.switch.pid, host.name)
     return startHost(this.#layout, this.spec, host)

@@ -1,12 +1,13 @@
 /**
- * A rack whose clocks run slower than real time. An emulated machine is ten or twenty times slower than a real one,
- * and several of them share the processors of one computer. Heartbeats alone can then use up their processor time.
- * Measured by a slow clock, the same machines are as fast as small real ones, and no time limit has to be changed.
+ * Makes the clocks of a rack (a test cluster on one computer) run slower than real time. An emulated machine is ten or
+ * twenty times slower than a real one, and several of them share the processors of one computer. Heartbeats alone can
+ * then use up their processor time. Measured by a slow clock, the same machines are as fast as small real ones, and no
+ * time limit has to be changed.
  *
  * libfaketime slows down QEMU, and with it the whole blank machine. On hosts it slows down only the node.
  */
 export interface SlowClock {
-  /** The real seconds that pass during one second of the rack. Above 1. */
+  /** The number of real seconds per second of the rack's clock. Greater than 1. */
   readonly slowdown: number
   /** The moment at which the rack's clock and the real clock were equal. */
   readonly sinceMs: number

@@ -1,4 +1,4 @@
-/** The state of a rack's machines, for users and for checks from outside. */
+/** Reads the state of the machines of a rack (a test cluster), for `jangada rack ls` and for tests. */
 import { type CgroupLayout, isFrozen } from './processes/cgroups.ts'
 import { engineInfo } from './host/engine.ts'
 import { serialLog } from './blank.ts'

@@ -29,7 +29,7 @@ const progressItemsMax = 1000
 const overloadMax = 10
 
 /**
- * Extends a time limit on an overloaded computer. The limits of the rack are made for a computer with idle
+ * Extends a time limit on an overloaded computer. The time limits of the test cluster assume a computer with idle
  * processors. With three runnable processes for each processor, everything takes three times as long.
  */
 export const timeLimit = (idleMs: number): number => {

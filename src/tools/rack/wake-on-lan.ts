@@ -1,6 +1,7 @@
 /**
- * Wake-on-LAN for the rack's machines. Neither a virtual Ethernet link nor QEMU can wake anything, so the rack plays the part
- * of the network cards: it listens on the switch, and switches a machine on when its magic packet passes.
+ * Wake-on-LAN for the machines of a rack (a test cluster). Neither a virtual Ethernet link nor QEMU can wake anything,
+ * so this module emulates the network cards: it listens on the switch, and switches a machine on when its magic
+ * packet passes.
  */
 import { spawn } from 'node:child_process'
 import { describeError } from '../../base/errors.ts'
@@ -14,7 +15,10 @@ import type { Rack } from './rack.ts'
 import type { MachineSpec } from './spec.ts'
 import { rackError } from './until.ts'
 
-/** One byte less than a magic packet, so that a packet that arrives in two pieces is found exactly once. */
+/**
+ * The number of bytes that are kept from the previous chunk of tcpdump's output. It is one less than the size of a
+ * magic packet, so that a packet that arrives in two pieces is found exactly once.
+ */
 const overlapBytes = 101
 
 /**
@@ -27,7 +31,7 @@ export async function listenForWakeOnLan(
 ): Promise<() => void> {
   const { name, hosts, blanks, switch: switchProcess } = rack.spec
   const tcpdump = ['tcpdump', '-i', bridgeName, '--immediate-mode', '-U', '-w', '-', 'udp port 9']
-  // In the cgroup of the switch, the process ends with the rack.
+  // Run tcpdump in the cgroup of the switch, so that it is killed when the rack is removed.
   const dirs = cgroupDirs(await readCgroupLayout(), cgroupName(name, switchName))
   const [command = '', ...args] = withCgroups(dirs, [...inNetwork(switchProcess.pid), ...tcpdump])
   const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] })

@@ -17,7 +17,7 @@ const timeMs = Type.Number({ minimum: 0 })
 const stageSchema = Type.Object({
   /**
    * `address`: DHCP. `file`: a download. `script`: the boot script for iPXE or GRUB. `system`: the initramfs hands
-   * over to systemd. `disk`: the machine starts from its own disk, as its profile says. `other-system`: it has
+   * over to systemd. `disk`: the machine starts from its own disk, as its boot profile says. `other-system`: it has
    * started an image that does not join the cluster. `admission`: the machine asks to join. `member`: it has joined.
    */
   kind: Type.Enum([
@@ -31,8 +31,8 @@ const stageSchema = Type.Object({
     'member',
   ]),
   /**
-   * The DHCP client, the file or the image. For `script`, it is set only if the image does not join the cluster.
-   * Empty for other kinds.
+   * For `address`, the kind of DHCP client. For `file`, the file name. For `script` and `other-system`, the name of the
+   * image, but only if that image does not join the cluster. Empty for other kinds.
    */
   subject: Type.String({ maxLength: 128 }),
   state: Type.Enum(['running', 'done', 'failed']),
@@ -46,7 +46,7 @@ const stageSchema = Type.Object({
 })
 export type BootStage = Readonly<Type.Static<typeof stageSchema>>
 
-/** A boot has about fifteen stages. The oldest are forgotten first. */
+/** A normal boot has about fifteen stages. Beyond this limit, the oldest stages are dropped. */
 export const stagesMax = 32
 /** The number of earlier boots that are remembered, to detect a reboot loop. */
 export const earlierBootsMax = 8
@@ -54,7 +54,7 @@ export const earlierBootsMax = 8
 export const silentMsMax = 600_000
 
 export const bootSchema = Type.Object({
-  /** A machine that has not asked to join yet is named by its MAC address, even in suggested commands. */
+  /** Identifies the machine in output and in suggested commands, until the machine has asked to join. */
   mac: Type.String({ pattern: macPattern }),
   /** In the order in which they began. Never empty. */
   stages: Type.Array(stageSchema, { minItems: 1, maxItems: stagesMax }),
@@ -69,7 +69,7 @@ export interface Boot {
 
 type StageChange = Pick<BootStage, 'kind' | 'subject' | 'state'> & {
   readonly detail?: string
-  /** The machine begins the stage, again or for the first time. */
+  /** True if the machine begins the stage, again or for the first time. False if the step continues the stage. */
   readonly startsAttempt: boolean
 }
 
@@ -113,7 +113,7 @@ function withOtherSystem(stages: readonly BootStage[], atMs: number): readonly B
   return [...others, started].slice(-stagesMax)
 }
 
-/** If a machine netboots again within this time, its system failed to start or has already stopped. */
+/** A system outside the cluster must run this long. If the machine netboots again sooner, the boot has failed. */
 const runMsMin = 300_000
 
 /** Whether the boot ended as it should, although the machine has not joined the cluster. */
@@ -195,7 +195,7 @@ const addressChange = (
 function belongsToBoot(known: Boot | undefined, change: StageChange, atMs: number): boolean {
   if (change.kind !== 'address') return true
   const { subject, startsAttempt } = change
-  // A machine that waits for its boot script requests an address before it asks for the script again.
+  // A machine that waits for its boot script requests an address before each retry. That is not a new boot.
   if (subject === 'iPXE' && known !== undefined && !isSilent(known, atMs)) {
     const script = known.stages.findLast(({ kind }) => kind === 'script')
     if (script?.state === 'failed') return false
@@ -219,7 +219,8 @@ export const lastMsOf = ({ stages }: Boot): number =>
 
 /**
  * A DHCP request from the firmware begins a new boot, unless it is a retry. A request from iPXE begins a new boot
- * if the machine already has its boot script: then iPXE itself is the firmware, or could not load the files.
+ * if the machine already has its boot script: in that case, either the machine has restarted and its firmware is iPXE,
+ * or iPXE could not load the files and starts over.
  */
 function beginsBoot(
   boot: Boot,
@@ -258,7 +259,7 @@ const newStage = (
   atMs: number,
 ): BootStage => ({ kind, subject, state, detail, beganMs: atMs, lastMs: atMs, tries: 1 })
 
-/** Two boot nodes receive the same broadcast at almost the same time. */
+/** Two boot nodes that record the same stage at most this far apart have observed the same broadcast. */
 const sameTimeMs = 1000
 
 /**
@@ -287,7 +288,9 @@ export function mergeBoots([first, ...others]: readonly [Boot, ...Boot[]]): Boot
   return { ...(merged ?? first), earlierEnds }
 }
 
-/** The node that served the machine knows more than a node that only received its request. */
+/**
+ * Prefers the stage that got further: it comes from the node that served the machine, and did not only see its request.
+ */
 function mergeStages(a: BootStage, b: BootStage): BootStage {
   const known = progressOfState[b.state] > progressOfState[a.state] ? b : a
   return {
@@ -318,7 +321,8 @@ export function withRecords(
   const recorded = [
     ...admissionStage(admission).filter(({ lastMs }) => lastMs >= beganMs),
     ...memberStage(machine).filter(({ state, lastMs }) =>
-      // A machine that restarts quickly is recorded as lost only after its next boot has begun.
+      // A machine that restarts quickly is recorded as lost only after its next boot has begun. So "lost" is shown only
+      // if the boot has made no progress since.
       state === 'failed'
         ? lastMs > lastMsOf(boot) && !isOutsideCluster(currentStage(boot).kind)
         : lastMs >= beganMs,
@@ -340,8 +344,8 @@ export function withRecords(
 }
 
 /**
- * Builds a boot from the admission record alone, for a machine that waits for admission and that no boot node has a
- * boot for.
+ * Builds a boot from the admission record alone, for a machine that waits for admission and whose boot no boot node has
+ * recorded.
  */
 export const bootOfRecords = (admission: AdmissionRecord): Boot => ({
   mac: admission.macs[0] ?? '',

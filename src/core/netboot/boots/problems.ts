@@ -242,7 +242,7 @@ export const problemRules: readonly ProblemRule[] = [
   },
 ]
 
-/** This many consecutive boots that did not end with a ready machine count as a problem. */
+/** A reboot loop is reported after this many consecutive boots that did not end with a ready machine. */
 const failedBootsMin = 2
 
 /** Undefined while the boot makes progress, and when the machine is ready. */
@@ -252,7 +252,7 @@ export function findProblem(boot: Boot, nowMs: number): BootProblem | undefined 
   const lastEnd = boot.earlierEnds.at(-1)
   if (currentProblem !== undefined || current.kind === 'member' || lastEnd === undefined)
     return currentProblem
-  // A machine in a reboot loop is never in one stage for long.
+  // A machine in a reboot loop is never in one stage for long, so diagnose the stage in which its last boot ended.
   return boot.earlierEnds.length < failedBootsMin ? undefined : problemOf(lastEnd, Infinity)
 }
 

@@ -31,7 +31,7 @@ export type BootStep =
   | { readonly kind: 'file-end'; readonly file: string; readonly complete: boolean }
   /** `otherSystem`: the name of an image whose machines do not join the cluster. */
   | { readonly kind: 'script'; readonly otherSystem?: string }
-  /** The profile of the machine tells it to start from its own disk. */
+  /** The machine's boot profile makes it start from its own disk. */
   | { readonly kind: 'own-disk' }
   /** The machine got a script that makes it wait and ask again. */
   | { readonly kind: 'wait'; readonly reason: string }

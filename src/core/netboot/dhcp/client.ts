@@ -53,7 +53,7 @@ export function classifyClient(options: Options): DhcpClient {
 
 /**
  * The kind of client to show in the boot timeline. The initramfs also identifies itself as iPXE, to tell the boot
- * node that the machine is still booting. Unlike iPXE, it does not send the vendor class of firmware.
+ * node that the machine is still booting. Its vendor class (`udhcp`) distinguishes it from the real iPXE.
  */
 export function observedClient(options: Options): DhcpClient['kind'] {
   const { kind } = classifyClient(options)

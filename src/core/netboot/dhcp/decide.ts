@@ -14,8 +14,8 @@ export type Decision =
   | { readonly kind: 'reply'; readonly reply: Reply }
   | { readonly kind: 'no-reply'; readonly reason: NoReplyReason }
   /**
-   * The machine has no address on this link yet, or only an expired one, or it has shown that it still uses
-   * `address`, which it declined. The caller creates or renews the binding, and then decides again.
+   * The machine has no binding (assigned address) on this link, or only an expired one. Or it renews `address`, which
+   * was quarantined after a DECLINE in its name. The caller creates or renews the binding, and then decides again.
    */
   | {
       readonly kind: 'needs-binding'
@@ -152,7 +152,7 @@ function decideRequest(
   if (server !== undefined && server !== link.ownAddress) {
     return noReply('other-server-chosen')
   }
-  // Without option 54 the client is renewing, rebinding or restarting, and any boot node may
+  // Without option 54 (server identifier), the client is renewing, rebinding or restarting, and any boot node may
   // answer.
   const requested = ipv4FromBytes(packet.options.get(option.requestedAddress))
   const claimedAddress = packet.ciaddr === unspecified ? requested : packet.ciaddr
@@ -163,7 +163,8 @@ function decideRequest(
   }
   if (claimedAddress === undefined || claimedAddress === unspecified)
     return noReply('no-requested-address')
-  // Another boot node may serve that subnet on this link, and confirm the address.
+  // Send no NAK for an address in another subnet of this cluster: another boot node might serve that subnet on this
+  // link, and confirm the address.
   const isInCluster = link.clusterSubnets.some((subnet) => isHostIn(subnet, claimedAddress))
   if (isInCluster && !isHostIn(link.subnet, claimedAddress)) return noReply('off-link')
   // The machine has moved here from another network. A NAK gets it a new address sooner than a timeout would.
@@ -171,7 +172,8 @@ function decideRequest(
     return refuse(packet, 'this address belongs to another network', link)
   }
   const { binding, declined } = view
-  // A renewal shows that the machine itself uses the address, so there is no conflict and the DECLINE was false.
+  // The machine renews an address that was declined in its name. Since the machine itself uses the address, the DECLINE
+  // was false, and the binding is restored.
   if (declined !== undefined && packet.ciaddr === declined && isHostIn(link.subnet, declined)) {
     return needsBinding(packet, declined)
   }

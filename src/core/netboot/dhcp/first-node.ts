@@ -4,7 +4,7 @@ import { hashOfMac, type Mac } from '../hardware.ts'
 import type { Ipv4 } from '../../../base/network/ipv4.ts'
 
 /**
- * Every node makes the same choice, and each of `nodes` gets an equal share of the machines. `nodes` must not be empty.
+ * Every node makes the same choice, and the machines are spread evenly over `nodes`. `nodes` must not be empty.
  */
 export function firstNodeFor(mac: Mac, nodes: readonly Ipv4[]): Ipv4 {
   const sorted = nodes.toSorted((a, b) => a - b)

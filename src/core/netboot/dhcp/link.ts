@@ -52,8 +52,8 @@ export interface Binding {
 export interface MachineDhcpState {
   readonly binding: Binding | undefined
   /**
-   * The address that the machine claims in the packet. Set only if the machine has declined it and no other
-   * machine is bound to it.
+   * The address that the machine claims in the packet, if the machine has earlier rejected it with a DECLINE and no
+   * other machine is bound to it. Otherwise undefined.
    */
   readonly declined: Ipv4 | undefined
   readonly hostname: string | undefined

@@ -18,7 +18,7 @@ export interface DhcpPacket {
   readonly yiaddr: Ipv4
   readonly siaddr: Ipv4
   readonly giaddr: Ipv4
-  /** All 16 bytes of the field. Replies also copy the bytes after the MAC. */
+  /** All 16 bytes of the field. A reply must echo them all, not only the 6 bytes of the MAC. */
   readonly chaddr: Uint8Array
   readonly mac: Mac
   readonly messageType: MessageType
@@ -54,7 +54,10 @@ const fileBytes = 128
 const snameOffset = 44
 const snameBytes = 64
 
-/** Decodes a packet. It never throws: malformed bytes return a reason, which the caller counts. */
+/**
+ * Decodes a packet. It never throws: for malformed bytes it returns a reason, so that the caller can count such
+ * packets.
+ */
 export function decodePacket(bytes: Uint8Array): Decoded {
   const malformed = (reason: Malformed): Decoded => ({ kind: 'malformed', reason })
   if (bytes.length < fixedBytes + 4) return malformed('too-short')

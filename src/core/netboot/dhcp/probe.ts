@@ -64,7 +64,7 @@ export interface OtherServer {
 /**
  * Before the first probe has ended, this node must not assign addresses, because another server may do so. A
  * machine that boots in the meantime repeats its request. `server` is the server that answered before this node
- * restarted. After a power cut, it may start later than this node.
+ * restarted. It is assumed to still exist, because after a power cut it might start later than this node.
  */
 export const initialOtherServer = (server: Ipv4 | undefined): OtherServer => ({
   mode: 'proxy',
@@ -74,8 +74,8 @@ export const initialOtherServer = (server: Ipv4 | undefined): OtherServer => ({
 
 /**
  * The number of unanswered probes after which this node takes over from the other server. A restarting server keeps its
- * leases, so if this node assigned addresses meanwhile, some would be used twice. These probes together take longer
- * than a restart.
+ * leases, so if this node assigned addresses meanwhile, some would be used twice. This many probes take longer than a
+ * restart of that server.
  */
 export const missedProbesMax = 5
 

@@ -82,8 +82,8 @@ export function bootResponse(
       const file = view.loaders[client.platform]
       if (file === undefined) return 'no-loader'
       // Without option 43, the client requests its boot file from port 4011. UEFI tries each proxy in turn, so it boots
-      // even if one of them has stopped. In an offer with an address, OVMF needs the option: otherwise it ignores the
-      // address and fails with PXE-E16.
+      // even if one of them has stopped. So the option is left out for UEFI in proxy mode. In an offer with an address,
+      // OVMF needs the option: otherwise it ignores the address and fails with PXE-E16.
       const asksBootServer = link.mode === 'proxy' && client.platform !== 'bios'
       return {
         file,
@@ -255,15 +255,15 @@ function networkOptions(view: MachineDhcpState, link: LinkContext): OptionList {
   ]
 }
 
-/** EDK2 prefers siaddr. When siaddr is zero, EDK2 reads option 54 without checking it. */
+/** Always sets siaddr for a boot client: if siaddr is zero, EDK2 (UEFI) reads option 54 without checking it. */
 const bootFields = (boot: DhcpBootResponse | undefined, ownAddress: Ipv4) =>
   boot === undefined
     ? { siaddr: unspecified, sname: '', file: '' }
     : { siaddr: ownAddress, sname: formatIpv4(ownAddress), file: boot.file }
 
 /**
- * EDK2 may write a NUL after the value, over the next option. So the value ends with a NUL of its own, and only
- * the relay's option, which must come last, may follow it.
+ * EDK2 sometimes writes a NUL after the value, which overwrites the next option. So the value ends with a NUL of its
+ * own, and this option is sent last, except for the relay's option, which must be the very last.
  */
 const bootFileOption = (boot: DhcpBootResponse | undefined): OptionList =>
   boot?.repeatsFile === true ? [[option.bootFile, utf8(`${boot.file}\0`)]] : []
@@ -302,8 +302,8 @@ function relayOption(packet: DhcpPacket): OptionList {
 /**
  * The fields that a reply copies from the request. Node.js can neither add an entry to the ARP
  * table nor send raw frames. A client without an address is therefore answered by broadcast, and
- * the broadcast flag is set. All tested clients accept this. A relay can do both, so a relayed reply keeps the
- * client's own flag.
+ * the broadcast flag is set. All tested clients accept this. A relay can reach such a client by unicast, so a relayed
+ * reply keeps the client's own flag.
  */
 const copiedFields = (packet: DhcpPacket) => ({
   op: 2 as const,
@@ -323,9 +323,9 @@ function destinationOf(packet: DhcpPacket, ciaddr: Ipv4): Destination {
 }
 
 /**
- * Returns the longest DHCP message that the client can receive. Option 57 counts the whole IP
- * datagram. Its value is at least 576, which every host must accept. It is also capped,
- * because OVMF sends 65280 and no link carries that much.
+ * Returns the longest DHCP message that the client can receive. Option 57 gives the maximum size of the whole IP
+ * datagram. Its value is at least 576, which every host must accept. It is also capped, because OVMF sends 65280 and no
+ * link carries that much.
  */
 function sizeMax(packet: DhcpPacket): number {
   const value = packet.options.get(option.maximumMessageSize)

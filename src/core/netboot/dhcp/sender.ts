@@ -23,8 +23,8 @@ export interface SubnetWithRelays extends Subnet {
 
 export type SenderFault =
   /**
-   * `unknown-relay`: the requested subnet does not list this relay. `sender-mismatch`: the source address or
-   * port is not one that this client would use.
+   * `unknown-relay`: the sender is not among the `relays` of the subnet that the packet asks for. `sender-mismatch`:
+   * the source address or port is not one that this client would use.
    */
   'unknown-relay' | 'sender-mismatch'
 
@@ -60,7 +60,7 @@ export function findClientSubnet<S extends Subnet>(
   const mayHaveAddress =
     messageType === 'request' || messageType === 'release' || messageType === 'inform'
   if (!mayHaveAddress || ciaddr !== from.address) return refused('sender-mismatch')
-  // A client renews its lease without the relay.
+  // A client behind a relay sends renewals directly to this node, so its subnet is found from its address.
   const relayedSubnet = isHostIn(linkSubnet, ciaddr)
     ? undefined
     : relayed.find((each) => isHostIn(each, ciaddr))

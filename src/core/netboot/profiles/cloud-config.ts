@@ -1,6 +1,7 @@
 /**
- * The cloud-config of a profile: a subset of cloud-init's format. cloud-init applies it on the machine. Keys that would
- * have no effect on the machine are refused, with the line number and the reason.
+ * Validates the cloud-config of a boot profile (the boot settings for a group of machines): a subset of cloud-init's
+ * format. cloud-init applies it on the machine. Keys that would have no effect on the machine are refused, with the
+ * line number and the reason.
  */
 import * as Type from 'typebox'
 import type { TSchema } from 'typebox'
@@ -103,7 +104,7 @@ const noPackages =
 const noPasswords = 'nobody logs in with a password. Use ssh_authorized_keys'
 const noDisks = 'Jangada prepares disks itself: jangada profiles set NAME disk=yes'
 
-/** Why cloud-init's other keys are refused. */
+/** For common cloud-init keys that are not supported, the reason to show in the error message. */
 const reasons: Readonly<Record<string, string>> = {
   packages: noPackages,
   package_update: noPackages,

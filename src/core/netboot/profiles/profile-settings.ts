@@ -1,4 +1,4 @@
-/** The settings of boot profiles as operators write them. */
+/** Parses and formats the settings of a boot profile, which defines how a group of machines boots. */
 import { isImageName } from '../../../base/machines/image-manifest.ts'
 import { isKernelArgument } from '../../../base/machines/kernel-argument.ts'
 import { isRestrictedLabel } from '../../../base/machines/restricted-label.ts'
@@ -10,7 +10,7 @@ export interface ProfileSetting {
   readonly name: string
   /** Describes the allowed values. */
   readonly values: string
-  /** The setting selects machines, and is not valid for `default`. */
+  /** True if the setting selects the machines that the profile applies to. The profile `default` has no selectors. */
   readonly isSelector: boolean
   /** The value when no operator has set one. */
   readonly defaultText: string
@@ -71,7 +71,7 @@ function parseList(
 const splitAtCommas = (text: string): string[] => text.split(',').map((part) => part.trim())
 const splitAtBlanks = (text: string): string[] => text.split(/\s+/).filter((part) => part !== '')
 
-/** As many as `profileSchema` allows. */
+/** The maximum length of a list of identifiers. The same as in `profileSchema`. */
 const identifiersMax = 256
 
 /** A setting with a list of identifiers, in which `*` and `?` are wildcards. */
@@ -213,9 +213,8 @@ export const profileSettings: readonly ProfileSetting[] = [
 ]
 
 /**
- * Why `default` cannot change from `before` to `after`: the change removes a setting that another profile inherits and
- * needs.
- * `others` are the records of all other profiles.
+ * Returns an error message if changing the profile `default` from `before` to `after` removes a setting that another
+ * profile inherits and needs. `others` are the records of all other profiles.
  */
 export function findInheritanceFault(
   before: ProfileRecord | undefined,
@@ -231,8 +230,8 @@ export function findInheritanceFault(
 }
 
 /**
- * Why the profile cannot be stored, although each setting is valid by itself. `others` are the records of all other
- * profiles.
+ * Returns the reason why the profile cannot be stored, if any. Assumes that each setting is valid by itself. `others`
+ * are the records of all other profiles.
  */
 export function findProfileFault(
   record: ProfileRecord,

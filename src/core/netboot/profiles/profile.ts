@@ -17,7 +17,7 @@ export interface Profile {
   readonly kernelArguments: readonly string[]
   /** Values of the kernel's argument `console=`. Init writes to the last one. */
   readonly consoles: readonly string[]
-  /** Whether a machine starts from its own disk when Jangada's system is installed on that disk. */
+  /** Where a machine boots from once Jangada's system is installed on its disk. */
   readonly bootFrom: 'network' | 'disk'
   /** Whether the machine may use an empty disk. If undefined, the setting `netboot-disks` decides. */
   readonly disk: boolean | undefined
@@ -58,14 +58,14 @@ export const defaultProfile: Profile = {
 export const isAssetName = (text: string): boolean => /^[0-9A-Za-z][0-9A-Za-z._-]{0,63}$/.test(text)
 
 export interface MachineToBoot {
-  /** The network cards that are known. At the first boot, this is only the one that boots. */
+  /** The known MAC addresses of the machine. At its first boot, only that of the card that boots is known. */
   readonly macs: readonly string[]
   readonly uuid: Uuid | undefined
   /** Undefined when the machine has not reported it. */
   readonly serial: string | undefined
   /**
    * Labels that an operator has given to the machine. Labels that the machine reports itself are ignored, because a
-   * stolen machine could lie.
+   * compromised machine could lie.
    */
   readonly labels: Readonly<Record<string, string>>
 }
@@ -73,7 +73,7 @@ export interface MachineToBoot {
 export interface ProfileChoice {
   /** The name of the profile that applies. */
   readonly name: string
-  /** Its record. Undefined when no profile matches and `default` has no settings. */
+  /** The record of that profile. Undefined when no profile matches and `default` has no settings. */
   readonly record: ProfileRecord | undefined
   readonly defaults: ProfileRecord | undefined
   /** What the machine has in common with the profile, such as `serial number 7XK2`. Empty for `default`. */

@@ -1,6 +1,7 @@
 /**
- * The script that a machine gets from its boot node: it loads and starts the kernel, or waits. Machines with BIOS run
- * it in iPXE (`ipxe.ts`), and machines with UEFI in GRUB (`grub.ts`).
+ * The script that a machine gets from its boot node (the node that netboots it). The script either loads and starts the
+ * kernel, or makes the machine wait. Machines with BIOS run it in iPXE (`ipxe.ts`), and machines with UEFI in GRUB
+ * (`grub.ts`).
  */
 import { assert } from '../../../base/assert.ts'
 import { JangadaError } from '../../../base/errors.ts'
@@ -87,8 +88,8 @@ export interface BootFiles {
 }
 
 /**
- * The maximum number of join addresses in a script. A machine can still enrol when some of these nodes are dead,
- * and the addresses fit a kernel's command line of 2048 bytes.
+ * The maximum number of join addresses in a script. The number is large enough that a machine can enrol when some of
+ * these nodes are dead, and small enough for a kernel command line of 2048 bytes.
  */
 export const joinAddressesMax = 5
 
@@ -98,9 +99,9 @@ export const otherServersMax = 4
 export const commandLineBytesMax = 2047
 
 /**
- * The path of a file on a boot node. The nonce proves to another boot node, or to this one after a restart, that the
- * machine is booting: `node/boot/http.ts`. Another operating system gets no nonce, and may need the URL to end in the
- * file extension.
+ * The path of a file on a boot node. The nonce in the query proves to another boot node, or to this one after a
+ * restart, that the machine is booting: `node/boot/http.ts`. For an operating system other than Jangada's, the path has
+ * no query: that system gets no nonce, and might need the URL to end in the file extension.
  */
 export const pathOf = (boot: BootScript | OtherSystemScript, { sha256, name }: BootFile): string =>
   `/boot/${sha256}/${name}${'nonce' in boot ? `?nonce=${boot.nonce}` : ''}`

@@ -22,8 +22,8 @@ export interface GrubTemplates {
 
 /**
  * What `grub/network.cfg` does next. GRUB makes no DHCP requests, so `new-boot` requires a restart into the firmware.
- * The script treats it as a failed attempt and restarts the machine only after several failures, because another node
- * may have created the machine's binding only a moment ago.
+ * The script treats it as a failed attempt, and restarts the machine only after several failures. A plain retry may
+ * succeed, because another node may have assigned the machine's address only a moment ago.
  */
 const nextSteps: Readonly<Record<AfterWait, string>> = {
   retry: 'retry',
@@ -37,7 +37,7 @@ export const renderGrubConfig = (
   port: number,
 ): string => render(network, { port: [String(port)] })
 
-/** `drives` is the result of `countBootDrives`. */
+/** `drives` is the number of disks to try if the network boot fails (`countBootDrives`). */
 export function createGrubWriter(
   templates: Pick<GrubTemplates, 'boot' | 'wait'>,
   drives: number,
@@ -65,7 +65,7 @@ export function createGrubWriter(
 const fileOf = (boot: BootScript | OtherSystemScript, file: BootFile): string =>
   `(http,${boot.server})${pathOf(boot, file)}`
 
-/** Each value is a list of words. GRUB changes nothing between single quotes. */
+/** Each value is a list of words. Each word is put in single quotes, so that GRUB expands nothing in it. */
 const render = (template: string, values: Readonly<Record<string, readonly string[]>>): string =>
   fillInScript(
     template,

@@ -18,7 +18,7 @@ export interface IpxeTemplates {
 /** UEFI machines find the initramfs by the name that the script gives it. */
 const initrd = ['initrd=initrd.img']
 
-/** `drives` is the result of `countBootDrives`. */
+/** `drives` is the number of disks to try if the network boot fails (`countBootDrives`). */
 export function createIpxeWriter(templates: IpxeTemplates, drives: number): ScriptWriter {
   // What the machine does when it cannot boot over the network now.
   const end = drives === 0 ? templates.retry : render(templates.disk, { drives: String(drives) })
@@ -31,7 +31,7 @@ export function createIpxeWriter(templates: IpxeTemplates, drives: number): Scri
         initramfs: `http://${boot.server}${pathOf(boot, boot.image.initramfs)}`,
         arguments: kernelArguments(boot, { initrd, loaderBytes: 0 }).join(' '),
       }) + end,
-    // iPXE repeats its DHCP request before each new attempt.
+    // `new-boot` is the same as `retry` here, because iPXE repeats its DHCP request before each new attempt.
     wait: (reason, next) =>
       render(templates.wait, { reason, next: next === 'disk' ? 'disk' : 'retry' }) + end,
     askWithSerial: () => templates.serial + end,

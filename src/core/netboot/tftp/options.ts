@@ -8,7 +8,7 @@ export interface TransferOptions {
   readonly blockBytes: number
   /** The number of blocks sent before the server waits for an acknowledgement (RFC 7440). */
   readonly windowBlocks: number
-  /** The options of the OACK, in the order of the request. If empty, no OACK is sent. */
+  /** The options of the OACK (option acknowledgement), in the order of the request. If empty, no OACK is sent. */
   readonly granted: ReadonlyMap<string, string>
 }
 
@@ -18,9 +18,9 @@ const blockBytesMin = 8
 /** If a block is lost, up to a whole window is sent again. On a local link, larger windows are no faster. */
 export const windowBlocksMax = 64
 /**
- * A new transfer's window is at most this number divided by the number of running transfers, and at least 1. Earlier
- * transfers keep their windows, so 1,024 transfers total fewer than 3,200 blocks. This bounds the work of one turn of
- * the event loop.
+ * A new transfer's window is at most this number divided by the number of running transfers, and at least 1. Although
+ * earlier transfers keep their larger windows, the windows of 1,024 transfers add up to fewer than 3,200 blocks. This
+ * bounds the work of one turn of the event loop.
  */
 const sharedWindowBlocks = 512
 

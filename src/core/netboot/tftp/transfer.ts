@@ -34,8 +34,8 @@ export const retransmitAfterMs = [500, 1000, 2000, 6000, 6000, 6000] as const
  */
 const quickWaitRoundTrips = 4
 /**
- * The shortest wait before that first retransmission. It is needed because this process may itself be lagging, and a
- * needless retransmission costs time too.
+ * The shortest wait before that first retransmission. Without it, a brief stall of this process would cause needless
+ * retransmissions, which also cost time.
  */
 const quickWaitMsMin = 50
 

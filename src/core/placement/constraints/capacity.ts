@@ -1,7 +1,7 @@
 /**
- * Capacity: units reserve memory, processors and ports of the host. A reservation begins when the unit is
- * placed, whatever its container uses. Capacity is checked when a unit is placed, and when a new unit file
- * reserves more than the old one. Otherwise units stay, even if their machine has less capacity than before.
+ * Capacity: units reserve memory, processors and ports of the host. A reservation begins when the unit is placed, and
+ * does not depend on what the container really uses. Capacity is checked when a unit is placed, and when a new unit
+ * file reserves more than the old one. Otherwise units stay, even if their machine has less capacity than before.
  */
 import { assertNever } from '../../../base/assert.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
@@ -19,7 +19,8 @@ import { victimsOf } from './replaces.ts'
 
 export type CapacityObstacle =
   /**
-   * `stopping`: whether the unit `by` was taken off the machine, and only its container still has to exit.
+   * `by`: the unit that uses the port. `stopping`: that unit was taken off the machine, but its container has not
+   * exited yet.
    */
   | {
       readonly kind: 'port'
@@ -149,7 +150,7 @@ export function capacityObstacle(
   const fits =
     needs.memoryBytes <= machine.capacity.memoryBytes - reserved.memoryBytes &&
     needs.nanoCpus <= machine.capacity.nanoCpus - reserved.nanoCpus
-  // This is the usual case, and the loop is several times slower.
+  // A fast path for the usual case. The loop below is several times slower.
   if (fits) return undefined
   for (const resource of amounts) {
     const free = machine.capacity[resource] - reserved[resource] + sumOf(freed, resource)

@@ -1,6 +1,6 @@
 /**
- * `Conflicts=`: the unit never runs on a machine with units of these names. A conflict holds in both
- * directions: it is enough that one of the two units names the other.
+ * `Conflicts=`: the unit never runs on a machine with units of these names. A conflict applies in both directions: it
+ * is enough that one of the two units lists the other.
  */
 import type { UnitName } from '../../../base/ids.ts'
 import type { MachineState } from '../scheduler-view.ts'

@@ -4,8 +4,8 @@
  * all rules, in the order of the checks.
  *
  * **Two checks for one rule.** The scheduler calls `findObstacle`, and the verifier (`verify.ts`) calls
- * `findViolation`. The two repeat the rule and share no code, except for the comparison of names with patterns
- * and the `Replaces=` relation. So the verifier finds mistakes in `findObstacle`, and in the state and the
+ * `findViolation`. Each implements the rule independently. They share no code, except for the comparison of names with
+ * patterns and the `Replaces=` relation. So the verifier finds mistakes in `findObstacle`, and in the state and the
  * indexes that it uses. Both checks of a rule are in one file, because a change to the rule changes both.
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
@@ -25,7 +25,7 @@ export interface Constraint<O extends { readonly kind: string }> {
   readonly titles: Readonly<Record<O['kind'], string>>
 
   /**
-   * The reason why the machine may not run the unit, or undefined. A unit that is already there is no
+   * The reason why the machine is not allowed to run the unit, or undefined. A unit that is already there is no
    * obstacle to itself, and neither is a unit that this one would replace.
    *
    * The result may depend only on the unit and on what is on this machine: `index/obstacle-cache.ts` reuses
@@ -40,8 +40,8 @@ export interface Constraint<O extends { readonly kind: string }> {
   conflictPatterns?(unit: SchedulerUnit): readonly string[]
 
   /**
-   * Only for rules with `atPlacement` that are also checked after the file of a placed unit has changed: the
-   * reason why the unit may not stay. `before`: its needs under the old file.
+   * Only for rules with `atPlacement` that are also checked after the file of a placed unit has changed: the reason why
+   * the unit must leave. `before`: its needs under the old file.
    */
   obstacleAfterChange?(
     unit: SchedulerUnit,
@@ -54,8 +54,8 @@ export interface Constraint<O extends { readonly kind: string }> {
   describe(obstacle: O, context: DescribeContext): string
 
   /**
-   * The action by which an operator can let the machine run the unit. Undefined if the fix lies on another machine, whose
-   * own obstacle then shows it.
+   * The action by which an operator can let the machine run the unit. Undefined if the problem must be fixed on another
+   * machine. The remedy is then shown for that machine.
    */
   remedy?(obstacle: O, context: RemedyContext): string | undefined
 

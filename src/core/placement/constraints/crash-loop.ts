@@ -28,7 +28,7 @@ export const crashLoop: Constraint<{ readonly kind: 'crashPause' | 'startLimitHi
     crashes === undefined || crashes.hold === 'none' ? undefined : 'it is in a crash loop',
 }
 
-/** Older failures are ignored. */
+/** Failures older than this are ignored. */
 export const failureWindowMs = 3_600_000
 /**
  * The number of recent failures at which a unit hits the start limit. Each failure is one placement that ended in a
@@ -75,8 +75,8 @@ const recentFailures = ({ failures }: CrashRecord, nowMs: number): CrashRecord['
   failures.filter(({ atMs }) => atMs <= nowMs && nowMs - atMs < failureWindowMs)
 
 /**
- * The time until the unit is tried again; 0 if no pause holds it back. The start limit is not a pause. A time
- * above `pauseMsMax` was written by a leader whose clock was ahead, and is ignored.
+ * The time until the unit is tried again; 0 if there is no pause, or if the unit has hit the start limit. If more than
+ * `pauseMsMax` remains, the record was written by a leader whose clock was ahead, and the pause is ignored.
  */
 export function backoffLeftMs({ untilMs, startLimitHit }: CrashRecord, nowMs: number): number {
   const leftMs = untilMs - nowMs
@@ -84,7 +84,8 @@ export function backoffLeftMs({ untilMs, startLimitHit }: CrashRecord, nowMs: nu
 }
 
 /**
- * Whether the record has no recent failure and no pause left. The caller also has to check the start limit.
+ * Whether the record has no recent failure and no pause left. This ignores `startLimitHit`, which the caller must check
+ * too.
  */
 export const isObsolete = (record: CrashRecord, nowMs: number): boolean =>
   backoffLeftMs(record, nowMs) === 0 && recentFailures(record, nowMs).length === 0

@@ -25,7 +25,7 @@ export const exclusions: Constraint<ExclusionObstacle> = {
     obstacle.kind === 'excludedMachine'
       ? 'ExcludeMachineID excludes this machine'
       : `ExcludeMetadata excludes machines with ${obstacle.key}=${obstacle.value}`,
-  // The label is probably correct, so the remedy does not propose to change it.
+  // The machine probably has its label for a reason, so the remedy does not suggest changing the label.
   remedy: (obstacle) =>
     obstacle.kind === 'excludedMachine'
       ? 'add a machine, or change ExcludeMachineID= in the unit file'

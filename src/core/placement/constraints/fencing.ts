@@ -2,8 +2,8 @@
  * `Fencing=stop`: the unit never runs twice. It is not placed while an old copy may still be running, nor on a
  * machine that could not stop it in time. A copy is certainly dead in two cases:
  * - The agent on the copy's machine was told to stop it, and has reported that it has stopped.
- * - Its machine is lost or removed, and the fencer there has had enough time to stop the copy
- *   (`core/liveness/deadlines.ts`).
+ * - Its machine is lost or removed, and the fencer there (a watchdog process that kills such containers) has had enough
+ *   time to stop the copy (`core/liveness/deadlines.ts`).
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import { confirmOffCommand } from '../../../base/machines/argument.ts'
@@ -107,7 +107,7 @@ export function oldCopiesIn({ machines, placements }: Snapshot): OldCopies {
 export const isLeaving = ({ fence, displaced }: SchedulerPlacement): boolean =>
   fence?.isLeaving === true || displaced !== undefined
 
-/** The snapshot as the rules see it: without displaced placements, and those whose unit is being stopped permanently. */
+/** The snapshot as the rules see it: without the placements that remain only for an old container (`isLeaving`). */
 export const withoutLeavingPlacements = (snapshot: Snapshot): Snapshot =>
   snapshot.placements.some(isLeaving)
     ? { ...snapshot, placements: snapshot.placements.filter((each) => !isLeaving(each)) }

@@ -3,9 +3,10 @@
  *
  * The *home* of a group is the machine on which its units can stay. A unit is placed only there. A group without a
  * home is new, or its machine is lost or being drained. Its first unit is placed only on a machine that may run the
- * whole group, and `plan.ts` places the other units directly after the first one. Units that have ended do not make a
- * machine the home. They move with the other units, so that a unit on the new machine still sees that its dependency
- * has completed. An unloaded unit reserves nothing, but its volumes still decide where the group may go.
+ * whole group, and `plan.ts` places the other units directly after the first one. Units that have ended (exited, and
+ * will not restart) are ignored when the home is determined. They move with the other units, so that a unit on the new
+ * machine still sees that its dependency has completed. An unloaded unit reserves nothing, but its volumes still decide
+ * where the group may go.
  */
 import { assertPresent } from '../../../base/assert.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
@@ -138,7 +139,10 @@ interface Group {
   homes?: readonly MachineId[] | undefined
 }
 
-/** The wanted units of each group, and where they are. Invariant: a listed group has at least one member. */
+/**
+ * The wanted units (those that should be on a machine) of each group, and where they are. Invariant: a listed group has
+ * at least one member.
+ */
 export class Groups {
   readonly #groups = new Map<string, Group>()
   /** Keyed by group: its unloaded units that have volumes. No map is empty. */

@@ -28,7 +28,10 @@ import { replaces } from './replaces.ts'
 import { systemd } from './systemd.ts'
 import { volumes } from './volumes.ts'
 
-/** The crash loop rule is not listed: a unit that is backing off does not keep the other units of its group waiting. */
+/**
+ * The rules that a machine must meet for every unit of a group. The crash loop rule is left out, so that a unit in
+ * backoff does not keep the other units of its group waiting.
+ */
 const memberRules = [
   machineId,
   machineMetadata,
@@ -64,7 +67,7 @@ const constraints = {
 }
 
 type ObstacleOf<C> = C extends Constraint<infer O> ? O : never
-/** Why a machine may not run a unit. */
+/** Why a machine is not allowed to run a unit. */
 export type Obstacle = ObstacleOf<(typeof constraints)[keyof typeof constraints]>
 export type ObstacleKind = Obstacle['kind']
 
@@ -80,7 +83,7 @@ const permanentConstraints = orderedConstraints.filter(({ enforced }) => enforce
 const placementConstraints = orderedConstraints.filter(({ enforced }) => enforced === 'atPlacement')
 const placementConstraintsBesidesCapacity = placementConstraints.filter((each) => each !== capacity)
 
-/** The reason why the machine may not run the unit, or undefined. */
+/** The reason why the machine is not allowed to run the unit, or undefined. */
 export function obstacleOf(
   unit: SchedulerUnit,
   state: MachineState,
@@ -100,7 +103,7 @@ export const obstacleBesidesCapacity = (
   firstObstacle(permanentConstraints, unit, state, cluster) ??
   firstObstacle(placementConstraintsBesidesCapacity, unit, state, cluster)
 
-/** Like `obstacleOf`, as if the unit's group had no home: the machine must take the whole group. */
+/** Like `obstacleOf`, as if no unit of the group were placed yet: the machine must take the whole group. */
 export const obstacleForWholeGroup = (
   unit: SchedulerUnit,
   state: MachineState,
@@ -123,7 +126,7 @@ function firstObstacle(
 }
 
 /**
- * The reason why a unit that was placed under an older unit file may not stay under the new one. `before`:
+ * The reason why a unit that was placed under an older unit file must leave its machine under the new file. `before`:
  * its needs under the old file. If the new file conflicts with other units on the machine, this unit leaves
  * and the others stay. The other rules with `enforced: 'always'` are checked elsewhere, for all units.
  */

@@ -1,4 +1,4 @@
-/** `MachineID=`: the only machine that may run the unit, by its id or the first 8 digits of it. */
+/** `MachineID=`: the only machine that may run the unit, given as its full id or the first 8 digits of the id. */
 import { matchesMachineId } from '../../../base/ids.ts'
 import type { Constraint } from './constraint.ts'
 

@@ -29,9 +29,10 @@ export const machineMetadata: Constraint<MetadataObstacle> = {
     const label = `${key}=${wanted[0]}`
     // Guards against shell injection in the suggested command: somebody else may have written the unit file.
     const isPlain = /^[\w.,:@/=-]+$/.test(label)
-    // If the label has another value, that value is probably correct.
+    // If the machine has the label with another value, that value is probably correct, so do not suggest changing it.
     if (has !== undefined || !isPlain) return `add a machine with the label ${label}`
-    // For a restricted label, use the machine's id: a machine chooses its own name, and could pose as another machine.
+    // For a restricted label (one that only operators can set), use the machine's id: a machine chooses its own name,
+    // and could pose as another machine.
     return `jangada metadata ${isRestrictedLabel(key) ? machineId.slice(0, 8) : machine} ${label}`
   },
   findViolation({ rules }, { machine }) {

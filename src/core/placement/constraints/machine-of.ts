@@ -1,6 +1,6 @@
 /**
- * `MachineOf=` names the peers of a unit. The unit *follows* them: it runs only on machines where all of its
- * peers are placed.
+ * `MachineOf=` lists other units, called the *peers* of this unit. The unit *follows* them: it runs only on machines
+ * where all of its peers are placed.
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import type { SchedulerView } from '../scheduler-view.ts'

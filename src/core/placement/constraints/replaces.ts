@@ -1,7 +1,7 @@
 /**
  * `Replaces=`: placing the unit on a machine evicts the units with matching names, and keeps them off that
- * machine for as long as the unit stays. Two units that name each other would replace each other forever, so
- * fleet ignores `Replaces=` between them. The scheduler also ignores it in longer cycles, and where a unit
+ * machine for as long as the unit stays. Two units that list each other in `Replaces=` would replace each other
+ * forever, so fleet ignores `Replaces=` between them. The scheduler also ignores it in longer cycles, and where a unit
  * would replace the unit that it follows (`MachineOf=`).
  */
 import type { UnitName } from '../../../base/ids.ts'

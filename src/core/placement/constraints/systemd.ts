@@ -1,8 +1,11 @@
-/** A host unit needs a machine whose systemd the agent can reach. */
+/**
+ * A host unit runs under its machine's systemd, not in a container. It needs a machine whose systemd the agent can
+ * reach.
+ */
 import type { Constraint } from './constraint.ts'
 
 export const systemd: Constraint<{ readonly kind: 'noSystemd' }> = {
-  // A machine that has run the unit keeps it: its agent may only have started before D-Bus.
+  // A placed unit stays if its machine stops reporting systemd: the agent might just have started earlier than D-Bus.
   enforced: 'atPlacement',
   titles: { noSystemd: 'no systemd' },
   findObstacle: ({ rules }, { machine }) =>

@@ -18,7 +18,8 @@ export const volumes: Constraint<VolumeObstacle> = {
   enforced: 'atPlacement',
   titles: { volume: 'volume on another machine' },
   findObstacle: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 0),
-  // The unit is already placed on this machine, so discount its own reference to each volume in its new file.
+  // The unit is already placed on this machine, so the machine has one reference to each volume of the new file from
+  // the unit itself. That reference does not show that the volume is here, and is subtracted.
   obstacleAfterChange: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 1),
   describe: ({ volume, where }, { nameOf }) => `its volume ${volume} is on ${nameOf(where)}`,
   findViolation({ needs, rules }, { isVolumeElsewhere }) {

@@ -9,7 +9,7 @@ export const wordsFor = (size: number): number => wordOf(size + wordBits - 1)
 /** The index of the lowest bit that is set. `bits` must not be 0. */
 export const lowestBit = (bits: number): number => 31 - Math.clz32(bits & -bits)
 
-/** The words of a set that are not 0, with their indexes. A set of few machines is small in this form. */
+/** Only the non-zero words of a set, with their indexes. This form saves space for a set of few machines. */
 export type SparseBitSet = readonly { readonly word: number; readonly bits: number }[]
 
 /** `positions` must be in ascending order. */

@@ -2,7 +2,8 @@
  * How much capacity is reserved on each machine, for `Strategy=pack`. Machines are identified by their position in
  * `MachineTable`.
  *
- * Invariant: no machine of a word of `BitSet` has a higher share than `#shareBounds` has for that word.
+ * A machine's *share* is the fraction of its capacity that is reserved. Invariant: for each word of a `BitSet` (32
+ * machines), `#shareBounds` has an upper bound for the shares of those machines.
  */
 import type { Capacity } from '../../../base/units/resources.ts'
 import { reservedShareOf } from '../ranking.ts'
@@ -35,7 +36,8 @@ export class Fullness {
 
   /**
    * Calls `accept` for the ready machines in `among` that have the `requested` capacity left, in the order of their
-   * positions. Skips the machines with a lower share than the last accepted one. `isFuller`: the share is higher.
+   * positions. Skips the machines with a lower share than the last accepted one. `isFuller` is true if the machine's
+   * share is higher than that of the last accepted machine.
    */
   visitFullest(
     among: BitSet,

@@ -17,8 +17,8 @@ import { LoadOrder } from './load-order.ts'
 import type { SchedulerMachine } from '../types.ts'
 
 /**
- * The change log is dropped when its length reaches this many times the number of machines. It is then faster
- * to check all machines again.
+ * The change log is dropped when its length reaches this many times the number of machines. At that length, checking
+ * all machines again is faster than reading the log.
  */
 const changesKeptPerMachine = 4
 
@@ -69,8 +69,8 @@ export class MachineTable {
   }
 
   /**
-   * The machines with a condition that makes them the last resort; undefined if there are none. The caller must
-   * not change the set.
+   * The machines that are used only as a last resort, because of a condition such as disk pressure; undefined if there
+   * are none. The caller must not change the set.
    */
   get lastResortMachines(): BitSet | undefined {
     this.#ensureOrder()

@@ -70,7 +70,7 @@ export class MetadataIndex {
   /** The machines whose label `key` has one of the values. */
   #withLabel(key: string, values: readonly string[]): BitSet {
     const found = BitSet.empty(this.#machines.length)
-    // `valuesOf` treats `eachMachine` as a label, but no machine has it.
+    // `eachMachine` is a pseudo-label for `Spread=`. `valuesOf` supports it, but no machine really has this label.
     if (key === eachMachine) return found
     for (const value of values) found.addAll(this.valuesOf(key).get(value) ?? [])
     return found

@@ -26,7 +26,7 @@ const maxBytes = 64 * 2 ** 20
 
 const kinds = [...obstacleTitles.keys()]
 const codes = new Map(kinds.map((kind, at) => [kind, at + 2]))
-/** Results without an obstacle: the machine may run the unit, or it is not ready. */
+/** The two result codes that are not obstacle kinds: the machine accepts the unit, and the machine is not ready. */
 const noObstacle = 0
 const notReady = 1
 const wrongMetadata = codes.get('metadata') as number
@@ -227,7 +227,8 @@ export class ObstacleCache {
   ): Generator<undefined> {
     const { machineTable } = this.#cluster
     const { ready, metadataIndex } = machineTable
-    // On a ready machine, only `MachineID=` and a placement of the unit itself take precedence over the metadata.
+    // Wrong metadata is the first obstacle of a ready machine, unless the unit has `MachineID=` or is already placed
+    // there. So in other cases the metadata index gives the result without a check.
     const isMetadataFirst =
       unit.rules.machineId === undefined && (unit.rules.global || !this.#isOnReadyMachine(unit))
     const eligible = isMetadataFirst ? metadataIndex.eligible(unit.rules) : undefined
@@ -285,14 +286,16 @@ export class ObstacleCache {
       text = this.#makeKey(unit)
       this.#keys.set(unit, { text, version: patterns.version, replacesRelation })
     }
-    // A unit cannot share cached results while it is leaving a machine or is placed on a ready one. The first machine
-    // still reserves capacity for this unit, and the second is no target for its move. Neither applies to other units.
+    // In two cases, results apply to this unit only and cannot be shared. If the unit is leaving a machine, it can
+    // reuse the capacity that is still reserved for it there. If it is placed on a ready machine, it cannot move to
+    // that machine.
     const hasOwnKey = this.#cluster.leavingUnits.has(unit.name) || this.#isOnReadyMachine(unit)
     return `${hasOwnKey ? unit.name : ''} ${this.#volumeLocations(unit)} ${text}`
   }
 
   /**
-   * The result also depends on where the unit's volumes are. This can change although no machine has changed.
+   * The machines that have the unit's volumes. They are part of the cache key, because they affect the result and can
+   * change although no machine has changed.
    */
   #volumeLocations({ needs }: SchedulerUnit): string {
     if (needs.volumes === undefined) return ''

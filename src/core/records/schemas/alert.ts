@@ -35,14 +35,15 @@ const timers = Type.Array(Type.Object({ subject: text, elapsedMs: count }), {
 })
 
 /**
- * `/jangada/alert-timers/RULE`: the running timers of a rule, which the next leader continues. They are durations, so
- * wall clocks do not matter. The record is absent while no timer runs.
+ * `/jangada/alert-timers/RULE`: the timers that delay the firing and resolving of a rule's alerts. They are stored so
+ * that the next leader can continue them, and as durations so that wall clocks do not matter. The record is absent
+ * while no timer runs.
  */
 export const alertTimersSchema = Type.Object({
   v: version,
-  /** The problems that have no alert yet. */
+  /** How long each problem has been present without its alert firing yet. */
   present: timers,
-  /** The alerts whose problem is gone. */
+  /** How long the problem of each firing alert has been gone. */
   absent: timers,
 })
 export type AlertTimersRecord = Type.Static<typeof alertTimersSchema>
@@ -94,7 +95,7 @@ export const deliverySchema = Type.Object({
    * retrying.
    */
   doneRevision: count,
-  /** The failed attempts to send the next notification. */
+  /** The number of failed attempts to send the next notification. */
   attempts: count,
   /** When the receiver last accepted a notification. */
   deliveredMs: Type.Optional(timeMs),

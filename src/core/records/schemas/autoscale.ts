@@ -5,9 +5,9 @@ import { jobPermissionsSchema } from './job.ts'
 
 /** Limited because each autoscaler runs its own loop on the leader. */
 export const autoscalersMax = 256
-/** Limited because the leader reads the records of all instances in every round. */
+/** Limited because the leader reads the records of all instances each time it evaluates the load. */
 export const instancesMax = 1000
-/** As in Kubernetes. */
+/** The longest scale-down stabilization window: one hour, as in Kubernetes. */
 export const downWindowMsMax = 3_600_000
 
 /** The stored permissions of a request's caller. The leader uses them when it later acts on the caller's behalf. */
@@ -34,14 +34,14 @@ export const urlMetricSchema = Type.Object({
   origin: text,
   /** The path to the number in a JSON response, such as `queue.length`. If absent, the body is the number. */
   field: Type.Optional(Type.String({ minLength: 1, maxLength: 256 })),
-  /** The share of the value that one instance handles. */
+  /** The amount of the metric that one instance can handle, such as 100 queue entries. */
   perInstance: positive,
 })
 
 /**
  * `/jangada/autoscalers/TEMPLATE`: scales the numbered instances of a template, or of a project's service
- * (`PROJECT-SERVICE@.service`). It has at least one metric, and `min` is at most `max`. Its decisions are only in the
- * leader's memory.
+ * (`PROJECT-SERVICE@.service`). It has at least one metric, and `min` is at most `max`. The autoscaler's recent
+ * decisions are not stored here, only in the leader's memory.
  */
 export const autoscalerSchema = Type.Object({
   v: version,

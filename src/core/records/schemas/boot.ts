@@ -1,4 +1,4 @@
-/** The records of network boot: subnets, profiles, bindings, system images and boot files. */
+/** The records of network boot: subnets, boot profiles, DHCP address bindings, system images and boot files. */
 import * as Type from 'typebox'
 import { manifestBytesMax } from '../../../base/machines/image-manifest.ts'
 import { count, digest, hexId, labels, mac, text, timeMs, version } from '../fields.ts'
@@ -32,8 +32,8 @@ export type SubnetRecord = Type.Static<typeof subnetSchema>
 const profileList = Type.Array(text, { minItems: 1, maxItems: 256 })
 
 /**
- * `/jangada/profiles/NAME`: how machines boot over the network (`core/netboot/profiles`). A machine must match at
- * least one value in every list that is present.
+ * `/jangada/profiles/NAME`: the network boot settings for a group of machines (`core/netboot/profiles`). To get the
+ * profile, a machine must match at least one value in every list that is present.
  */
 export const profileSchema = Type.Object({
   v: version,
@@ -44,16 +44,18 @@ export const profileSchema = Type.Object({
   uuids: Type.Optional(profileList),
   /** Patterns of SMBIOS serial numbers. */
   serials: Type.Optional(profileList),
-  /** Labels that an operator has given to the machine. */
+  /** Selects machines by the labels that an operator has given them. */
   machineLabels: Type.Optional(labels),
-  /** The name of a system image, or `none`: the machine starts the system on its own disk. */
+  /**
+   * The name of a system image, or `none`: the machine boots the operating system that is installed on its own disk.
+   */
   image: Type.Optional(text),
   kernelArguments: Type.Optional(Type.Array(text, { maxItems: 64 })),
   /** Values of the kernel's argument `console=`. Init writes to the last one. */
   consoles: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 8 })),
   /** Where a machine boots from if it has Jangada's system on its disk. */
   bootFrom: Type.Optional(Type.Union([Type.Literal('network'), Type.Literal('disk')])),
-  /** Whether the machines may use an empty disk. */
+  /** Whether the machines are allowed to store their state on an empty disk. */
   disk: Type.Optional(Type.Boolean()),
   /** Whether machines that have a disk may vote once an operator admits them. */
   voter: Type.Optional(Type.Boolean()),
@@ -65,8 +67,8 @@ export const profileSchema = Type.Object({
 export type ProfileRecord = Type.Static<typeof profileSchema>
 
 /**
- * `/jangada/profile-changes/last`: names the profile that changed last. Every change of a profile compares and
- * rewrites this record, so that concurrent changes are validated one after the other.
+ * `/jangada/profile-changes/last`: names the profile that changed last. Every change of a profile also updates this
+ * record with compare-and-swap, so that concurrent changes are validated one after the other.
  */
 export const profileChangeSchema = Type.Object({ v: version, profile: text })
 
@@ -102,13 +104,14 @@ export const bindingSchema = Type.Object({
   declinedMs: Type.Optional(timeMs),
   /**
    * Only with `declinedMs`: the client did not decline the address, but an operator has reserved another one for it.
-   * The quarantine outlasts the client's last lease, which the client cannot renew.
+   * The client cannot renew its lease on this address, and the address is not offered to anyone until that lease has
+   * expired.
    */
   moved: Type.Optional(Type.Literal(true)),
 })
 export type BindingRecord = Type.Static<typeof bindingSchema>
 
-/** `/jangada/images/NAME`: a system image that blank machines can boot. */
+/** `/jangada/images/NAME`: an operating system image that machines can boot over the network. */
 export const systemImageSchema = Type.Object({
   v: version,
   /** The SHA-256 of the archive that the image was imported from. */
@@ -119,7 +122,7 @@ export const systemImageSchema = Type.Object({
 })
 export type SystemImageRecord = Type.Static<typeof systemImageSchema>
 
-/** Exceeds what a node stores: 16 images with 16 files each, plus some files that are no longer used. */
+/** More than the most that a node stores: 16 images with 16 files each, plus some files that are no longer used. */
 const bootFilesMax = 1024
 
 /** `/jangada/boot-files/MACHINE`: the boot files that the other nodes can copy from this machine. */

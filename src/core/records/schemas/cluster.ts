@@ -9,8 +9,8 @@ export const memberSchema = Type.Object({
   memberId: Type.Integer({ minimum: 1 }),
   machineId: hexId,
   /**
-   * The host and peer port of the member when it was added, for releases that read them here. The current
-   * host is in the machine's own record.
+   * The host and peer port of the member when it was added. Earlier releases read both from here. The current host is
+   * in the machine's own record.
    */
   address: text,
   /** A random value that was created together with the log directory. */
@@ -53,7 +53,7 @@ export const clusterSettingsSchema = Type.Object({
    * same time, the store is lost.
    */
   disklessVoters: Type.Optional(Type.Boolean()),
-  /** How a machine that redeems a boot nonce is admitted; see `decideAdmission`. */
+  /** How a machine that boots over the network, and so joins with a boot nonce, is admitted; see `decideAdmission`. */
   admission: Type.Union([Type.Literal('sticky'), Type.Literal('approve'), Type.Literal('auto')]),
   /**
    * The nodes that boot other machines. `all`, the default: also machines that booted over the network and have
@@ -64,11 +64,11 @@ export const clusterSettingsSchema = Type.Object({
   etcd: Type.Optional(Type.Union([Type.Literal('local'), Type.Literal('tls')])),
   /** The server to which every machine sends the output of its units: see `base/logs/syslog.ts`. */
   syslog: Type.Optional(text),
-  /** Host units may be submitted and started. */
+  /** Allows submitting and starting host units, which systemd runs outside a container. */
   hostUnits: Type.Optional(Type.Literal(true)),
   /**
-   * All machines that boot over the network may use an empty disk. If absent, only the machines that an operator chose
-   * may use one.
+   * Allows all machines that boot over the network to store their state on an empty disk. If absent, only the machines
+   * that an operator chose are allowed to.
    */
   netbootDisks: Type.Optional(Type.Literal('all')),
   /** The addresses of the overlay, such as `10.192.0.0/10`. */
@@ -81,8 +81,8 @@ export const clusterSettingsSchema = Type.Object({
   /** How many units per second are started elsewhere when many machines are lost within a minute. */
   replacementsPerSecond: Type.Optional(Type.Number({ minimum: 0.1, maximum: 10_000 })),
   /**
-   * When more than this percentage of a machine's disk is in use, images that no unit needs are removed until
-   * usage is at the floor.
+   * When more than this percentage of a machine's disk is in use, images that no unit needs are removed until usage is
+   * down to `imageGcFloorPercent`.
    */
   imageGcCeilingPercent: Type.Optional(
     Type.Union([Type.Literal('off'), Type.Integer({ minimum: 1, maximum: 99 })]),

@@ -1,4 +1,7 @@
-/** The records of jobs. docs/decisions/job-instances-are-units.md explains how they work together. */
+/**
+ * The records of jobs. A job runs a container once for each row of a table of parameters. An instance is the unit that
+ * runs one row or a batch of rows. docs/decisions/job-instances-are-units.md explains how the records work together.
+ */
 import * as Type from 'typebox'
 import { jobLimits, jobNamePattern } from '../../../base/units/jobs.ts'
 import { count, digest, hexId, text, timeMs, version } from '../fields.ts'
@@ -9,7 +12,10 @@ const yearMs = 366 * 86_400_000
 
 export const jobNameSchema = Type.String({ pattern: jobNamePattern })
 
-/** A table that a user has uploaded. Each block is a blob with a JSON array of rows, and each row is an array of texts. */
+/**
+ * A table that a user has uploaded. Each block is a blob (content that the members store by its digest) with a JSON
+ * array of rows. Each row is an array of strings.
+ */
 export const storedTableSchema = Type.Object({
   kind: Type.Literal('blocks'),
   columns: Type.Array(Type.String({ maxLength: 256 }), { maxItems: jobLimits.columns }),
@@ -43,11 +49,14 @@ export const jobSpecSchema = Type.Object({
   parallel: Type.Optional(between(1, jobLimits.parallel)),
   /** The maximum number of instances that start in a second. */
   ratePerSecond: Type.Optional(Type.Number({ minimum: 1 / 86_400, maximum: 100_000 })),
-  /** How many times a row is tried before it is marked as failed. An interruption does not use an attempt. */
+  /**
+   * How many times a row is tried before it is marked as failed. An interruption, such as a lost machine, does not
+   * count as an attempt.
+   */
   attempts: between(1, jobLimits.attempts),
   /**
-   * The job succeeds with up to this many failed rows, and starts no more rows once there are more. If absent, all rows
-   * run, and the job fails if any row fails.
+   * The job succeeds with up to this many failed rows, and starts no further rows once the failures exceed this number.
+   * If absent, all rows run, and the job fails if any row fails.
    */
   failuresAllowed: Type.Optional(between(0, jobLimits.rows)),
   /** The time limit of each attempt. */
@@ -75,14 +84,14 @@ export const jobPermissionsSchema = Type.Object({
 })
 export type JobPermissions = Type.Static<typeof jobPermissionsSchema>
 
-/** `/jangada/jobs/NAME`: the job as a user wants it. Only `desired` and `round` ever change. */
+/** `/jangada/jobs/NAME`: the job's specification and desired state. Only `desired` and `round` ever change. */
 export const jobSchema = Type.Object({
   v: version,
   name: jobNameSchema,
   spec: jobSpecSchema,
   permissions: jobPermissionsSchema,
   createdMs: timeMs,
-  /** After `removed`, the leader deletes all records of the job, and this one last. */
+  /** When this is `removed`, the leader deletes all records of the job. It deletes this record last. */
   desired: Type.Enum(['running', 'stopped', 'removed']),
   /** Starts at 1. A rerun begins a new round, which runs all rows that are not done. */
   round: count,
@@ -96,7 +105,7 @@ export type JobState = (typeof jobStates)[number]
 
 /**
  * `/jangada/job-status/NAME`: the progress of the current round. The API writes it when a round begins. After that only
- * the leader does, in the transactions that create instances and record results.
+ * the leader writes it, in the transactions that create instances and record results.
  */
 export const jobStatusSchema = Type.Object({
   v: version,
@@ -116,7 +125,7 @@ export const jobStatusSchema = Type.Object({
   /** Includes the rows of earlier rounds. */
   done: count,
   failed: count,
-  /** The rows of the instances that are placed on a machine, and have not reported their end. */
+  /** The rows of the instances that are placed on a machine, and have not reported that they ended. */
   running: count,
   /** The rows of the instances that wait for a machine, or for their next attempt. */
   waiting: count,
@@ -147,8 +156,8 @@ const rowRanges = Type.Array(Type.Tuple([rowNumber, rowNumber]))
 export type RowRanges = Type.Static<typeof rowRanges>
 
 /**
- * `/jangada/job-packs/NAME/DIGEST`: a blob with the results of some rows. In each round, at most one pack has a result
- * for a row.
+ * `/jangada/job-packs/NAME/DIGEST`: a pack, which is a blob with the results of some rows. In each round, at most one
+ * pack has a result for a row.
  */
 export const jobPackSchema = Type.Object({
   v: version,
@@ -164,7 +173,10 @@ export const jobPackSchema = Type.Object({
 })
 export type JobPackRecord = Type.Static<typeof jobPackSchema>
 
-/** `/jangada/job-interruptions/NAME/NUMBER`: an instance has lost its machine or its container before it had a result. It runs again. */
+/**
+ * `/jangada/job-interruptions/NAME/NUMBER`: an instance lost its machine or its container before it had a result. The
+ * instance runs again.
+ */
 export const jobInterruptionSchema = Type.Object({
   v: version,
   unit: text,

@@ -17,11 +17,11 @@ const labelOverrides = Type.Record(
 const reportedConditionFields = {
   /** A `ConditionType`. A later release may add types. Readers show unknown types but do not act on them. */
   type: text,
-  /** False for `EngineReady` and `ClockInSync`, true for all other types. */
+  /** Always the unhealthy status: false for `EngineReady` and `ClockInSync`, true for all other types. */
   status: Type.Boolean(),
   /** A machine-readable reason, such as `EngineUnresponsive` or `ClockAhead`. */
   reason: text,
-  /** The measurement when the condition began, and the next step. Never quotes the engine's output. */
+  /** The measurement when the condition began, and what the operator should do. Never quotes the engine's output. */
   message: text,
   /**
    * Only for `ClockInSync`: how far the machine's clock was ahead when the condition began; negative if
@@ -29,7 +29,7 @@ const reportedConditionFields = {
    */
   clockAheadMs: Type.Optional(Type.Number()),
 }
-/** The number of condition types. Limits how much an agent can make the leader write. */
+/** The maximum number of conditions of one machine. Limits how much an agent can make the leader write. */
 export const conditionsMax = 16
 const conditionSchema = Type.Object({ ...reportedConditionFields, sinceMs: timeMs })
 export type ConditionRecord = Type.Static<typeof conditionSchema>
@@ -60,7 +60,7 @@ export const statusWhenHealthy = {
   OpenFilesPressure: false,
   /** The kernel's table of tracked connections is nearly full. */
   ConntrackPressure: false,
-  /** TCP sockets have nearly all the memory that the kernel allows them. */
+  /** TCP sockets use nearly all the memory that the kernel allows them. */
   SocketPressure: false,
   /** The Jangada process has nearly reached its limit of open files and sockets. */
   FileDescriptorPressure: false,
@@ -111,7 +111,10 @@ export const diskSchema = Type.Object({
 export type DiskRecord = Type.Static<typeof diskSchema>
 export const disksSchema = Type.Array(diskSchema, { maxItems: 16 })
 
-/** The machine may keep its state on a disk: either an empty disk, or the disk `eraseDiskId`, which is erased first. */
+/**
+ * Allows the machine to store its state on a disk: either an empty disk, or the disk `eraseDiskId`, which is erased
+ * first.
+ */
 export const diskPermissionSchema = Type.Object({
   eraseDiskId: Type.Optional(text),
   /** Restricts the permission to the disk that already holds this machine's state. */
@@ -126,7 +129,7 @@ export const machineSchema = Type.Object({
   name: text,
   /** The IPv4 address by which other machines connect to this machine. */
   address: text,
-  /** The machine's IPv4 addresses on boot links; absent when it has none. */
+  /** The machine's IPv4 addresses on the interfaces where it serves network boot; absent when it has none. */
   bootAddresses: Type.Optional(Type.Array(text, { maxItems: bootLinksMax })),
   /** The subnets on which the machine serves DHCP, with the settings that come from the machine's own network. */
   dhcpSubnets: Type.Optional(Type.Array(dhcpSubnetSchema, { maxItems: bootLinksMax })),
@@ -140,7 +143,7 @@ export const machineSchema = Type.Object({
   metadata: labels,
   /** Labels that an operator has set, or removed with null. They survive restarts. */
   overrides: Type.Optional(labelOverrides),
-  /** `left` from the moment when the machine begins to leave the cluster. Its units may still be there. */
+  /** `left` from the moment when the machine begins to leave the cluster. Its units may still be running on it. */
   status: Type.Union([Type.Literal('ready'), Type.Literal('lost'), Type.Literal('left')]),
   statusSinceMs: timeMs,
   /**
@@ -180,7 +183,7 @@ export const machineSchema = Type.Object({
   disks: Type.Optional(disksSchema),
   /** The digest of the root image that the machine runs. Absent on a machine with an installed system. */
   rootImage: Type.Optional(digest),
-  /** The machine has stored a boot slot and GRUB on its disk. */
+  /** The machine has stored GRUB and a bootable copy of its operating system (a boot slot) on its disk. */
   hasBootSlot: Type.Optional(Type.Literal(true)),
   version: text,
   /** The highest feature level that the machine's binary supports. Absent means the first level. */
@@ -188,7 +191,10 @@ export const machineSchema = Type.Object({
   liveRestore: Type.Boolean(),
   /** The agent can hand host units to the machine's systemd. */
   hasSystemd: Type.Optional(Type.Literal(true)),
-  /** Absent until the machine has joined the overlay. Other machines use the copy in its subnet's record. */
+  /**
+   * The machine's WireGuard key; absent until it has joined the overlay network. Other machines use the copy in its
+   * overlay subnet record.
+   */
   encryption: Type.Optional(encryptionSchema),
 })
 export type MachineRecord = Type.Static<typeof machineSchema>

@@ -1,4 +1,7 @@
-/** The field `power` of a machine. Only the leader and operators write it. */
+/**
+ * The field `power` of a machine record, which tracks switching the machine off and waking it. Only the leader and
+ * operators write it.
+ */
 import * as Type from 'typebox'
 import { text, timeMs } from '../fields.ts'
 

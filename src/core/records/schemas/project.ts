@@ -24,7 +24,10 @@ export const serviceSchema = Type.Object({
   ),
   /** The published ports as the client shows them, such as `8080->80/tcp`. */
   ports: Type.Array(text, { maxItems: 256 }),
-  /** Only for an image that the cluster has built. The image is not rebuilt while `inputs` is unchanged. */
+  /**
+   * Only for an image that the cluster has built. The image is not rebuilt while `inputs`, which identifies the build's
+   * inputs, is unchanged.
+   */
   build: Type.Optional(
     Type.Object({
       inputs: text,
@@ -41,8 +44,8 @@ export const versionsOf = ({ canary, ...service }: ServiceRecord): readonly Serv
   canary === undefined ? [service] : [service, { ...service, file: canary.otherFile }]
 
 /**
- * `/jangada/project-revisions/PROJECT/NUMBER`: the services of one deployment. Only the current revision changes, and
- * only in `paused` and in the `replicas` that an autoscaler sets.
+ * `/jangada/project-revisions/PROJECT/NUMBER`: the services of one deployment. Earlier revisions never change. In the
+ * current one, only `paused` and the `replicas` that an autoscaler sets can change.
  */
 export const projectRevisionSchema = Type.Object({
   v: version,
@@ -68,7 +71,10 @@ export const projectSchema = Type.Object({
       createdMs: timeMs,
       blobs: Type.Array(digest),
       secrets: Type.Array(text),
-      /** The files that an unprivileged caller has submitted, as `SERVICE/HASH`. No unit of that service and file is privileged. */
+      /**
+       * The files that an unprivileged caller has submitted, as `SERVICE/HASH`. A unit of that service with that file
+       * is never treated as privileged.
+       */
       unprivilegedFiles: Type.Optional(Type.Array(text)),
       /** Set if the leader created this revision by an automatic rollback: the failure that caused it. */
       rollbackCause: Type.Optional(text),

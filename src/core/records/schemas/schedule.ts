@@ -1,4 +1,7 @@
-/** The records of schedules. docs/decisions/a-scheduled-time-runs-once.md explains how they work together. */
+/**
+ * The records of schedules, which start jobs at the times of a cron expression.
+ * docs/decisions/a-scheduled-time-runs-once.md explains how the records work together.
+ */
 import * as Type from 'typebox'
 import {
   missedPolicies,
@@ -21,7 +24,7 @@ export const scheduleSettingsSchema = Type.Object({
 })
 export type ScheduleSettings = Type.Static<typeof scheduleSettingsSchema>
 
-/** `/jangada/schedules/NAME`: the schedule as a user wants it. Only the API writes it. */
+/** `/jangada/schedules/NAME`: the schedule's specification. Only the API writes it. */
 export const scheduleSchema = Type.Object({
   v: version,
   name: Type.String({ pattern: scheduleNamePattern }),
@@ -40,7 +43,10 @@ export type ScheduleRecord = Type.Static<typeof scheduleSchema>
 
 export const runOutcomes = ['started', 'skipped', 'missed', 'failed'] as const
 
-/** `/jangada/schedule-status/NAME`: the leader writes it in the transaction that creates a job. */
+/**
+ * `/jangada/schedule-status/NAME`: the progress of a schedule. The leader writes it in the transaction that creates a
+ * job.
+ */
 export const scheduleStatusSchema = Type.Object({
   v: version,
   /**
@@ -52,7 +58,10 @@ export const scheduleStatusSchema = Type.Object({
   handledRanges: Type.Array(Type.Tuple([timeMs, timeMs])),
   /** The jobs that the schedule has created, oldest first. Some may have been removed since. */
   jobs: Type.Array(jobNameSchema),
-  /** The jobs that the last run has made outdated. The leader stops or removes them, and then removes this field. */
+  /**
+   * The earlier jobs that must go because of the last run (settings `overlap` and `keep`). The leader stops or removes
+   * them, and then removes this field.
+   */
   outdated: Type.Optional(
     Type.Object({ toStop: Type.Array(jobNameSchema), toRemove: Type.Array(jobNameSchema) }),
   ),

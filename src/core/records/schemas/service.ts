@@ -22,7 +22,10 @@ export const containerAddressesSchema = Type.Array(
   { maxItems: containerAddressesMax },
 )
 
-/** The public WireGuard key of a machine, or why it has none. The key becomes part of a command on other machines. */
+/**
+ * The public WireGuard key of a machine, or why it has none. The key's pattern is strict, because other machines put
+ * the key into a command.
+ */
 export const encryptionSchema = Type.Object({
   publicKey: Type.Optional(Type.String({ pattern: publicKeyPattern })),
   /**
@@ -38,9 +41,15 @@ export const overlaySubnetSchema = Type.Object({
   machine: hexId,
   /** For example `10.192.4.0/22`. */
   subnet: text,
-  /** The machine's report, once the leader has accepted it. No two of these records have the same public key. */
+  /**
+   * The WireGuard key that the machine reported, once the leader has accepted it. No two of these records have the same
+   * public key.
+   */
   encryption: Type.Optional(encryptionSchema),
-  /** A unit with `ClusterSocket=` is placed on the machine, so it may read descriptions even if it is a worker. */
+  /**
+   * A unit with `ClusterSocket=` is placed on the machine, so the machine may read container descriptions
+   * (`descriptionSchema`) even if it is a restricted worker.
+   */
   readsDescriptions: Type.Optional(Type.Literal(true)),
 })
 export type OverlaySubnetRecord = Type.Static<typeof overlaySubnetSchema>
@@ -89,8 +98,8 @@ export const descriptionSchema = Type.Object({
   labels: Type.Record(Type.String(), Type.String()),
   ports: exposedPorts,
   /**
-   * The leader does not know the labels. The container is not listed, because one of its labels may forbid publishing
-   * it.
+   * The leader does not know the container's labels. `ClusterSocket=` then does not list the container, because one of
+   * its labels might forbid publishing it.
    */
   isUnknown: Type.Optional(Type.Literal(true)),
 })
@@ -115,7 +124,10 @@ export const permitSchema = Type.Object({
       message: text,
     }),
   ),
-  /** Only for a displaced placement: a container on another machine has taken over, so the old one may stop. */
+  /**
+   * Only for a displaced placement, whose machine is not allowed to run the new file: a container on another machine
+   * has taken over, so the old one may stop.
+   */
   isReplaced: Type.Optional(Type.Literal(true)),
 })
 export type PermitRecord = Type.Static<typeof permitSchema>

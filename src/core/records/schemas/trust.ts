@@ -45,17 +45,17 @@ export const admissionSchema = Type.Object({
   by: Type.Union([Type.Literal('token'), Type.Literal('nonce'), Type.Literal('init')]),
   tokenId: text,
   roleCeiling: Type.Union([Type.Literal('worker'), Type.Literal('voter')]),
-  /** The approval is also valid for later boots of the machine. */
+  /** True if the approval is also valid for later boots of the machine. */
   sticky: Type.Boolean(),
   /** The disks that the machine had when it asked for admission. */
   disks: Type.Optional(disksSchema),
   /** Absent when the machine is not allowed to use a disk. */
   diskPermission: Type.Optional(diskPermissionSchema),
-  /** The labels of the machine's profile when it last booted over the network. */
+  /** The labels of the machine's boot profile when it last booted over the network. */
   profileLabels: Type.Optional(labels),
   /**
    * The machine's hardware at the time an operator admitted it. The cluster uses it to choose the profile when the
-   * machine joins, so a stolen machine cannot get another machine's cloud-config.
+   * machine joins, so a compromised machine cannot report false hardware to get another machine's cloud-config.
    */
   admittedHardware: Type.Optional(
     Type.Object({
@@ -162,7 +162,10 @@ export const caCertificateSchema = Type.Object({
       { minItems: 1, maxItems: previousCasMax },
     ),
   ),
-  /** Secrets may still be encrypted for the key of the previous CA. The leader encrypts them again. */
+  /**
+   * Secrets may still be encrypted for the key of the previous CA. The leader re-encrypts them for the current CA's
+   * key.
+   */
   secretsOutdated: Type.Optional(Type.Literal(true)),
 })
 export type CaCertificateRecord = Type.Static<typeof caCertificateSchema>

@@ -24,14 +24,14 @@ export const unitSchema = Type.Object({
   desired: Type.Union([Type.Literal('inactive'), Type.Literal('loaded'), Type.Literal('launched')]),
   submittedMs: timeMs,
   /**
-   * The feature level of the release that accepted the file; absent before level 5. The unit starts by the
-   * rules of that release, even if a later release would refuse the file. The field is written whatever the cluster's
-   * feature level is: earlier releases ignore it, and keep it when they change `desired`.
+   * The feature level of the release that accepted the file; absent before level 5. The file is validated by the rules
+   * of that release, so the unit still starts if a later release would refuse the file. The field is safe to write at
+   * any feature level of the cluster: earlier releases ignore it, and preserve it when they change `desired`.
    */
   acceptedLevel: Type.Optional(count),
   /**
-   * The caller who submitted the file was allowed to submit host units. A container unit then runs as a host unit on a
-   * machine where a timer, path or socket activates it.
+   * The caller who submitted the file was allowed to submit host units, which systemd runs on the host. A container
+   * unit then runs as a host unit on a machine where a timer, path or socket activates it.
    */
   mayRunOnHost: Type.Optional(Type.Literal(true)),
   /**
@@ -75,14 +75,14 @@ export const placementSchema = Type.Object({
   /** The unit should move away once a replacement runs. If none is found by `untilMs`, the unit stays. */
   moving: Type.Optional(Type.Object({ untilMs: timeMs })),
   /**
-   * The machine may not run the file with `hash`. The agent keeps the old container, and starts no new one. `needs` are
-   * those of the old file.
+   * The machine is not allowed to run the file with `hash`. The agent keeps the old container, and starts no new one.
+   * `needs` are those of the old file.
    */
   displaced: Type.Optional(Type.Literal(true)),
-  /** Present when the unit must never run twice. */
+  /** Present when the unit must never run on two machines at once (`Fencing=stop`). */
   fence: Type.Optional(
     Type.Object({
-      /** The grace period that the fencer gives the unit to stop. */
+      /** The grace period that the unit gets when the fencer process stops it on a partitioned machine. */
       graceMs: count,
       /**
        * The unit must stop on this machine permanently. The placement is deleted when the agent reports the
@@ -175,11 +175,12 @@ export const unitStateSchema = Type.Object({
     Type.Union([Type.Literal('starting'), Type.Literal('healthy'), Type.Literal('unhealthy')]),
   ),
   /**
-   * The container must get no traffic. Used where `health` is absent: for the old container during an update, whose health
-   * says nothing about the file `hash`, and while the engine does not answer.
+   * The container must get no traffic. Used in two cases in which `health` is absent: while the engine does not answer,
+   * and for the old container during an update. The old container's health would be mistaken for that of the new file
+   * (`hash`).
    */
   isNotReady: Type.Optional(Type.Literal(true)),
-  /** The last run ran out of memory. Stays set after the unit has restarted. */
+  /** The last run ended with an OOM kill. Stays set after the unit has restarted. */
   outOfMemory: Type.Optional(Type.Literal(true)),
   /**
    * The unit has failed so often in a row that another machine should try it. `run`: its container failed.
@@ -187,8 +188,8 @@ export const unitStateSchema = Type.Object({
    */
   crashLoop: Type.Optional(Type.Union([Type.Literal('run'), Type.Literal('image')])),
   /**
-   * The placement of this generation is leaving. None of its containers runs here any more, and none will
-   * start.
+   * The placement of this generation is being removed (`fence.leaving`). None of the unit's containers runs here any
+   * more, and none will start.
    */
   released: Type.Optional(Type.Literal(true)),
   /**

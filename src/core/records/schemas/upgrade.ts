@@ -25,7 +25,10 @@ const turnSchema = Type.Union([
     bootId: text,
     /** The units that were active on the machine, and could not move. The upgrade waits until they are active again. */
     units: Type.Array(text, { maxItems: awaitedUnitsMax }),
-    /** An operator has chosen another image during the reboot, so the machine may come back without that image. */
+    /**
+     * An operator has chosen another image during the reboot, so the machine might come back without the newly chosen
+     * image.
+     */
     hasNewTarget: Type.Optional(Type.Literal(true)),
   }),
 ])
@@ -33,14 +36,17 @@ export type ImageTurn = Type.Static<typeof turnSchema>
 
 const absentSchema = Type.Array(hexId, { maxItems: 4096 })
 
-/** The rest of a completed upgrade of the binary (`core/upgrade/missed-binary.ts`). The fields come from its record. */
+/**
+ * Tracks the machines that missed a completed upgrade of the binary (`core/upgrade/missed-binary.ts`). The fields are
+ * copied from that upgrade's record.
+ */
 const missedBinarySchema = Type.Object({
   to: releaseSchema,
   attempt: count,
   source: hexId,
   /** The machines that still need the binary. Never empty. */
   absent: absentSchema,
-  /** The machine that may be replacing its binary. It is in `absent`. */
+  /** The machine whose turn it is to replace its binary. It is in `absent`. */
   machine: Type.Optional(hexId),
 })
 export type MissedBinary = Type.Static<typeof missedBinarySchema>
@@ -72,13 +78,13 @@ export const upgradeSchema = Type.Object({
   turn: Type.Optional(turnSchema),
   /** Incremented when an operator continues the upgrade. A failed machine retries only when it sees a higher number. */
   attempt: count,
-  /** Machines that were lost when an operator last continued. They get the release when they come back. */
+  /** Machines that were lost when an operator last continued the upgrade. They get the release when they come back. */
   absent: absentSchema,
-  /** Set only for image upgrades, while machines have not got the binary of the last binary upgrade. */
+  /** Set only for image upgrades, while some machines still lack the binary from the last binary upgrade. */
   missedBinary: Type.Optional(missedBinarySchema),
-  /** The machine that got the file from the operator. */
+  /** The machine to which the operator uploaded the release. */
   source: hexId,
-  /** The pause between two machines, which gives problems with the new release time to appear. */
+  /** The pause between the upgrades of two machines, so that problems with the new release can show up. */
   intervalMs: count,
   /**
    * The end of the rollback window. Until then the feature level is not raised, so that the machines can return to

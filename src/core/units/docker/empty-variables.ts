@@ -7,14 +7,16 @@ import type { UnexpandedText } from '../types.ts'
 import { expandWords } from '../syntax/words.ts'
 import type { Resolver } from '../syntax/words.ts'
 
-/** A private-use character, like `unknownValue`. The variable's name is enclosed in two marks. */
+/**
+ * A Unicode private-use character, like `unknownValue`. An empty variable is replaced by its name between two marks.
+ */
 const mark = '\uE001'
 /**
- * Marks a word that consists of one empty, unbraced variable: the `docker` command would not get such a word.
+ * Marks a word that consists of one empty, unbraced variable: systemd would drop such a word from the `docker` command.
  */
 const omittedWord = '\uE002'
 
-/** As `expandWords`, but marks each empty variable. */
+/** Like `expandWords`, but marks each empty variable. */
 export function expandRunWords(words: readonly UnexpandedText[], resolver: Resolver): string[] {
   const marking: Resolver = {
     ...resolver,
@@ -38,7 +40,8 @@ export const withoutMarks = (word: string): string =>
 
 /**
  * Finds an empty variable that makes up a whole field of `value` between separators, which means that an address, a
- * port or a directory is missing. A variable at the end of a name (`web${SUFFIX}`) may be empty.
+ * port or a directory is missing. Returns the variable's name. An empty variable at the end of a name (`web${SUFFIX}`)
+ * is not reported.
  */
 export function missingPart(value: string): string | undefined {
   if (value.startsWith(omittedWord)) return value.slice(omittedWord.length)

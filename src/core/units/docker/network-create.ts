@@ -17,7 +17,7 @@ export const isNetworkName = (text: string): boolean => /^[a-zA-Z0-9][\w.-]{0,12
 /** A network that a unit creates before it starts. */
 export interface CreatedNetwork {
   readonly network: NetworkSpec
-  /** An existing network of this name is used even if it has other settings. */
+  /** If true, an existing network of this name is used even if its settings differ. */
   readonly acceptsExisting: boolean
 }
 

@@ -18,7 +18,7 @@ import type { PullPolicy } from '../types.ts'
 import { unknownValue } from '../syntax/words.ts'
 
 export interface RunLine {
-  /** Undefined while a word depends on the machine. */
+  /** Undefined if a word depends on the machine (`%m`, for example), and no machine has been chosen yet. */
   readonly container: ContainerSpec | undefined
   /** Undefined while the image depends on the machine. */
   readonly image: string | undefined
@@ -28,13 +28,13 @@ export interface RunLine {
   /** Covers only the values that are known. A value that depends on the machine reserves nothing. */
   readonly needs: Needs
   /**
-   * Ways in which the line does not mean what its author intended. They cause a newly submitted unit to be refused. A
-   * unit that an earlier release accepted still starts.
+   * Errors about parts of the line that would not do what their author intended. They apply only to a newly submitted
+   * unit. A unit that an earlier release accepted still starts.
    */
   readonly errorsIfNew: readonly string[]
   /**
-   * Messages about empty variables that make a flag give more access than its author intended. The container must not
-   * start, unless an earlier release accepted its unit.
+   * Messages about empty variables that make a flag give more access than its author intended. If there are any, the
+   * container must not start, unless an earlier release accepted its unit.
    */
   readonly unsafeEmptyVariables: readonly string[]
   readonly warnings: readonly string[]
@@ -163,9 +163,9 @@ class FlagReader {
   }
 
   /**
-   * Whether `word` is a long flag after a single dash, which Docker accepted until 1.0. Today `-rm` is an error, so it
-   * can only mean `--rm`, and the result is true. But `-link db:db` is valid today: it is `-l ink`, a label, followed
-   * by the image `db:db`. Such a word is added to `errorsIfNew`, and the result is false.
+   * Whether `word` is a long flag after a single dash, a form that Docker accepted until 1.0. In today's Docker `-rm`
+   * is an error, so it can only mean `--rm`, and the result is true. But `-link db:db` is valid today: it is `-l ink`,
+   * a label, followed by the image `db:db`. Such a word is added to `errorsIfNew`, and the result is false.
    */
   #isOldLong(word: string): boolean {
     const name = word.slice(1).replace(/=.*$/s, '')
@@ -181,7 +181,7 @@ class FlagReader {
     return isError
   }
 
-  /** Returns false when the remaining words cannot be parsed. */
+  /** Reads a long flag, given without its dashes. Returns false when the remaining words cannot be parsed. */
   #readLong(body: string): boolean {
     const equals = body.indexOf('=')
     const name = equals < 0 ? body : body.slice(0, equals)
@@ -242,7 +242,7 @@ class FlagReader {
       )
     }
     value = isOmittedWord(value) ? '' : withoutMarks(value)
-    // The value of a variable may be a password.
+    // Hide the value of an environment variable in messages, because it may be a password.
     const text = flag.name === 'env' ? value.replace(/=.*$/s, '=…') : value
     if (flag.name !== 'health-cmd') this.values.push({ value, text: `${written}: ${text}` })
     const isUnknown = value.includes(unknownValue)
@@ -280,8 +280,8 @@ function firstWithValue(letters: readonly (DockerFlag | undefined)[]): number {
 const isHalfQuoted = (word: string): boolean => word.split('`').length % 2 === 0
 
 /**
- * Whether the word contains a command substitution. Backquotes within parentheses do not count: programs use
- * them as quotes, as in Traefik's labels: "Host(`example.com`)".
+ * Whether the word contains a command substitution. Backquotes directly inside parentheses are ignored, because some
+ * programs use them as quotes, as in Traefik's labels: "Host(`example.com`)".
  */
 function runsCommand(word: string): boolean {
   const from = word.indexOf('(`')
@@ -438,8 +438,8 @@ function warningsOf({ hostConfig, portBindings }: Draft): readonly string[] {
 const defaultCpuPeriod = 100_000
 
 /**
- * The memory need is the soft limit (`--memory-reservation`) if there is one, because it states what the
- * container must be able to get.
+ * The resources that the scheduler reserves for the container. For memory, the soft limit (`--memory-reservation`)
+ * takes precedence over `--memory`, because it states what the container must be able to get.
  */
 function needsOf({ hostConfig, portBindings }: Draft): Needs {
   const quota = Math.max(0, hostConfig.CpuQuota ?? 0)

@@ -113,7 +113,10 @@ export function setPublish(draft: Draft, value: string): FlagError | undefined {
   return undefined
 }
 
-/** Checks the number of ports before a range is expanded: a few characters can mean thousands of ports. */
+/**
+ * Adds the range to the port count and checks the limit. Call it before the range is expanded: a few characters can
+ * mean thousands of ports.
+ */
 function countPorts(draft: Draft, { range: [from, to] }: ContainerPorts): FlagError | undefined {
   draft.portsNamed += to - from + 1
   if (draft.portsNamed <= portsMax) return undefined
@@ -259,7 +262,7 @@ export function setSecurityOption(
 /** The limit on a unit's networks. It exists because the agent makes a separate request to connect each network. */
 const networksMax = 32
 
-/** The flag may be repeated, and has the fields `ip` and `ip6`, as in Docker 25 and later. */
+/** `--network` may be repeated, and has the fields `ip` and `ip6`, as in Docker 25 and later. */
 export function setNetwork(draft: Draft, value: string): FlagError | undefined {
   const network = /\w+=\w+/.test(value)
     ? parseNetwork(value)
@@ -316,7 +319,7 @@ export function setHealthCommand(draft: Draft, value: string): void {
     const words = JSON.parse(value) as unknown[]
     if (words.every((word) => typeof word === 'string')) draft.health.Test = words
   } catch {
-    // `[ "CMD" = "$A" ]` is a shell command.
+    // Not JSON, so keep it as a shell command, such as `[ "CMD" = "$A" ]`.
   }
 }
 
@@ -349,7 +352,10 @@ export function setMount(draft: Draft, value: string): FlagError | undefined {
   return undefined
 }
 
-/** Docker does not have this type of mount; see `base/units/blobs.ts`. */
+/**
+ * Adds a mount of a blob: an archive that the cluster stores by its SHA-256. Docker does not have this type of mount;
+ * see `base/units/blobs.ts`.
+ */
 function addBlobMount(
   draft: Draft,
   mount: MountDraft,

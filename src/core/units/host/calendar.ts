@@ -1,7 +1,7 @@
 /**
- * Finds mistakes in `OnCalendar=`. It checks only the form, and the hours and minutes, so it accepts some expressions that
- * systemd refuses. It must never refuse a valid one: `test/systemd/calendar.test.ts` compares the two.
- * Source: systemd.time(7).
+ * Finds mistakes in `OnCalendar=`. It checks only the syntax and the ranges of hours and minutes, so it accepts some
+ * expressions that systemd refuses. It must never refuse a valid one: `test/systemd/calendar.test.ts` compares it with
+ * systemd. Source: systemd.time(7).
  */
 import { nearestWord } from '../../../base/text/nearest.ts'
 
@@ -34,9 +34,9 @@ const event = new RegExp(`^(?:${weekdays}(?: |$))?(?:@.+|(?:${date}(?: |$))?(?:$
 /** The available time zones depend on the machine, so any last word of this form is treated as a possible time zone. */
 const timeZone = / [a-z+-][\w+/-]*$/
 
-/** Undefined if systemd may accept the value. */
+/** Describes the mistake in the value. Undefined if systemd might accept it. */
 export function findCalendarMistake(value: string): string | undefined {
-  // systemd expands specifiers first.
+  // A value with specifiers cannot be checked, because systemd expands them before it parses the value.
   if (value.includes('%')) return undefined
   const text = value.toLowerCase().replaceAll(/\s+/g, ' ')
   if (mayBeEvent(text) || mayBeEvent(text.replace(timeZone, ''))) return undefined
@@ -56,8 +56,8 @@ function mayBeEvent(text: string): boolean {
 }
 
 /**
- * The end of a range is not checked, because systemd first rounds it down to the last value that the range's step
- * reaches.
+ * Whether a value in the list, or the start of a range in it, is above `max`. The end of a range is not checked,
+ * because systemd first rounds it down to the last value that the range's step reaches.
  */
 const startsAbove = (list: string, max: number): boolean =>
   list.split(',').some((value) => Number.parseInt(value, 10) > max)

@@ -1,6 +1,7 @@
 /**
- * Reads a host unit. systemd interprets the file on the machine, so this code reads only what the cluster needs:
- * placement, dependencies, and a few facts about the service. It also reports mistakes that systemd would only log.
+ * Reads a host unit: a unit that the machine's systemd runs instead of a container. systemd interprets the file, so
+ * this code reads only what the cluster needs: placement, dependencies, and a few facts about the service. It also
+ * reports mistakes that systemd would only log.
  */
 import { nearestWord } from '../../../base/text/nearest.ts'
 import { noNeeds } from '../../../base/units/resources.ts'
@@ -35,7 +36,7 @@ const containerOnlyKeys: ReadonlySet<string> = new Set([
 const dependenciesMax = 256
 const nameLengthMax = 255
 
-/** `timer` has its settings in `[Timer]`. */
+/** The section with the settings of a unit type: `Timer` for `timer`. */
 const sectionOf = (type: UnitType): string => type.charAt(0).toUpperCase() + type.slice(1)
 
 export function readHostUnit(
@@ -108,7 +109,7 @@ function checkKey(
     if (suggestion !== undefined) error(line, `${ignored}: did you mean [${suggestion}]?`)
     else if (!section.startsWith('X-')) warn(line, ignored)
   } else if (!isSystemdKey(section, name) && !name.startsWith('X-')) {
-    // A later version of systemd may support the key, so this is only a warning.
+    // A later version of systemd might support the key, so this is only a warning.
     const suggestion = nearestWord(name, systemdKeys[section] ?? [])
     const hint = suggestion === undefined ? '' : `: did you mean ${suggestion}=?`
     warn(line, `systemd 252 does not know ${name}= in [${section}], and ignores it${hint}`)
@@ -190,7 +191,10 @@ const keepDockerHost =
 const scriptTokens =
   /\b(?<clears>sudo(?! +(?:-E|--preserve-env)\b)|su +(?:-l?|--login)|env +-i)\s|-c +(?<opens>["'])|(?<docker>\bdocker(?:-compose)?\s)|\\["']|["';|&]/g
 
-/** Whether a command that clears the environment runs Docker, directly or in the script of its `-c`. Takes linear time. */
+/**
+ * Whether the line runs Docker through `sudo`, `su -` or `env -i`, directly or in a `-c` script. These commands clear
+ * the environment, and `DOCKER_HOST` with it. Takes linear time.
+ */
 function runsDockerWithoutEnvironment(line: string): boolean {
   let isCleared = false
   /** The quote that ends the script of `-c`. Separators inside that script do not end the command. */
@@ -206,7 +210,7 @@ function runsDockerWithoutEnvironment(line: string): boolean {
   return false
 }
 
-/** Settings with which processes or containers leave the agent's control. */
+/** Settings that let processes or containers escape the agent's tracking. */
 const untrackedProcessSettings = [
   {
     key: /^Exec/,

@@ -1,4 +1,7 @@
-/** Writes the unit file that systemd gets for a host unit. `docs/host-units.md` lists the changes. */
+/**
+ * Generates the file to install for a host unit (a unit that the machine's systemd runs instead of a container).
+ * `docs/host-units.md` lists how it differs from the submitted file.
+ */
 import { hostUnitLabel } from '../../../base/units/host-units.ts'
 import { machineVariables, machineVariablesFile } from '../../../base/units/machine-variables.ts'
 import { unitTypeOf } from '../names.ts'
@@ -17,8 +20,8 @@ export interface InstallFacts {
   /** The units of `requiredUnits` that systemd can load. */
   readonly knownToSystemd: ReadonlySet<string>
   /**
-   * Only with `Fencing=stop`: the slice that the fencer kills, and the file that the fencer deletes first, so that
-   * systemd cannot start the unit again.
+   * Only with `Fencing=stop`: when the machine is partitioned, the fencer process kills everything in `slice`. It
+   * deletes `permitFile` first, so that systemd cannot start the unit again.
    */
   readonly fence?: { readonly slice: string; readonly permitFile: string }
 }
@@ -52,7 +55,7 @@ export function installedFile(spec: HostUnitSpec, facts: InstallFacts): string {
         return { section, name, value: kept.join(' ') }
       }
       if (name.startsWith('Exec')) return { section, name, value: withAddressesFile(withId) }
-      // Only CoreOS always had this file. `additionsOf` sets its variables.
+      // The file may be missing outside CoreOS, so `-` makes it optional. `additionsOf` sets its variables.
       const isCoreosFile = name === 'EnvironmentFile' && value === '/etc/environment'
       return { section, name, value: isCoreosFile ? `-${value}` : withId }
     })
@@ -107,7 +110,7 @@ const fenceOptions = ({
   { section: 'Unit', name: 'ConditionPathExists', value: permitFile },
   // Later versions of systemd do not check conditions again for `Restart=`, but they run this command.
   { section: 'Service', name: 'ExecCondition', value: `+/usr/bin/test -e ${permitFile}` },
-  // A container outlives a `docker run` that was killed. The next run must not start a second one beside it.
+  // A container outlives a `docker run` that was killed. Kill it before the next start, or two containers would run.
   {
     section: 'Service',
     name: 'ExecCondition',

@@ -10,8 +10,8 @@ export type FencingRules = Pick<PlacementRules, 'fencing' | 'fencingGraceMs'>
 export const fencingKeys: readonly string[] = ['Fencing', 'FencingGrace']
 
 /**
- * The limit for `FencingGrace=`, the time from SIGTERM to SIGKILL. No other machine runs the unit until the grace
- * period is over.
+ * The limit for `FencingGrace=`, the time from SIGTERM to SIGKILL. It is limited because failover must wait until the
+ * grace period is over.
  */
 const graceMsMax = 60_000
 

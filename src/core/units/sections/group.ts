@@ -24,7 +24,10 @@ export const groupKeys: readonly string[] = [
   'WaitForAttach',
 ]
 
-/** Limited because the agent checks every condition at every reconciliation while the unit waits. */
+/**
+ * The maximum number of `DependsOn=` conditions. The agent checks every condition at every reconciliation while the
+ * unit waits.
+ */
 const conditionsMax = 256
 const updateDelayMsMax = 3_600_000
 
@@ -116,7 +119,10 @@ export function readChoice<const T extends string>(
   return choice
 }
 
-/** With `UpdateOrder=start-first`, two containers of the unit run on one machine for a while. */
+/**
+ * Reports the settings that conflict with `UpdateOrder=start-first`, under which two containers of the unit run on one
+ * machine for a while.
+ */
 export function checkStartFirst(
   spec: Pick<ContainerUnitSpec, 'update' | 'placement' | 'needs' | 'keepsAnonymousVolumes'>,
   options: readonly LocatedOption[],

@@ -1,5 +1,6 @@
 /**
- * The section `[X-JobInstance]`. The leader appends it to a job's file to create the unit of one instance. The API
+ * The section `[X-JobInstance]`. A job runs once for each row of its table of parameters, and an instance is the unit
+ * that runs one row or a batch of rows. The leader appends this section to the job's file to create that unit. The API
  * refuses files with this section.
  */
 import { type JobInstance, type JobRow, resultsPath } from '../../../base/units/jobs.ts'
@@ -19,7 +20,7 @@ export const rowsJson = (rows: readonly JobRow[]): string =>
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   )
 
-/** The unit file of an instance. The lines of `jobFile` keep their numbers. */
+/** The unit file of an instance. The section is appended, so line numbers in messages still match `jobFile`. */
 export function instanceFile(jobFile: string, instance: JobInstance): string {
   const { job, id, attempt, isBatch, timeoutMs, rows } = instance
   const lines = [

@@ -66,11 +66,11 @@ const failureKeys: ReadonlySet<string> = new Set([
 ])
 
 /**
- * Matches `$HOME` in a quoted text, or a quoted `;`. It may match too much, which matters only while the
- * cluster has a member of an earlier release.
+ * Matches a variable such as `$HOME` in a quoted text, or a quoted `;`. A unit with a match is refused until every
+ * member supports the feature `shellText`. A false match therefore matters only while a member runs an earlier release.
  */
 const shellText = /["'][^"']*[^"'$]\$[A-Za-z_]|(["']);\1/
-/** Keys that appear in units written for fleet, but that earlier Jangada releases refuse. */
+/** Plain systemd keys that appear in units written for fleet, but that earlier Jangada releases refuse. */
 const fleetUnitKeys: ReadonlySet<string> = new Set([
   ...['Unit.Before', 'Service.Type', 'Service.RemainAfterExit'],
 ])

@@ -1,4 +1,7 @@
-/** The keys of `[X-Fleet]` that connect a unit to the overlay: `OverlayNetwork=`, `ServicePort=` and others. */
+/**
+ * The keys of `[X-Fleet]` that connect a unit to the overlay (the network between containers on different machines):
+ * `OverlayNetwork=`, `ServicePort=` and others.
+ */
 import {
   isReservedPort,
   type OverlayNetwork,
@@ -36,7 +39,7 @@ export function readOverlay(
   const read = <T>(key: string, parse: (value: string) => readonly T[] | string): readonly T[] =>
     valuesOfKey(options, 'X-Fleet', key).flatMap((option) =>
       (valuesOf(option, name, report) ?? []).flatMap((value) => {
-        // In a template, the specifiers are still there. Each instance is checked again.
+        // A template's specifiers are not expanded yet, so `1` stands in for them. Each instance is checked again.
         const parsed = parse(name.kind === 'template' ? value.replaceAll(/%\w/g, '1') : value)
         if (typeof parsed !== 'string') return parsed
         report(option.line, `${key}=${value}: ${parsed}`)

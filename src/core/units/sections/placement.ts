@@ -26,7 +26,7 @@ export const fleetKeys: Readonly<Record<string, string>> = {
   Replaces: 'Replaces',
 }
 
-/** Limits the cost of one line. */
+/** The maximum number of values on one line. It limits the time to parse the line. */
 const valuesMax = 4096
 
 /** The rules that fleet itself has. */
@@ -83,8 +83,8 @@ function clearEarlierValues(collected: Collected, key: string): void {
 
 /**
  * Returns the values of a line as fleet reads them (`unit/unit.go`), without expanding specifiers, or the
- * reason why the line is invalid. If there are several values, each is enclosed in double quotes. No other systemd syntax
- * applies: backslashes, as in `my\x2dapp.service`, and apostrophes are ordinary characters.
+ * reason why the line is invalid. If there are several values, each is enclosed in double quotes. No other systemd
+ * syntax applies: backslashes, as in `my\x2dapp.service`, and apostrophes are ordinary characters.
  */
 function writtenValues({ name, value: line }: LocatedOption): readonly string[] | string {
   const key = fleetKeys[name]

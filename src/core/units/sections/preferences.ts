@@ -104,8 +104,8 @@ function parsePrefer(text: string): PlacementRules['prefer'][number] | undefined
 }
 
 /**
- * Replaces parts of `needs` with the `Memory=` and `Cpus=` of the section. These reserve capacity without
- * limiting the container.
+ * Overrides the resource requests in `needs` with `Memory=` and `Cpus=` of `[X-Fleet]`. These keys reserve capacity
+ * without limiting the container.
  */
 export function readNeeds(options: readonly LocatedOption[], needs: Needs, report: Report): Needs {
   const read = (

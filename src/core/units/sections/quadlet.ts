@@ -1,7 +1,7 @@
 /**
  * The `[Container]` section, which replaces a `docker run` line. Its keys are those of Podman Quadlet
- * (podman-systemd.unit(5), Podman 5). Each key becomes the words of a flag, so that both ways to write a
- * container have the same checks. Specifiers and variables are expanded as in an `ExecStart=` line, because
+ * (podman-systemd.unit(5), Podman 5). Each key is translated to a `docker run` flag, so that the section goes through
+ * the same checks as a `docker run` line. Specifiers and variables are expanded as in an `ExecStart=` line, because
  * Quadlet writes such a line. Where Podman's defaults differ from Docker's, Podman's apply.
  */
 import { explainMissingColumn, instanceVariables, readJobInstance } from './job-instance.ts'
@@ -204,7 +204,10 @@ export function refuseQuadletFiles(options: readonly LocatedOption[], report: Re
   }
 }
 
-/** The variables that systemd would set. Undefined when a file of the machine may set more. */
+/**
+ * The variables that systemd would set. Undefined if they are not all known, because the unit has an
+ * `EnvironmentFile=`.
+ */
 export function variablesOf(options: readonly LocatedOption[]): ReadonlySet<string> | undefined {
   if (valuesOfKey(options, 'Service', 'EnvironmentFile').length > 0) return undefined
   const names = valuesOfKey(options, 'Service', 'Environment').flatMap(({ value }) => {
@@ -286,7 +289,10 @@ class SectionReader {
     }
   }
 
-  /** Reads `Entrypoint=`. A JSON list contains a program and its first arguments. Returns these arguments. */
+  /**
+   * Reads `Entrypoint=`. If the value is a JSON list, its first item is the program, and the other items are returned
+   * as the first arguments of the command.
+   */
   readEntrypoint(): readonly UnexpandedText[] {
     const option = this.lastValueOf('Entrypoint')
     if (option === undefined) return []
@@ -333,8 +339,8 @@ class SectionReader {
   }
 
   /**
-   * Keeps an unset variable as it is written. Earlier releases passed every dollar sign through to the container, and in
-   * their units `rm -rf ${CACHE}/*` must not become `rm -rf /*`. A newly submitted unit with an unset
+   * Keeps an unset variable as it is written. Earlier releases passed every dollar sign through to the container, and
+   * in their units `rm -rf ${CACHE}/*` must not become `rm -rf /*`. A newly submitted unit with an unset
    * variable is refused.
    */
   #keepUnset(option: LocatedOption, part: ValuePart): ValuePart {

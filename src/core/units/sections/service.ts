@@ -146,8 +146,8 @@ export function readRestartDelay(options: readonly LocatedOption[], report: Repo
 const defaultBurst = 5
 const burstMax = 1000
 /**
- * The default of StartLimitIntervalSec. Longer than systemd's 10 s, because here the delay before a restart
- * grows, unlike in systemd.
+ * The default of StartLimitIntervalSec. Longer than systemd's 10 s, because Jangada increases the delay with each
+ * restart, and systemd does not.
  */
 const defaultResetAfterMs = 60_000
 
@@ -266,7 +266,7 @@ export const coreosServices: ReadonlySet<string> = new Set([
   'coreos-setup-environment.service',
 ])
 
-/** Keys that do not require the other unit. systemd ignores unknown units in them. */
+/** Dependency keys that do not require the other unit to exist. systemd ignores unknown units in them. */
 const optionalKeys: ReadonlySet<string> = new Set(['After', 'Before', 'Wants'])
 
 export function readDependencies(
@@ -333,7 +333,9 @@ const hostServiceWarning = (name: string): string =>
     ? 'the unit waits only for a unit of the cluster with this name. For the API of etcd: jangada settings etcd=local'
     : machineUnitWarning
 
-/** Returns the dependency's name in a list (empty if the dependency is ignored), or the reason for refusing the word. */
+/**
+ * Returns the dependency's name in a list (empty if the dependency is ignored), or the reason for refusing the word.
+ */
 function readDependency(word: string, name: ParsedUnitName): readonly string[] | string {
   const unexpanded = parseUnexpanded(word, name, { variables: false })
   if (!unexpanded.ok) return unexpanded.reason
@@ -380,8 +382,8 @@ export function stopRule(
   return { before, signal: undefined, graceMs: graceWithoutCommand() }
 
   /**
-   * For a `[Container]` section, `StopTimeout=` applies, as in Podman's Quadlet. For a `docker run` line, the
-   * longer of both timeouts applies.
+   * The grace period when no `ExecStop=` line stops the container. For a `[Container]` section, `StopTimeout=` applies,
+   * as in Podman's Quadlet. For a `docker run` line, the longer of `--stop-timeout` and `TimeoutStopSec=` applies.
    */
   function graceWithoutCommand(): number | undefined {
     if (stopTimeoutMs === undefined || timeoutStopMs === undefined) return timeoutStopMs

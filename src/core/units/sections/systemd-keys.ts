@@ -1,6 +1,6 @@
 /**
  * The keys that systemd knows, by section. The parser uses the list to distinguish a setting that needs systemd from a
- * typing error. Source: `systemd --dump-configuration-items` of systemd 252. A test compares the two.
+ * typing error. Source: `systemd --dump-configuration-items` of systemd 252. A test compares the list with that output.
  */
 
 const words = (text: string): readonly string[] => text.trim().split(/\s+/)

@@ -16,12 +16,12 @@ export const expandedCharactersMax = 1024 * 1024
 export const fileCharactersMax = 8 * 1024 * 1024
 
 /**
- * The remaining characters of a limit. Invariant: once `refusalReason` is set, it stays set, and `spend` returns
- * false.
+ * Tracks how many characters are left before a size limit is reached. Invariant: once `refusalReason` is set, it stays
+ * set, and `spend` returns false.
  */
 export class Budget {
   #left: number
-  /** The message for the author of the file. */
+  /** The message for the author of the file when the limit is exceeded. */
   readonly reason: string
   #refusalReason: string | undefined
 
@@ -35,7 +35,10 @@ export class Budget {
     return this.#refusalReason
   }
 
-  /** Callers use this before they copy text. Returns false when the text would exceed the limit. */
+  /**
+   * Deducts `characters` from the budget. Call it before copying the text. Returns false when the text would exceed the
+   * limit.
+   */
   spend(characters: number): boolean {
     if (this.#refusalReason !== undefined) return false
     this.#left -= characters

@@ -46,7 +46,8 @@ export class Diagnostics {
   }
 
   /**
-   * Earlier releases refuse this unit, so every member must support `feature` before the unit can be submitted.
+   * Records that the unit uses something that earlier releases refuse. The unit can then be submitted only if every
+   * member supports `feature`.
    */
   readonly requireFeature = (feature: Feature): void => {
     this.#features.add(feature)

@@ -25,7 +25,7 @@ export function parseEnvironmentFile(text: string): readonly (readonly [string, 
       at = skip(text, at, /[^\\\r\n]*(?:\\[^]?[^\\\r\n]*)*/y)
       continue
     }
-    // The first character always belongs to the name.
+    // The first character always belongs to the name, even if it is `=`.
     const nameEnd = skip(text, at + 1, /[^=\r\n]*/y)
     const name = text.slice(at, nameEnd).trimEnd()
     at = nameEnd

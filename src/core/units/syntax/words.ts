@@ -9,7 +9,7 @@ import type { Budget } from './budget.ts'
 import { stemOf } from '../names.ts'
 import type { ParsedUnitName, ValuePart, UnexpandedText } from '../types.ts'
 
-/** Exceeds the number of words in any real line. Limits the cost of one line. */
+/** The maximum number of words on one line, which limits the time to parse it. No real line has that many. */
 const wordsMax = 4096
 
 export type WordsResult =
@@ -17,11 +17,11 @@ export type WordsResult =
       readonly ok: true
       readonly words: readonly string[]
       /**
-       * An escape that systemd does not know. A command keeps it as written. `Environment=` ignores the rest
-       * of the line.
+       * An escape that systemd does not know. In a command, systemd keeps it as written. In `Environment=`, systemd
+       * ignores the rest of the line.
        */
       readonly unknownEscape?: string
-      /** Why a newly submitted unit is refused. Stored units stay valid. */
+      /** A problem that gets a unit refused only when it is submitted. Stored units stay valid. */
       readonly errorOnSubmit?: string
     }
   | { readonly ok: false; readonly reason: string }
@@ -275,7 +275,8 @@ function variable(word: string, at: number, hasBlank: boolean): Variable {
     const part: ValuePart = { kind: 'variable', name: braced[1] as string, braced: true }
     return { part, length: braced[0].length }
   }
-  // A word with blanks is a script for a shell in the container, and that shell expands these variables.
+  // A word with blanks is a script for a shell in the container, so `${NAME:-default}` and similar forms are left for
+  // that shell to expand.
   if (hasBlank && /^\$\{[A-Za-z_]\w*:/.test(rest)) return { length: 1 }
   if (rest.startsWith('${')) {
     const advice = 'braces can only contain the name of a variable; write $${ to pass the text on'
@@ -305,7 +306,7 @@ const variableCharactersMax = 1024
  */
 export const unknownValue = '\uE000'
 
-/** Matches `unknownValue` and the marks of `empty-variables.ts`. A unit file cannot contain these. */
+/** Matches `unknownValue` and the marker characters of `empty-variables.ts`. Unit files must not contain these. */
 export const placeholders = /[\uE000-\uE002]/
 export const placeholderReason =
   'the characters U+E000 to U+E002 have no meaning outside of fonts: remove them'

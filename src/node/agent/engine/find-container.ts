@@ -6,7 +6,7 @@ import type { ContainerFacts, Containers } from '../../../ports/engine/container
 export interface EngineContext {
   readonly clusterId: string
   readonly containers: Containers
-  /** The result of the agent's last listing. Undefined while the engine does not answer. */
+  /** The containers that the engine listed last. Undefined while the engine does not answer. */
   readonly lastContainerList: () => readonly ContainerFacts[] | undefined
 }
 

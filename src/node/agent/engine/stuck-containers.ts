@@ -1,7 +1,7 @@
 /**
  * Handles containers that have ended and that the engine cannot remove, for example because a file in them is
- * busy or the disk has an error. Their units continue without them. Each stuck container is reported once,
- * and its removal is tried again after growing pauses.
+ * busy or the disk has an error. The agent ignores such a container, so that its unit can start in a new one. Each
+ * stuck container is reported once, and its removal is tried again after growing pauses.
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'

@@ -1,7 +1,7 @@
 /**
- * Detects containers that still run although their engine no longer knows them. With live-restore, Docker
- * leaves such containers behind when it restarts with another storage driver. A second container of the same
- * unit would share ports and volumes with the first.
+ * Detects containers that still run although their engine no longer lists them. With live-restore, Docker
+ * leaves such containers behind when it restarts with another storage driver. The unit must not start again meanwhile,
+ * because its new container would share ports and volumes with the old one.
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'

@@ -1,6 +1,7 @@
 /**
- * `WaitForAttach=true`: a container starts only when a client is attached to its standard streams. So the client gets
- * all of the output, and a command does not run a second time after its client has left.
+ * `WaitForAttach=true`: a container starts only when a client is attached to its standard streams. The client therefore
+ * gets all of the output. Also, once the client has disconnected, a restart of the unit cannot run its command a second
+ * time.
  */
 import { JangadaError } from '../../../base/errors.ts'
 import type { Containers, ExecProcess } from '../../../ports/engine/containers.ts'
@@ -20,7 +21,9 @@ export interface Attachment {
    * calling `start`.
    */
   attachAndStart(id: string, start: () => Promise<void>): Promise<void>
-  /** Fails the client's request if its container has not started. Call this after every attempt. */
+  /**
+   * Fails the client's request if its container has not started. Call this after every attempt to start the container.
+   */
   end(): void
 }
 
@@ -61,8 +64,9 @@ export class Attachments {
   }
 
   /**
-   * Resolves when the unit's container has started. If `hash` is given, it must match the hash of the unit file.
-   * Rejects with JGD_CONFLICT if the unit is not waiting for a client, or fails to start.
+   * Attaches a client to a unit that waits for one, and resolves when the unit's container has started. If `hash` is
+   * given, it must match the hash of the unit file. Rejects with JGD_CONFLICT if the unit is not waiting for a client,
+   * or fails to start.
    */
   attach(
     { unit, hash }: { readonly unit: string; readonly hash: string | undefined },

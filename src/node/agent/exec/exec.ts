@@ -1,8 +1,8 @@
 /**
- * Runs commands in the containers of this machine's units, for the API of any machine. The output of a
- * command arrives through a streaming call. Its input arrives in separate calls that carry the session id. Both
- * directions are bounded: the output by the call's flow-control window, the input by `execInputWindow`. The streaming
- * call reports how much input the command has read.
+ * Runs commands in the containers of this machine's units, at the request of the API server of any machine. The output
+ * of a command goes to the caller through a streaming call. Its input arrives in separate calls that carry the session
+ * id. Both directions are bounded: the output by the call's flow-control window, the input by `execInputWindow`. The
+ * streaming call reports how much input the command has read.
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
@@ -28,8 +28,8 @@ const sizeSchema = Type.Object({
   columns: Type.Integer({ minimum: 1, maximum: 10_000 }),
 })
 /**
- * Clients supply this object, and it is merged into the `agent.exec` request, so it must not allow fields such as
- * `unit`.
+ * Clients supply this object, and it is merged into the `agent.exec` request, so it must not allow extra fields, which
+ * could overwrite request fields such as `unit`.
  */
 export const execCommandSchema = Type.Object(
   {
@@ -145,7 +145,8 @@ export class ExecSessions {
         hint: `jangada status ${unit}`,
       })
     }
-    // After a change of the file, the old container runs until its replacement can start.
+    // After a change of the unit file, the old container runs until its replacement can start. The sender's permissions
+    // were not checked against that container's file.
     if (hash !== undefined && ownerOf(container)?.hash !== hash) {
       throw new JangadaError('JGD_CONFLICT', `${unit} still runs with an earlier file`, {
         hint: `wait until the new file runs: jangada status ${unit}`,

@@ -1,6 +1,6 @@
 /**
- * Connects the API of one machine with a command in a container on any machine. `exec.ts` runs the command
- * there.
+ * Connects the API of one machine with a command in a container on any machine. `exec.ts` runs the command on the
+ * container's machine.
  */
 import type { TerminalSize } from '../../../ports/terminal.ts'
 import type { CallStream } from '../../wire/calls.ts'
@@ -43,7 +43,8 @@ export async function* relayExec(
   try {
     for await (const item of peer.streamingCall('agent.exec', request, signal)) {
       const output = item as ExecItem
-      // `input-read` acknowledges input. The first one, with the count 0, says that the command runs and takes input.
+      // `input-read` acknowledges input. The first one, with the count 0, signals that the command has started and
+      // accepts input.
       if (output.kind !== 'input-read') yield output
       else if (inputSender.startIfNotStarted(input))
         yield { kind: 'stdout', bytes: new Uint8Array(0) }

@@ -1,7 +1,7 @@
 /**
- * Image garbage collection: when the engine's disk is fuller than the ceiling in the cluster's settings,
- * removes images that the agent pulled for units and that no unit needs any more, until disk usage has dropped to the
- * floor. `core/image-gc` chooses the images, least recently used first.
+ * Image garbage collection: removes images that the agent pulled for units and that no unit needs any more. It begins
+ * when the usage of the engine's disk exceeds the ceiling, and ends when the usage has dropped to the floor. Both
+ * thresholds are cluster settings. `core/image-gc` chooses the images, least recently used first.
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
@@ -35,13 +35,17 @@ import type { ContainerContext } from '../unit-container.ts'
  */
 const checkEveryMs = 60_000
 /**
- * The first check is delayed, because an agent that has just started has more urgent work. But it must report a full
- * disk again within a minute, or the alert about the disk is resolved.
+ * The first check is delayed, because an agent that has just started has more urgent work. But a restarted agent must
+ * report a full disk again within a minute. Otherwise the alert about the disk would resolve although the disk is still
+ * full.
  */
 const firstCheckAfterMs = 30_000
 /** Time until the engine is asked again to remove an image that it refused to remove. */
 const retryRefusedAfterMs = 600_000
-/** Some engines free the space of an image a moment after they have reported its removal. */
+/**
+ * The pause before the disk is measured again. Some engines free the space of an image a moment after they have
+ * reported its removal.
+ */
 const settleMs = 2000
 /** Maximum rounds of removals per check. The next check continues the cleanup. */
 const roundsMax = 16
@@ -61,7 +65,7 @@ export interface ImageGcOptions {
   readonly log: Log
   readonly metrics: Metrics
   readonly placedUnits: PlacedUnitsView
-  /** No new check or removal begins after it aborts. */
+  /** No new check or removal begins after this signal aborts. */
   readonly signal: AbortSignal
   /**
    * Called at the end of each check, with the space on the engine's disk after the removal of unused images.
@@ -212,8 +216,8 @@ export class ImageGc {
 
   /**
    * `key` is an earlier `placementsKey`. Returns true if the units that were placed here since then may need an image
-   * that is not in `references`. A change of placements alone must not stop a cleanup, because a job changes them all
-   * the time.
+   * that is not in `references`. A change of placements alone must not stop a cleanup, because the placements change
+   * all the time while a job runs.
    */
   async #mayNeedOtherImages(key: string, references: ReadonlySet<string>): Promise<boolean> {
     const { placedUnits } = this.#options
@@ -291,7 +295,8 @@ export class ImageGc {
 
   /**
    * Warns that the floor cannot be reached: immediately if the engine has refused to remove an image, and
-   * otherwise after `unusedMsMin`, because a unit that is being replaced needs both its images for a moment.
+   * otherwise after `unusedMsMin`, because a unit that is being replaced needs both its old and its new image for a
+   * moment.
    */
   #warnOfNoSpace(disk: DiskSpace, { floorPercent }: Bounds): void {
     const nowMs = this.#options.clock.monotonicMs()

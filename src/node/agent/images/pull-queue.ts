@@ -27,7 +27,7 @@ interface WaitingPull {
 interface StalledRegistry {
   readonly stallCount: number
   readonly retryAtMs: number
-  /** A pull is testing whether the registry works again. */
+  /** True while a pull is testing whether the registry works again. */
   readonly isTesting: boolean
 }
 
@@ -50,8 +50,8 @@ export class PullQueue {
   }
 
   /**
-   * Runs `pull` when a slot is free. `pull` must call `progress` with each report. Rejects when `signal`
-   * aborts first.
+   * Runs `pull` when a slot is free. `pull` must call `progress` whenever the engine reports progress. Rejects when
+   * `signal` aborts first.
    */
   async run(
     image: string,

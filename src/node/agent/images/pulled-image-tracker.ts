@@ -86,7 +86,7 @@ export class PulledImageTracker {
     }
   }
 
-  /** Lists the images that the engine has, and forgets those that it no longer has. */
+  /** Lists the images that the engine has, and forgets the pulled images that are no longer among them. */
   async listPresent(): Promise<readonly ImageFacts[]> {
     // Read the known images before the engine's list. Otherwise an image that is pulled in between would
     // count as removed.
@@ -127,7 +127,8 @@ export class PulledImageTracker {
       await writePulledImages(disk, images)
       this.#savedImages = images
     } catch (error) {
-      // Most likely the disk is full. The agent can still free space with the images that it knows in memory.
+      // Most likely the disk is full. The agent can still free space, because it has the list of pulled images in
+      // memory.
       this.#hasUnsavedChanges = true
       log.warn('cannot write the list of pulled images', { cause: describeError(error) })
     }
@@ -154,7 +155,7 @@ export class PulledImageTracker {
     try {
       const id = await this.#options.containers.imageId(name)
       this.#set(recordPullEnd(this.#pulledImages, name, id, this.#options.clock.wallMs()))
-      // Concurrent pulls of this name may fetch a different image.
+      // Another pull of this name is still running and may fetch a different image, so record it as started again.
       if (this.#pulling.has(name)) this.#recordPullStart(name, id)
     } catch (error) {
       const cause = describeError(error)

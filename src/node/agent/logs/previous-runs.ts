@@ -60,8 +60,8 @@ export class PreviousRuns {
   }
 
   /**
-   * Saves the last output of a container. Must be called before the container is removed. Never rejects: the
-   * removal matters more.
+   * Saves the last output of a container. Must be called before the container is removed. Never rejects, because a
+   * failure to save must not prevent the removal.
    */
   async save(unit: string, containerId: string, generation: number): Promise<void> {
     const { disk, log } = this.#options
@@ -121,7 +121,7 @@ export class PreviousRuns {
     const timer = clock.after(outputTimeoutMs, () => timeout.abort())
     const last = new LastLines(linesMax, sizeMax)
     try {
-      // An extra line shows whether the output is longer.
+      // Request one extra line, to detect whether the output has more than `linesMax` lines.
       const options = { tail: linesMax + 1, follow: false }
       for await (const lines of containers.logs(containerId, options, timeout.signal)) {
         last.add(lines.map((line) => ({ ...line, text: cutText(line.text, lineLengthMax) })))

@@ -1,4 +1,7 @@
-/** Gives `node/logs` the output of this machine's units: containers, previous runs and journals. */
+/**
+ * Gives `node/logs` the output of this machine's units. It comes from their containers, from the saved output of
+ * previous runs, or, for units that systemd runs, from the journal.
+ */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { lastItems, type OutputLine } from '../../../base/logs/output-lines.ts'
 import { jobOf, ownerOf } from '../../../core/reconcile/labels.ts'

@@ -14,7 +14,7 @@ import { UnitSocket, type UnitSocketOptions } from './unit-socket.ts'
 const mountPoint = '/.jangada'
 
 export interface ClusterSocketOptions extends Omit<UnitSocketOptions, 'unit' | 'networks'> {
-  /** Undefined while the file has not been read. */
+  /** Undefined while the unit's file has not been read. */
   readonly specOf: (unit: UnitName, hash: string) => ContainerUnitSpec | undefined
 }
 
@@ -33,8 +33,8 @@ export class ClusterSocket {
   }
 
   /**
-   * Call this when the placed units change. It serves their sockets at once, because running containers need them
-   * after a node restart.
+   * Call this when the placed units change. Their sockets are served immediately, not at the next container start,
+   * because containers that keep running through a node restart need them.
    */
   update(placed: readonly DesiredUnit[] | undefined): void {
     if (placed === undefined) return

@@ -1,7 +1,7 @@
 /**
- * Keeps the kernel's routing and firewall tables for the overlay up to date, and answers the DNS queries of its
- * containers. It does nothing until the leader has given the machine a subnet. Without contact to the cluster, it keeps
- * the last known tables and names.
+ * Keeps the kernel's routing and firewall tables for the overlay (the network between containers on different machines)
+ * up to date, and answers the DNS queries of this machine's containers. It does nothing until the leader has given the
+ * machine a subnet. Without contact to the cluster, it keeps the last known tables and names.
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
@@ -25,7 +25,9 @@ import type { StoreAccess } from '../../replica/store-access.ts'
 const checkEveryMs = 5000
 /** The shortest time between two changes of the tables. A deployment changes many endpoints within a second. */
 const applyEveryMs = 50
-/** A machine without WireGuard tries again after this time, because an operator may have installed it. */
+/**
+ * A machine without WireGuard tries again after this time, because an operator may have installed WireGuard meanwhile.
+ */
 const encryptionRetryMs = 30_000
 
 export interface MachineOverlayOptions {
@@ -193,8 +195,8 @@ export class MachineOverlay {
 
   async #setUpEncryption(): Promise<void> {
     const { machineId, overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
-    // A stolen worker could report this machine's public key as its own. If it does so first, the leader never accepts
-    // the key from this machine, which then needs a new one.
+    // A worker that an attacker controls could report this machine's public key as its own. If that worker reports the
+    // key first, the leader never accepts the key from this machine, which then needs a new one.
     const takenKeys = new Set(
       this.#subnets.values.flatMap(({ machine, encryption }) =>
         machine === machineId ? [] : (encryption?.publicKey ?? []),

@@ -21,7 +21,10 @@ import { StartNotAllowed } from '../fence.ts'
 import { readNameServers } from '../name-servers.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
 
-/** A container stops after this time even if the cluster still lists it, for example because there is no quorum. */
+/**
+ * The longest wait for the removal of a stopping container's endpoint. After this time the container is stopped even if
+ * its endpoint still exists, for example because there is no quorum.
+ */
 const withdrawalMsMax = 3000
 /** The time allowed for all machines to update their tables and for cached DNS responses to expire. */
 const propagationMs = 1500
@@ -43,7 +46,10 @@ interface Attachment {
 export class UnitAddresses {
   readonly #options: UnitAddressesOptions
   readonly #machineOverlay: MachineOverlay
-  /** The address of each unit's latest start. The engine lists a container only after it has begun to run. */
+  /**
+   * The address chosen for each unit's latest start. It is reserved here, because the engine lists a container only
+   * after it has begun to run.
+   */
   readonly #reserved = new Map<UnitName, Attachment>()
   /** The containers that the engine last listed, by address. The map is kept while the engine does not answer. */
   #listed: ReadonlyMap<string, Attachment> = new Map()
@@ -71,7 +77,10 @@ export class UnitAddresses {
     return this.#machineOverlay.run()
   }
 
-  /** For the machine's record. Undefined while the machine is not in the overlay. */
+  /**
+   * The encryption status of the overlay, which the agent publishes in the machine's record. Undefined while the
+   * machine is not in the overlay.
+   */
   get encryption(): EncryptionRecord | undefined {
     return this.#machineOverlay.encryption
   }
@@ -93,8 +102,8 @@ export class UnitAddresses {
   }
 
   /**
-   * Returns the container with its address. Rejects with `StartNotAllowed` while the overlay is not ready or has no
-   * free address.
+   * Chooses an overlay address, and returns the container spec with that address added. Rejects with `StartNotAllowed`
+   * while the overlay is not ready or has no free address.
    */
   async addToContainer(
     container: ContainerSpec,

@@ -36,7 +36,10 @@ export interface UnitSocketOptions {
   readonly signal: AbortSignal
 }
 
-/** Includes the revision, because a unit may later get the same address again with different labels. */
+/**
+ * Identifies an endpoint. Includes the creation revision, because a unit may later get the same address again with
+ * different labels.
+ */
 const identityOf = ({ key, createRevision }: Stored<EndpointRecord>): string =>
   `${key} ${createRevision}`
 
@@ -47,7 +50,7 @@ export class UnitSocket {
   readonly #machines = new RecordView(machines, () => this.#task.request())
   /** The containers whose descriptions have been read, by `identityOf`. */
   #described = new Map<string, ClusterContainer>()
-  /** Undefined until every container has been described once. */
+  /** Undefined until the descriptions of all listed containers have been read once. */
   #view: ClusterView | undefined
   readonly #subscribers = new Set<(event: unknown) => void>()
   #isListening = false

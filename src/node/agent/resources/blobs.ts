@@ -1,4 +1,8 @@
-/** Gives containers the blobs of their units: unpacks the blobs that they mount, and loads their images. */
+/**
+ * Gives containers the blobs of their units: unpacks the blobs that they mount, and loads the blobs that are container
+ * images. A blob is an archive that the cluster stores under its SHA-256. A copy is a directory on this machine into
+ * which a blob was unpacked.
+ */
 import { type BlobMount, blobOfImage, copyName, digestOfCopy } from '../../../base/units/blobs.ts'
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
@@ -42,7 +46,10 @@ export class UnitBlobs {
   readonly #options: UnitBlobsOptions
   /** Serializes the changes to each copy of a blob, because several units may mount the same copy. */
   readonly #changes = new KeyedQueues()
-  /** Downloads run one after the other, because a member sends only two files to a machine at once. Never rejects. */
+  /**
+   * The latest download. Downloads run one after the other, because a member sends at most two files to a machine at a
+   * time. Never rejects.
+   */
   #lastDownload: Promise<unknown> = Promise.resolve()
   /** Unused copies that stay, because a container has written to them. */
   readonly #changedCopies = new Set<string>()
@@ -159,7 +166,7 @@ const pullingBlobs =
   async (reference, options) => {
     const digest = blobOfImage(reference)
     if (digest === undefined) return containers.pull(reference, options)
-    // The name contains the digest, so there is never a newer image.
+    // The image name contains the digest, so a local image with this name is never outdated.
     if ((await containers.imageId(reference)) !== undefined) return undefined
     const { signal, onProgress } = options
     async function* withProgress(archive: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {

@@ -1,7 +1,7 @@
 /**
  * Creates the networks of `ExecStartPre=docker network create`, and removes them when no unit on this machine refers to
- * them. An engine has addresses for only about thirty networks. Networks that the agent has not created are used as
- * they are, and never removed.
+ * them. The removal is needed because an engine has addresses for only about thirty networks. Networks that the agent
+ * has not created are used as they are, and never removed.
  */
 import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-spec.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -15,12 +15,15 @@ import type { NetworkFacts, Networks } from '../../../ports/engine/networks.ts'
 import { StartNotAllowed } from '../fence.ts'
 
 const clusterLabel = 'jangada.cluster'
-/** The settings with which the network was created, as JSON. */
+/** This label contains the settings with which the network was created, as JSON. */
 const settingsLabel = 'jangada.network'
 
 const settingsOf = (network: NetworkSpec): string => JSON.stringify(network)
 
-/** The settings, by name, of the networks that the unit recreates if they have other settings. */
+/**
+ * The settings that the unit requires, by network name. If one of these networks exists with other settings, it is
+ * recreated.
+ */
 export const requiredNetworks = (spec: ContainerUnitSpec): ReadonlyMap<string, string> =>
   new Map(
     createdNetworks(spec)
@@ -38,7 +41,10 @@ export interface UnitNetworksOptions {
 
 export class UnitNetworks {
   readonly #options: UnitNetworksOptions
-  /** Changes run one after the other, because the units of a group create the same networks. Never rejects. */
+  /**
+   * The latest change. Changes run one after the other, because the units of a group create the same networks. Never
+   * rejects.
+   */
   #lastChange: Promise<unknown> = Promise.resolve()
 
   constructor(options: UnitNetworksOptions) {

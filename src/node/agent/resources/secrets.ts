@@ -44,7 +44,7 @@ export class UnitSecrets {
   readonly #lastValues = new Map<string, Values>()
   /** The units that need their files: those that are placed here or have a container. */
   #needed: Pick<ReadonlySet<string>, 'has'> | undefined
-  /** Changes of the files run one after the other. Never rejects. */
+  /** The latest change to the files. Each change waits for the previous one. Never rejects. */
   #lastChange: Promise<unknown> = Promise.resolve()
 
   constructor(options: UnitSecretsOptions) {
@@ -88,7 +88,7 @@ export class UnitSecrets {
         return withSecrets(container, uses, values, directory)
       } catch (error) {
         signal.throwIfAborted()
-        // An operator has removed the secret, or the unit may no longer use it.
+        // An operator has removed the secret, or the unit is no longer allowed to use it. Delete the saved values too.
         if (isSecretRefusal(error)) await this.#change(() => this.#forget(unit))
         report(`waits for its secrets: ${reasonOf(error)}`)
       }
@@ -97,7 +97,7 @@ export class UnitSecrets {
     }
   }
 
-  /** Resolves with the reason when a secret cannot be read now. */
+  /** Resolves with the reason why a secret cannot be read now, or with undefined if all can be read. */
   async findProblem(unit: UnitName, uses: readonly SecretUse[]): Promise<string | undefined> {
     try {
       await this.#fetchAll(unit, uses)
@@ -158,7 +158,8 @@ export class UnitSecrets {
   }
 
   /**
-   * Writes one file for each secret, which `load` reads after a restart of the agent, and one for each mount.
+   * Writes one file for each secret, which `load` reads after a restart of the agent, and one for each mount. Resolves
+   * with the directory of the files.
    */
   #write(unit: UnitName, uses: readonly SecretUse[], values: Values): Promise<string> {
     const valueFiles = [...values].map(([name, bytes]) => ({ ...rootOnly, name, bytes }))

@@ -1,11 +1,14 @@
-/** Decides when the agent removes the networks, unpacked blobs and kept volumes that its units no longer use. */
+/**
+ * Decides when the agent removes the resources that its units no longer use: networks, unpacked blobs (archives of
+ * mounted files) and the volumes of `KeepAnonymousVolumes=true`.
+ */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import type { DesiredUnit } from '../../../core/reconcile/types.ts'
 import { createdNetworks } from '../../../core/units/docker/network-create.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 
-/** Long enough for most containers of removed units to stop. */
+/** The delay before the first removal attempt. Long enough for most containers of removed units to stop. */
 const firstDelayMs = 15_000
 const delayMsMax = 600_000
 
@@ -19,7 +22,10 @@ export interface UnusedResourcesOptions {
 export class UnusedResources {
   readonly #options: UnusedResourcesOptions
   readonly #task = new CoalescedTask(() => this.#removeUntilDone())
-  /** The networks, blobs and placements that the units need, at the last call of `update`. */
+  /**
+   * A fingerprint of what the units needed at the last `update`: networks, blobs, and the placements of units that keep
+   * their anonymous volumes.
+   */
   #used: string | undefined
   #delayMs = firstDelayMs
 

@@ -96,7 +96,7 @@ export interface StartsOptions extends ContainerContext {
    * already assigned to another unit.
    */
   readonly isStoppingContainers: () => boolean
-  /** The engine cannot remove this container, which has ended. */
+  /** Called when the engine cannot remove a container that has ended. */
   readonly onStuck: (unit: UnitName, id: string, error: unknown) => void
 }
 
@@ -141,7 +141,7 @@ interface Attempt {
   readonly signal: AbortSignal
   readonly timeout: StartTimeout
   readonly report: (phase: StartPhase, message: string) => void
-  /** The images that the start would pull have already been pulled. */
+  /** True if the images that the start would pull have already been pulled. */
   readonly areImagesPulled: boolean
   readonly onReady: (ready: ReadyContainer) => void
 }
@@ -303,7 +303,10 @@ export class Starts {
     timeout.resume()
   }
 
-  /** Fetches the image first, because an attached client sees no progress. */
+  /**
+   * Starts the container once a client has attached. Fetches the image before that, because an attached client would
+   * not see the progress of the pull.
+   */
   async #startAttached(ready: ReadyContainer, attempt: Attempt): Promise<void> {
     const { containers, attachments } = this.#options
     const { action, signal, report } = attempt
@@ -322,7 +325,10 @@ export class Starts {
     }
   }
 
-  /** Pauses the unit's time limit meanwhile, because the unit does not cause this delay. */
+  /**
+   * Waits until the machine has everything that the container needs. Pauses the unit's time limit meanwhile, because
+   * the unit does not cause this delay.
+   */
   async #prepare(
     container: ContainerSpec,
     { action, timeout, signal, report }: Attempt,
@@ -391,7 +397,7 @@ export class Starts {
 
   /**
    * Frees `name` by renaming the container that holds it, if the engine has failed to remove that container.
-   * Such a container never runs again.
+   * Such a container never runs again. Resolves with true if the name was freed.
    */
   async #freeName(name: string): Promise<boolean> {
     const { containers } = this.#options
@@ -474,8 +480,8 @@ export class Starts {
   }
 
   /**
-   * Resolves with a permit for a unit that must never run twice, and with undefined for any other unit.
-   * Rejects with `StartNotAllowed`.
+   * Resolves with the fence's start permit (see `Fence.permit`) for a unit that must never run twice, and with
+   * undefined for any other unit. Rejects with `StartNotAllowed`.
    */
   async #permit({ action, spec }: Attempt): Promise<number | undefined> {
     if (spec.placement.fencing !== 'stop') return undefined
@@ -487,7 +493,10 @@ export class Starts {
     return this.#options.fence.guard(permit, { id, unit: action.unit, graceMs })
   }
 
-  /** Resolves with true once the container has started, and with false if the image is missing and may be pulled. */
+  /**
+   * Resolves with true once the container has started, and with false if the image is missing and the pull policy
+   * allows a pull.
+   */
   #createAndStart(ready: ReadyContainer, attempt: Attempt, client?: Attachment): Promise<boolean> {
     const { containers, fence, refresh } = this.#options
     const { action, signal } = attempt
@@ -542,7 +551,7 @@ const isCausedByImage = (error: unknown): boolean =>
 
 /** Rejects as soon as `signal` aborts. The engine still finishes the request that it is working on. */
 async function rejectOnAbort<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
-  // `work` may reject after the race has ended, when no caller handles the error.
+  // `work` may reject after the race has ended. Without this handler, that would be an unhandled rejection.
   work.catch(() => undefined)
   signal.throwIfAborted()
   let stop = (): void => undefined

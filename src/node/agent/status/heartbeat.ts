@@ -45,7 +45,7 @@ export interface HeartbeatLoopOptions {
   readonly machineCount: () => number
   /** Called when the leader does not consider this machine ready, so the agent must register it. */
   readonly onRegister: () => void
-  /** Another machine with the same identity was already running. */
+  /** Called when the leader reports that another machine with the same identity was already running. */
   readonly onDuplicateIdentity: () => void
   /** A heartbeat that was sent at `sentMs` has been acknowledged. */
   readonly onAcknowledged: (sentMs: number) => void
@@ -66,7 +66,10 @@ const unansweredMax = 4
 const combineChangesMs = 20
 /** The minimum timeout for the voters to acknowledge that the agent is stopping. */
 export const stopNoticeTimeoutMsMin = 300
-/** The first attempt may use a connection that has just broken. The next attempt opens a new connection. */
+/**
+ * Attempts per voter. Several are needed, because the first may use a connection that has just broken. The next attempt
+ * opens a new connection.
+ */
 const announceStopAttempts = 3
 
 /**
@@ -83,7 +86,7 @@ export function chooseTargets(
   const rotated = [...others.slice(start), ...others.slice(0, start)]
   const preferred = rotated.filter(({ machine }) => !isAvoided(machine))
   const avoided = rotated.filter(({ machine }) => isAvoided(machine))
-  // The records may contain two members on this machine: the previous one and its successor.
+  // The records may contain two members on this machine: the previous one and its successor. Use only one of them.
   const self = targets.filter(({ machine }) => machine === ownMachine).slice(0, 1)
   return [...self, ...preferred, ...avoided].slice(0, targetsPerHeartbeat)
 }
@@ -139,8 +142,9 @@ export class HeartbeatLoop {
 
   /**
    * Tells the voters on all other machines that this agent is stopping, and how long it will be silent. A `silentForMs`
-   * of 0 means that the machine is shutting down, so the voters do not wait for it. Any of these voters may become the
-   * leader before the agent is back. Resolves once all have acknowledged the message, or after `timeoutMs`.
+   * of 0 means that the machine is shutting down, so the voters do not wait for it to return. All voters are told,
+   * because any of them may become the leader before the agent is back. Resolves once all have acknowledged the
+   * message, or after `timeoutMs`.
    */
   async announceStop(silentForMs: number, timeoutMs: number): Promise<void> {
     const { transport, machineId, clock } = this.#options

@@ -1,6 +1,6 @@
 /**
- * Measures this machine and keeps the conditions that `core/conditions` derives from the measurements.
- * Heartbeats carry the conditions to the leader, which records changes.
+ * Measures this machine and tracks the conditions (problems such as `DiskPressure`) that `core/conditions` derives from
+ * the measurements. Heartbeats carry the conditions to the leader, which records changes.
  */
 import { describeError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text/text.ts'
@@ -270,11 +270,11 @@ export class MachineConditions {
   }
 
   /**
-   * The first report waits for the checks of the disks. Until then the leader keeps the conditions that it
-   * knows.
+   * Updates the reported conditions. The first report waits until the engine's state is known and the disks have been
+   * checked. Until then, the leader keeps the conditions that it has already recorded.
    */
   #updateIfKnown(): void {
-    // A finished check has left the map, so this is true when each check has finished or timed out.
+    // A finished check is removed from the map, so this is true when each check has finished or timed out.
     const noDiskCheckPending = [...this.#diskChecks.values()].every(
       ({ hasTimedOut }) => hasTimedOut,
     )

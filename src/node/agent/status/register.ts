@@ -14,8 +14,8 @@ import { readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 
 /**
- * The part of a machine's record that the machine writes about itself. Its role ceiling comes from its
- * admission.
+ * The part of a machine's record that the machine writes about itself. `roleCeiling` (whether the machine is allowed to
+ * vote) is not included: it comes from the machine's admission record.
  */
 export type MachineFacts = Omit<
   MachineRecord,
@@ -58,7 +58,8 @@ export async function register(
     store.range({ key: labels.key(machineId) }, 'linearizable'),
   ])
   const ownFacts = readFacts()
-  // The machine's own labels come from options of its node, which are more specific than a profile.
+  // The machine's own labels come from options of its node, so they override the labels of its boot profile, which
+  // applies to a whole group of machines.
   const metadata = { ...admission?.value.profileLabels, ...ownFacts.metadata }
   const facts = { ...ownFacts, metadata }
   const machineItem = machineResult.items[0]
@@ -86,7 +87,8 @@ export async function register(
   }
   if (previousRecord !== undefined && sameJson(previousRecord, record)) return 'unchanged'
   const then: Operation[] = [machines.put(record, machineId)]
-  // The machine's record now contains the labels that were set before the machine registered.
+  // The machine's record now contains the labels that were set before the machine registered, so delete their separate
+  // record.
   if (labelsBeforeRegistration !== undefined)
     then.push({ kind: 'delete', key: labelsBeforeRegistration.key })
   if (isNewlyReady) {
@@ -125,9 +127,10 @@ const authorOf = (facts: MachineFacts, admission: AdmissionRecord | undefined): 
 })
 
 function withEarlierFacts(facts: MachineFacts, previous: MachineRecord | undefined): MachineFacts {
-  // The key is on the same disk as the boot slots, so a machine with an unchanged key still has its slots.
+  // The machine's key is on the same disk as its boot slots (its local copies of the operating system). So a machine
+  // with an unchanged key still has its slots.
   const keepsBootSlot = previous?.hasBootSlot === true && previous.keyHash === facts.keyHash
-  // A new agent registers before it has read the key of its WireGuard device.
+  // A new agent registers before it has read the key of its WireGuard device. Keep the previous value until then.
   const encryption = facts.encryption ?? previous?.encryption
   return {
     ...facts,

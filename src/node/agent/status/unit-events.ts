@@ -17,8 +17,8 @@ import type { ContainerFacts } from '../../../ports/engine/containers.ts'
 const eventEveryMs = 600_000
 
 /**
- * A container that has run for longer than this is not new: the agent was restarted, and warned about the
- * container's volumes before that.
+ * A container that has run for longer than this is not new: the agent was restarted, and the previous agent process has
+ * already warned about the container's volumes.
  */
 const newContainerMs = 60_000
 

@@ -44,7 +44,7 @@ export interface UsageContext extends EngineContext {
   readonly signal: AbortSignal
 }
 
-/** The call `agent.usage` takes nothing and returns `UnitUsage[]`. Rejects with JGD_ENGINE_DOWN. */
+/** Serves the call `agent.usage`, which has no arguments and returns `UnitUsage[]`. Rejects with JGD_ENGINE_DOWN. */
 export class Usage {
   readonly #context: UsageContext
   #last: { readonly atMs: number; readonly units: Promise<readonly UnitUsage[]> } | undefined

@@ -1,6 +1,6 @@
 /**
- * Remembers on which file systems units have data. A unit does not start while such a file system is missing
- * under one of its paths. `guard.ts` does the same for volumes.
+ * Remembers on which file systems units have data. A unit does not start while one of its host paths belongs to such a
+ * file system and that file system is not mounted. `guard.ts` does the same for volumes.
  *
  * `data-mounts.json` in the state directory contains the mount points. Without that file no mount point is
  * known, and no unit waits.
@@ -54,8 +54,8 @@ export interface LocalUnit {
 }
 
 /**
- * The instances of a job share one entry of the file. Otherwise a job with many rows would evict the entries of all
- * other units.
+ * The instances of a job share one entry of the file. Otherwise a job with many instances would evict the entries of
+ * all other units.
  */
 const entryOf = ({ unit, job }: LocalUnit): string =>
   job === undefined ? unit : templateOfJob(job)
@@ -109,9 +109,9 @@ export class DataMounts {
   }
 
   /**
-   * Adds running units that are not in the file: the file was removed, or they started under an older
-   * release. For all other units, only the file systems that were mounted when the unit started are recorded, because
-   * a later mount below the unit's paths may be temporary.
+   * Records the mount points of running units that have no entry in the file. That happens if the file was removed, or
+   * if the units started under an older release. For all other units, only the file systems that were mounted when the
+   * unit started are recorded, because a later mount below the unit's paths may be temporary.
    */
   async #rememberRunning(mounted: readonly string[]): Promise<void> {
     const recorded = await this.#read()
@@ -228,7 +228,8 @@ export class DataMounts {
     try {
       if (!(await disk.exists(file))) return new Map()
       const { units } = checkFile(JSON.parse(fromUtf8(await disk.readFile(file))))
-      // To abandon a disk, an operator replaces its mount point with `/`.
+      // Ignore `/`: to stop units from waiting for a lost disk, an operator replaces its mount point in the file with
+      // `/`.
       return new Map(
         units.map(({ unit, mountPoints }) => [unit, mountPoints.filter((point) => point !== '/')]),
       )

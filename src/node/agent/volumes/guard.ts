@@ -1,7 +1,7 @@
 /**
  * Keeps a unit from starting with an empty volume in place of its own. An engine that starts before its disk
  * is mounted, or on a new disk, has no volumes, and creates an empty volume for the first container that mounts it.
- * Therefore the record of a volume identifies its disk, and a unit waits while the engine uses another disk.
+ * Therefore the record of a volume contains the id of its disk, and a unit waits while the engine uses another disk.
  */
 import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -44,7 +44,7 @@ export interface VolumeGuardOptions {
 
 export class VolumeGuard {
   readonly #options: VolumeGuardOptions
-  /** Names of volumes whose disk is being written into their records. */
+  /** The names of the volumes for which a write of the disk id to the volume's record is in progress. */
   readonly #writing = new Set<string>()
   /** Volumes that were reported as missing and have not been seen since. */
   readonly #reportedMissing = new Set<string>()
@@ -68,7 +68,7 @@ export class VolumeGuard {
     }
   }
 
-  /** Called when a container has these volumes. Stores each volume's disk in the volume's record. */
+  /** Called when a container has these volumes. Stores the id of each volume's disk in the volume's record. */
   recordDisks(names: readonly string[]): void {
     if (!this.#options.facts.durable) return
     for (const name of names) {
@@ -108,7 +108,7 @@ export class VolumeGuard {
     return new StartNotAllowed(message)
   }
 
-  /** Ends when the record contains the disk, or when the volume is gone. Never rejects. */
+  /** Ends when the record contains the disk id, or when the volume is gone. Never rejects. */
   async #writeUntilDone(name: string): Promise<void> {
     const { clock, log, signal } = this.#options
     while (!signal.aborted) {

@@ -37,7 +37,10 @@ export interface KeptVolumesOptions {
 
 export class KeptVolumes {
   readonly #options: KeptVolumesOptions
-  /** For each volume, the monotonic time at which this process first saw it without its unit. */
+  /**
+   * For each volume, the monotonic time at which this process first saw that the volume's unit is no longer placed
+   * here.
+   */
   #unusedSinceMs = new Map<string, number>()
 
   constructor(options: KeptVolumesOptions) {

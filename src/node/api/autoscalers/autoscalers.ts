@@ -34,7 +34,7 @@ import { urlReading } from './loop.ts'
 import { sealUrl } from './sealed-url.ts'
 import { readScaleTarget, requireProjectAccess, usageGoals } from './target.ts'
 
-/** As in Kubernetes. */
+/** The default wait before scaling down. Kubernetes has the same default. */
 const defaultDownWindowMs = 300_000
 const dryRunMs = 3_600_000
 const seriesOf = { cpu: 'cpuCores', memory: 'memoryBytes' } as const
@@ -129,7 +129,7 @@ function requireTemplate({ limits }: Permissions, name: string): void {
   })
 }
 
-/** The errors never quote the URL. */
+/** The errors never quote the URL, because it may contain a credential. */
 function requireValid(
   permissions: Permissions,
   { min, max, cpu, memory, url }: AutoscalerSettings,
@@ -143,8 +143,9 @@ function requireValid(
     throw badRequest('CPU and memory cannot be measured without instances', 'use --min 1')
   }
   if (url === undefined) return
-  // The leader requests the URL from its own network. A privileged caller without limits gains nothing from that: it
-  // could run a unit on the network of the leader's machine anyway.
+  // The leader requests the URL from its own network, which the caller might not be able to reach. So only a privileged
+  // caller without limits is allowed to set a URL: such a caller could run a unit on the network of the leader's
+  // machine anyway.
   if (!permissions.isPrivileged || permissions.limits !== undefined) {
     const message =
       "you may not use a URL, because the leader requests it from its own machine's network"

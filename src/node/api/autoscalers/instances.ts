@@ -12,8 +12,9 @@ import type { LatestUsage } from '../../metrics/history-keeper.ts'
 import type { StoreContext } from '../context.ts'
 
 /**
- * After three steps of the history, a container's CPU rate no longer includes its startup. The rate is measured over
- * one step, its report waits up to one step for the next frame, and that frame is used for one more step.
+ * After three steps (sampling intervals) of the metrics history, a container's CPU rate no longer includes its startup.
+ * The rate is measured over one step. Its report then waits up to one step for the next frame (the values recorded for
+ * one step), and that frame is used for one more step.
  */
 const warmUpMs = 3 * finestStepMs
 /** All autoscalers share one list of the placements for this long. */

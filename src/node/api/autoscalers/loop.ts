@@ -1,4 +1,7 @@
-/** The rounds of one autoscaler on the leader. A loop lasts until the term ends or the autoscaler's record changes. */
+/**
+ * Runs one autoscaler on the leader. Each round measures the load and adjusts the number of instances. A loop lasts
+ * until the leader's term ends or the autoscaler's record changes.
+ */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { type Reading, readTotal, readUsage } from '../../../core/autoscale/formula.ts'
 import { roundMs, Scaler, type Scaling } from '../../../core/autoscale/scaler.ts'
@@ -38,10 +41,13 @@ export class AutoscalerLoop {
   readonly #stored: Stored<AutoscalerRecord>
   readonly #sources: LoopSources
   readonly #warmUp = new WarmUp()
-  /** Reset after a pause, an error or a changed unit file. Scaling down then waits for a whole `downWindowMs` again. */
+  /**
+   * The scaler, and the unit file for which it was created. It is reset after a pause, an error or a change of that
+   * file. Scaling down then waits for a whole `downWindowMs` again.
+   */
   #scalerForFile: { readonly scaler: Scaler; readonly file: string } | undefined
   #last: { readonly outcome: Outcome; readonly atMs: number } | undefined
-  /** Present while the rounds are `no-data` or `blocked`. */
+  /** Set while the rounds end in the state `no-data` or `blocked`. */
   #problem: { readonly sinceMs: number; isReported: boolean } | undefined
 
   constructor(

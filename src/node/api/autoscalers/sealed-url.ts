@@ -1,10 +1,13 @@
-/** The URL of an autoscaler may hold a password or a token. So it is sealed to the CA's key, which only voters have. */
+/**
+ * The URL of an autoscaler may hold a password or a token. So it is sealed: encrypted with the CA's public key. Only
+ * voters have the private key.
+ */
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import type { Crypto } from '../../../ports/crypto.ts'
 import type { ClusterKeys } from '../../enrol/cluster-keys.ts'
 
-/** The sealed text begins with the autoscaler's name, so that no other sealed value can pass for its URL. */
+/** The sealed text begins with the autoscaler's name, so that no other sealed value can be substituted for its URL. */
 const labelOf = (name: string): string => `autoscaler ${name}\n`
 
 export const sealUrl = async (
@@ -14,7 +17,10 @@ export const sealUrl = async (
 ): Promise<string> =>
   toBase64(await crypto.seal(crypto.publicKeyOf(caCertificatePem), utf8(labelOf(name) + address)))
 
-/** Undefined if it was sealed for another key. Rejects with JGD_NOT_LEADER when this machine lacks the CA's key. */
+/**
+ * Decrypts the URL. Undefined if it was sealed for another key. Rejects with JGD_NOT_LEADER when this machine lacks the
+ * CA's key.
+ */
 export async function openUrl(
   clusterKeys: Pick<ClusterKeys, 'decrypt'>,
   { name, sealed = '' }: AutoscalerRecord,

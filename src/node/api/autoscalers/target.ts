@@ -1,5 +1,6 @@
 /**
- * The target of an autoscaler: a project's service or a template. If both exist with that name, the service is used.
+ * The target of an autoscaler: a service of a Compose project, or a unit template. If both exist with the autoscaler's
+ * name, the service is used.
  */
 import { JangadaError } from '../../../base/errors.ts'
 import { projectUnitsMax, templateOfService, unitsOfService } from '../../../base/units/projects.ts'
@@ -48,7 +49,10 @@ export interface ScaleTarget {
   readonly whyPaused: string | undefined
   /** Rejects with JGD_FORBIDDEN unless a caller with these permissions could create an instance. */
   requireMayScale(permissions: Permissions): Promise<void>
-  /** The decision's value lists the created or destroyed units. It writes no events. Rejects like `decideNew`. */
+  /**
+   * Builds the transaction that scales the target to `count` instances. The decision's value lists the created or
+   * destroyed units. The transaction writes no events. Rejects like `decideNew`.
+   */
   decideCount(permissions: Permissions, count: number): Promise<Decision<readonly string[]>>
 }
 
@@ -123,9 +127,9 @@ function templateTarget(
   existing: readonly UnitRecord[],
 ): ScaleTarget {
   const { name, file } = template.value
-  // While a loaded instance exists, unloaded ones are ignored, except that their numbers stay taken. If only unloaded
-  // ones remain, the autoscaler pauses. So while unloaded ones exist, it keeps at least one loaded instance, to avoid
-  // pausing itself.
+  // An instance is unloaded if its desired state is `inactive`. The autoscaler ignores unloaded instances, but does not
+  // reuse their numbers. If all instances are unloaded, it pauses. So while unloaded instances exist, it never removes
+  // the last loaded one, because it would then pause itself.
   const loaded = existing.filter(({ desired }) => desired !== 'inactive')
   const counted = loaded.length > 0 ? loaded : existing
   const { needs, stepBound } = needsAndStepBound(name, file, counted.length)
@@ -250,7 +254,7 @@ function serviceTarget(
   }
 }
 
-/** Rejects with JGD_FORBIDDEN if `name` is a service of a project, and the caller may not scale projects. */
+/** Rejects with JGD_FORBIDDEN if `name` is a service of a project, and the caller is not allowed to scale projects. */
 export async function requireProjectAccess(
   context: StoreContext,
   permissions: Permissions,
@@ -260,7 +264,7 @@ export async function requireProjectAccess(
   if (found !== undefined) requireUnlimited(permissions, found.revision.value.project)
 }
 
-/** The routes of projects refuse limited tokens too. */
+/** Refuses tokens that are limited to some units or machines, as the project routes do. */
 function requireUnlimited({ limits }: Permissions, project: string): void {
   if (limits === undefined) return
   throw new JangadaError('JGD_FORBIDDEN', `a limited token may not scale the project ${project}`, {

@@ -127,7 +127,10 @@ export const eventRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-/** The latest events that match, as the client may see them. Rejects with JGD_NOT_FOUND for an unknown machine. */
+/**
+ * The latest events that match, reduced to what the client is allowed to see. Rejects with JGD_NOT_FOUND for an unknown
+ * machine.
+ */
 export async function listEvents(
   context: ApiContext,
   permissions: Permissions,
@@ -136,7 +139,8 @@ export async function listEvents(
   const stale = stalenessOf(await readMemberView(context))
   const matches = await matcherOf(context, permissions, query)
   const { limit = query.since === undefined ? eventsDefault : eventsMax } = query
-  // For a token limited to some machines, read the maximum: `rowsOf` drops more events, based on the units' records.
+  // For a token limited to some machines, read the maximum number of events, because `rowsOf` then drops those about
+  // units that the token cannot access.
   const count = permissions.limits?.machines === undefined ? limit : eventsMax
   const found = await readEvents(timeSlicedReader(context), count, { ...(matches && { matches }) })
   const events = await rowsOf(context, permissions, found.events)
@@ -157,7 +161,10 @@ async function matcherOf(
   return (event) => event.unit !== '' && allowsUnit(limits, event.unit) && matches(event)
 }
 
-/** Also finds machines that wait for admission or have left. If a current machine has the same name, it wins. */
+/**
+ * Also finds machines that wait for admission or have left. If one of them has the same name as a current machine, the
+ * current machine is chosen.
+ */
 async function findMachineId(
   context: ApiContext,
   { limits }: Permissions,
@@ -222,12 +229,13 @@ async function* streamEvents(
       if (result?.done === true) return
       if (result !== undefined) [next, position] = [undefined, result.value.revision]
       const events = await rowsOf(context, permissions, result?.value.events.filter(matches) ?? [])
-      // Send the batch even if no event matches, because every batch resets the keep-alive timer.
+      // Send the batch even if no event matches. Every batch resets the keep-alive timer, so the client might otherwise
+      // receive nothing for too long.
       yield batchText({ revision: position, events })
     }
   } finally {
     stop.abort()
-    // The generator ends its watch only when it runs again.
+    // The generator ends its watch only when it runs again, so resume it with `return`.
     void batches.return(undefined).catch(() => undefined)
     next?.catch(() => undefined)
   }

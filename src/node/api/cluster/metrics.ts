@@ -1,4 +1,6 @@
-/** The history of the main metrics, and the metrics of any machine for a scraper with a token. */
+/**
+ * Serves the history of the main metrics. Also serves the current metrics of any machine to a scraper that has a token.
+ */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { clusterSeries, historyMs, usageSeries } from '../../../core/metrics/series.ts'

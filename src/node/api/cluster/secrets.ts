@@ -18,7 +18,10 @@ import { type Route, route } from '../route.ts'
 import { readAndRequireFeature } from './feature-level.ts'
 import { removedSchema, secretsResponseSchema } from '../operation-response-schemas.ts'
 
-/** Four bytes of base64 hold three bytes. A longer text is refused before it is decoded. */
+/**
+ * The length of the largest secret in base64, which encodes three bytes as four characters. A longer text is refused
+ * before it is decoded.
+ */
 const textMax = Math.ceil(secretBytesMax / 3) * 4
 
 const secretSchema = Type.Object({

@@ -9,7 +9,7 @@ export const snapshotRoutes = ({ saveSnapshot }: ApiContext): Route[] => [
   route({
     method: 'GET',
     url: '/v1/snapshot',
-    // A snapshot holds everything, including sealed secrets and the hashes of tokens.
+    // Only for admins, because a snapshot contains everything, including sealed secrets and the hashes of tokens.
     access: 'admin',
     isAudited: true,
     schema: {

@@ -1,6 +1,6 @@
 /**
- * Upgrades the `jangada` binary of all machines, or a system image. These routes only record the request; the leader
- * carries it out.
+ * Upgrades the `jangada` binary of all machines, or a system image (the operating system of network-booted machines).
+ * These routes only record the request; the leader carries it out.
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
@@ -285,7 +285,8 @@ async function planImageUpgrade(
   image: string,
   root: string,
 ): Promise<ImagePlanResponse> {
-  // `toRelease` throws for a third-party operating system, whose machines do not join the cluster.
+  // Called only as a check: `toRelease` throws for a third-party operating system, whose machines do not join the
+  // cluster.
   toRelease(await requireUpgradableImage(context, image))
   const to = { sha256: root }
   const rows = await readRows(context, { image, to, state: 'running', absent: [] })
@@ -354,7 +355,8 @@ async function changeUpgrade(
       then: [
         ...(renames?.operations ?? []),
         upgrades.put(value, 'current'),
-        // Each machine is asked again, because its binary may have been replaced by hand meanwhile.
+        // A new upgrade deletes the records of upgraded machines, so that each machine is checked again: its binary may
+        // have been replaced by hand meanwhile.
         ...(isNew ? [{ kind: 'delete', ...upgradedMachines.range } as const] : []),
         putEvent(context, { kind: 'upgrade.changed', severity: 'info', message }),
         ...(await reportMissedMachines(context, stored?.value, value)),
@@ -364,8 +366,9 @@ async function changeUpgrade(
 }
 
 /**
- * The cluster records only one upgrade. So an upgrade of something else ends the wait of a completed image upgrade
- * for its absent machines. For the binary, see `core/upgrade/missed-binary.ts`.
+ * The cluster records only one upgrade. A completed image upgrade still waits for the machines that were lost or off.
+ * That wait ends when an upgrade of the binary or of another image replaces the record, so this returns a warning event
+ * that lists those machines. For the binary, see `core/upgrade/missed-binary.ts`.
  */
 async function reportMissedMachines(
   context: ApiContext,
@@ -414,7 +417,8 @@ async function readRows(
     upgraded: (await listRecords(store, upgradedMachines, 'local')).map(({ value }) => value),
   }
   const { leader, voters } = await readMemberView(context)
-  // Only the leader knows which members are reachable. Placeholders are enough, as the order does not depend on that.
+  // Only the leader knows which members are reachable. Placeholder values are enough here, because the upgrade order
+  // does not depend on reachability.
   const quorum: QuorumReport = {
     leader: leader ?? 0,
     term: 0,

@@ -14,7 +14,7 @@ import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
 import type { ClientPermissions, Route } from '../route.ts'
 
-/** The least recently used response is dropped first. */
+/** The maximum number of cached responses. The least recently used one is dropped first. */
 const responsesMax = 512
 /** Requests beyond these limits wait for the next refresh of their page. */
 const runningMax = 8
@@ -24,7 +24,10 @@ const requestsBurst = 64
 const retryMs = 1000
 /** Limits the cost of slow requests: with a factor of 10, a request that takes 1 s runs at most every 10 s. */
 const refreshIntervalFactor = 10
-/** If `maxAgeMs` is at least this long, the result of a routine refresh reaches the browsers only with the next tick. */
+/**
+ * If a request's `maxAgeMs` is at least this long, a routine refresh of its response is not sent to the browsers
+ * immediately. It goes out with the dashboard's next periodic update (tick).
+ */
 const slowMaxAgeMs = 5000
 
 export interface CachedRequest {
@@ -156,8 +159,8 @@ function refusalOf(
 }
 
 /**
- * Calls the route's handler with the viewer's permissions. The request carries no token or certificate, so it fails if the
- * handler authenticates the client again for a higher scope.
+ * Calls the route's handler with the viewer's permissions. The request carries no token or certificate, so a handler
+ * that authenticates the client again, to check for a higher scope, fails that check.
  */
 async function call(
   route: Route,

@@ -21,18 +21,19 @@ import type { Frame, PageName, PageQuery, View } from './views.ts'
 import { WorkQueue } from './work-queue.ts'
 
 /**
- * Some parts of a view have no watch: the quorum, the load of machines, keys. These parts and the progress of jobs are
- * checked at this interval.
+ * The interval of the periodic refresh (tick). It updates the progress of jobs, and the parts of a view that no watch
+ * covers: the quorum, the load of machines, and the keys of the key-value store.
  */
 const tickMs = 1000
 const keepFollowingMs = 600_000
 /**
- * A first response waits this long for the records that its page needs. After that, the page shows a loading notice.
+ * The initial HTML response waits at most this long for the records that its page needs. After that, the page shows a
+ * loading notice.
  */
 const recordsWaitMs = 3000
 /**
- * How long a first response waits for other data, such as responses from other machines. Counted from the request.
- * Data that arrives later reaches the browser as a live update.
+ * How long the initial HTML response waits for other data, such as responses from other machines. Measured from the
+ * arrival of the request. Data that arrives later reaches the browser as a live update.
  */
 const responsesWaitMs = 250
 /**
@@ -57,7 +58,7 @@ interface Audience {
   readonly permissions: Permissions
 }
 
-/** The state that exists while the dashboard follows the cluster. */
+/** The state that exists while the dashboard watches the cluster's records. */
 interface Following {
   readonly live: LiveCluster
   /** Keyed by the JSON of `Permissions.limits`. Cleared after each change. */
@@ -129,7 +130,10 @@ export class Dashboard {
     yield* this.#laneOf(request).feeds.stream({ key, client, build }, signal)
   }
 
-  /** Whether `status=off` hides the page. Reads only the settings, so a refused request does not load all records. */
+  /**
+   * Whether the cluster setting `status=off` hides the page from this viewer. Reads only the settings, so a refused
+   * request does not load all records.
+   */
   async #isHidden({ caller }: PageRequest): Promise<boolean> {
     if ('permissions' in caller) return false
     const settings =
@@ -207,7 +211,10 @@ export class Dashboard {
     return this.#following
   }
 
-  /** An open stream counts as use, because each tick builds its view. */
+  /**
+   * Runs the periodic refresh until the dashboard has been unused for `keepFollowingMs`. An open stream counts as use,
+   * because each tick builds its view.
+   */
   async #tickWhileUsed(following: Following, signal: AbortSignal): Promise<void> {
     const { clock, store } = this.#context
     while (!signal.aborted) {

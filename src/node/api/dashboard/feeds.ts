@@ -18,9 +18,9 @@ const feedsMax = 128
 /** The maximum number of feeds that one address or one token may open. */
 const feedsPerClientMax = 32
 /**
- * The pause after a refresh: `sent` if a change caused it and it sent an event, otherwise `quiet`. Changes that arrive
- * during the pause are sent together. The pause after a tick is short, so that new load figures do not delay the report
- * of a failure.
+ * The pause after a refresh. `sent` applies if a change caused the refresh and the refresh sent an event. Otherwise
+ * `quiet` applies. Changes that arrive during the pause are sent together. A periodic refresh (tick) always gets the
+ * short pause, so that routine load figures do not delay the report of a failure.
  */
 const pauseMs = { sent: 100, quiet: 20 }
 /** An idle feed sends a ping at this interval, so that the browser can detect a dead connection. */
@@ -41,7 +41,7 @@ class Feed {
   readonly build: () => View
   /** The client that has opened the feed. */
   readonly opener: string
-  /** Wakes the streams that wait for the next event. */
+  /** The feed's open streams, one per browser. `wake` resumes a stream that waits for the next event. */
   readonly streams = new Set<{ wake?: () => void }>()
   /** The number of events so far. */
   count = 0

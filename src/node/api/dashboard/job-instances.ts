@@ -37,7 +37,10 @@ export class JobInstances {
     return this.#byMachine.get(id) ?? noJobs
   }
 
-  /** Replaces the earlier job and rows of `unit` by its current ones. An instance without a record has finished. */
+  /**
+   * Updates the indexes after `unit` has changed. `before` has its previous values. An instance without a unit record
+   * has finished, and is removed from the indexes.
+   */
   update(before: Pick<ListedUnit, 'job' | 'record' | 'rows'>, unit: ListedUnit): void {
     const [oldJob, job] = [before.record && before.job, unit.record && unit.job]
     if (oldJob !== undefined) {

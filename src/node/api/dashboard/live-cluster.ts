@@ -30,7 +30,10 @@ export class LiveCluster {
   readonly projects = this.#follow(keyspace.projects)
   readonly admissions = this.#follow(keyspace.admissions)
   readonly jobs = this.#follow(keyspace.jobs)
-  /** These change many times a second. They reach the pages with the dashboard's next tick, like the instances of jobs. */
+  /**
+   * These change many times a second. So they trigger no refresh: like the instances of jobs, they reach the pages with
+   * the dashboard's next periodic refresh.
+   */
   readonly jobStatuses = this.#add(new RecordView(keyspace.jobStatuses, () => undefined))
   readonly jobHistories = this.#add(new RecordView(keyspace.jobHistories, () => undefined))
   readonly units = new LiveUnits()
@@ -46,8 +49,8 @@ export class LiveCluster {
   #progress: LiveCluster['progress'] = 'nothing'
 
   /**
-   * Follows the records until `signal` aborts. `onChange` is called after the rows have been updated for a change. It
-   * is not called for changes that affect only the progress of jobs or their instances.
+   * Watches the records until `signal` aborts. `onChange` is called after the units' table rows have been updated for a
+   * change. It is not called for changes that affect only the progress of jobs or their instances.
    */
   constructor(
     { store, clock, log }: Pick<ApiContext, 'store' | 'clock' | 'log'>,

@@ -1,4 +1,7 @@
-/** The records of each unit, and the rows derived from them. A change rebuilds only the rows of the affected units. */
+/**
+ * The records of each unit, and the table rows (`UnitRow`) derived from them. A change rebuilds only the rows of the
+ * affected units.
+ */
 import { jobNameOf } from '../../../base/units/jobs.ts'
 import {
   filterYielding,
@@ -67,7 +70,7 @@ class LiveUnit implements ListedUnit {
   record: UnitRecord | undefined
   rows: readonly UnitRow[] = none
   health: Health = 'off'
-  /** False for the instances of jobs. */
+  /** True if the unit appears in the list of units. Job instances never do. */
   isListed = false
 
   constructor(name: string) {
@@ -169,7 +172,8 @@ export class LiveUnits {
     unit.job = rows[0]?.job
     unit.record = unit.own.units[0]?.value
     unit.rows = rows.length < 2 ? rows : problemsFirst(rows.toSorted(byMachineName), healthOf)
-    // The image of a job instance is hidden, because it may come from the job's table.
+    // The image of a job instance is hidden, because it may come from the job's parameter table, which not every viewer
+    // is allowed to read.
     if (unit.job !== undefined) unit.rows = unit.rows.map(({ image: _image, ...row }) => row)
     unit.health = worstOf(countHealths(rows, healthOf))
     unit.isListed = unit.job === undefined && (unit.record !== undefined || rows.length > 0)

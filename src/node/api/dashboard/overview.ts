@@ -22,10 +22,14 @@ export interface Overview {
   events(): readonly PublicEvent[]
 }
 
-/** `permissions` matter only if they have limits. In that case, access to every unit is checked, which costs more. */
+/**
+ * `permissions` matter only if they are limited to some units or machines. In that case, the access to every unit is
+ * checked, which is slower.
+ */
 export function overviewOf(live: LiveCluster, permissions: Permissions): Overview {
   const isLimited = permissions.limits !== undefined
-  // Without a unit's record, there is no way to check on which machines it may run.
+  // Without a unit's record, there is no way to check on which machines it may run. So hide it from a viewer who is
+  // limited to some machines.
   const maySee = ({ name, record }: ListedUnit): boolean =>
     hasAccess(permissions, name, record) &&
     (record !== undefined || permissions.limits?.machines === undefined)

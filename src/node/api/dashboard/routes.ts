@@ -2,8 +2,8 @@
  * The routes of the dashboard. Port 7380 serves the pages to anyone, and port 7381 to people with a token or a
  * certificate. The routes only read: for an action, the browser calls the API.
  *
- * All pages are directly below `/`. A browser resends Basic credentials only to paths below the directory of the page
- * that asked for them. With `/`, that includes the API.
+ * All pages are directly below `/`, because a browser resends Basic credentials only to paths below the directory of
+ * the page that asked for them. This way the browser also sends them to the API.
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'

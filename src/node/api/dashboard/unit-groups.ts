@@ -1,4 +1,7 @@
-/** Units by service, and the counts of their rows by service and by machine. */
+/**
+ * Groups units by service: a template with its instances, or a single unit. Also counts the health of their table rows
+ * (`UnitRow`), by service and by machine.
+ */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { UnitRow } from '../response-schemas.ts'
@@ -14,13 +17,13 @@ export interface ListedUnit {
   /** The job's name, if the unit is a job instance. */
   readonly job: string | undefined
   readonly record: UnitRecord | undefined
-  /** The problems first, then by the name of the machine. A template has no rows. */
+  /** Rows with problems come first. Otherwise the rows are sorted by machine name. A template has no rows. */
   readonly rows: readonly UnitRow[]
   /** The health of the worst row. */
   readonly health: Health
 }
 
-/** The counts are never changed, only replaced, so that views may keep them. */
+/** The count objects are never mutated, only replaced, so that views can safely hold references to them. */
 export class UnitGroups {
   #total = noCounts
   readonly #byService = new Map<string, HealthCounts>()

@@ -68,7 +68,7 @@ export interface Frame {
   readonly version: string
   /** The viewer's scope; `public` without credentials. */
   readonly scope: 'public' | 'monitor' | 'read' | 'deploy' | 'admin'
-  /** The viewer's permissions are limited to some units or machines. */
+  /** True if the viewer's permissions are limited to some units or machines. */
   readonly isLimited: boolean
   /** For how many seconds this node's data has been stale. Null while this node has a quorum. */
   readonly staleForS: number | null
@@ -121,7 +121,7 @@ export interface Graph {
   readonly unit: 'cores' | 'bytes' | 'bytes/s' | 'rows' | 'rows/s'
   /** The times of the values: even steps, or an ascending list. */
   readonly times: { readonly startMs: number; readonly stepMs: number } | readonly number[]
-  /** The graph has the colour of this health. */
+  /** If set, the graph is drawn in the colour of this health value. */
   readonly health?: 'good' | 'bad'
   readonly lines: readonly { readonly label: string; readonly values: readonly (number | null)[] }[]
 }
@@ -168,7 +168,7 @@ export interface ServiceItem {
   readonly name: string
   readonly image: string
   readonly counts: HealthCounts
-  /** The state of its worst instance. */
+  /** `health` and `state` are those of its worst instance. */
   readonly health: Health
   readonly state: string
 }
@@ -195,7 +195,7 @@ export interface ClusterPage {
   readonly kind: 'cluster'
   readonly machines: HealthCounts
   readonly units: HealthCounts
-  /** The number of alerts. */
+  /** The number of firing alerts. */
   readonly firing: number
   readonly voters: { readonly all: number; readonly ready: number; readonly leader: string | null }
   readonly store: { readonly usedBytes: number; readonly quotaBytes: number } | null
@@ -203,7 +203,10 @@ export interface ClusterPage {
   readonly details:
     | {
         readonly alerts: Paged<AlertItem>
-        /** Grouped by failure domain. The machines without one are in a rack whose name is empty. */
+        /**
+         * The machines, with one rack per failure domain and one slot per machine. Machines without a failure domain
+         * are in a rack whose name is empty.
+         */
         readonly racks: readonly { readonly name: string; readonly slots: readonly MachineSlot[] }[]
         /** The jobs that run. */
         readonly jobs: Paged<JobItem>
@@ -277,26 +280,26 @@ export interface UnitPage {
   readonly template: string | null
   readonly job: string | null
   readonly instances: Paged<Instance>
-  /** The units that an action changes. Undefined when there are too many for one action. */
+  /** The units that an action on this page, such as stop, changes. Undefined when there are too many for one action. */
   readonly targets:
     | readonly {
         readonly name: string
         readonly desired: Instance['desired']
-        /** The unit has finished or failed on all its machines. */
+        /** True if the unit has finished or failed on all its machines. */
         readonly hasEnded: boolean
       }[]
     | undefined
   /** Needs the scope `read`, like `why` and `project`. */
   readonly file:
     { readonly name: string; readonly description: string; readonly text: string } | undefined
-  /** For a template: about the instance that most needs an explanation. */
+  /** Explains the unit's placement. For a template, it explains the first instance, with problems sorted first. */
   readonly why: { readonly unit: string; readonly reasons: readonly PlacementReason[] } | undefined
   readonly project: ProjectService | undefined
   readonly events: readonly EventItem[]
   readonly graphs: readonly Graph[] | undefined
 }
 
-/** The counts are in rows. */
+/** A job runs once for each row of its parameter table. The counts are numbers of rows. */
 export interface JobItem {
   readonly name: string
   readonly health: Health
@@ -310,7 +313,7 @@ export interface JobItem {
   /** The recent rate of a running job, or the average of an ended job. This field and `leftMs` are null if unknown. */
   readonly rowsPerSecond: number | null
   readonly leftMs: number | null
-  /** The beginning and the end of the current round. */
+  /** The beginning and the end of the current round. Each rerun of the job begins a new round. */
   readonly startedMs: number
   readonly endedMs: number | null
 }
@@ -358,9 +361,11 @@ export interface Interruption {
 export interface JobPage {
   readonly kind: 'job'
   readonly job: JobItem
-  /** Why the job starts no more rows, has failed or was stopped. It quotes no row and no output. */
+  /**
+   * Why the job starts no more rows, has failed or was stopped. It contains neither the values of a row nor any output.
+   */
   readonly message: string
-  /** Empty for a job that a user has started. */
+  /** The schedule that started the job. Empty for a job that a user has started. */
   readonly schedule: string
   readonly counts: Readonly<Record<'round' | 'retries' | 'interruptions' | 'resultBytes', number>>
   readonly settings: {
@@ -393,7 +398,7 @@ export interface EventsPage {
 export interface MembersPage {
   readonly kind: 'members'
   readonly term: number
-  /** The leader's report. It needs the scope `monitor`, like `progress`. */
+  /** The leader's summary of the quorum. It needs the scope `monitor`, like `progress`. */
   readonly summary: string
   readonly members: readonly {
     readonly id: number
@@ -485,7 +490,9 @@ export interface SettingsPage {
   }[]
 }
 
-/** Draws the views. `src/dashboard` implements it, and the node loads that code for the first browser. */
+/**
+ * Draws the views. `src/dashboard` implements it, and the node loads that code when a browser first requests a page.
+ */
 export interface Renderer {
   /** A whole HTML document. */
   renderDocument(screen: Screen): string

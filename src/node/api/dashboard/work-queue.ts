@@ -5,7 +5,7 @@ import { TimeSlices } from '../../../ports/time-slices.ts'
 
 /** The share of the time that one queue may use in the long run. */
 const share = 0.2
-/** After a quiet time, this much work runs without a pause. */
+/** After an idle period, this many milliseconds of work may run without a pause. */
 const burstMs = 150
 const waitingMax = 256
 

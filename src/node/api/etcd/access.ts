@@ -1,6 +1,6 @@
 /**
- * Decides who may use etcd's APIs. With `etcd=local`, every client that reaches the port may. With `etcd=tls`,
- * a client has the permissions of its token or certificate, as on `/v1/kv`.
+ * Decides who may use the etcd-compatible APIs. With the setting `etcd=local`, every client that reaches the port is
+ * allowed. With `etcd=tls`, a client has the permissions of its token or certificate, as on `/v1/kv`.
  */
 import type { ApiScope } from '../../../core/trust/token-check.ts'
 import { checkedAccess } from '../api.ts'
@@ -88,7 +88,7 @@ const apiClientOf = (
   { address, bearer, user }: EtcdClient,
   disconnectSignal = neverAborted,
 ): ApiClient => ({
-  // Never `socket`, whose clients are root.
+  // Never `socket`, because clients of that listener are treated as root.
   listener: 'tls',
   address,
   localAddress: '',

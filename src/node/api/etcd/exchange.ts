@@ -1,6 +1,7 @@
 /**
  * The requests and responses of etcd's APIs, without sockets. `platform/etcd/listener.ts` reads them from its
- * port, and a restricted worker forwards them to a member (`forward.ts`).
+ * port, and a restricted worker (a machine admitted without the right to vote) forwards them to a Raft member
+ * (`forward.ts`).
  */
 import type { MachineId } from '../../../base/ids.ts'
 import type { ApiContext } from '../context.ts'
@@ -62,7 +63,7 @@ export interface GrpcCall {
   /** For example `/etcdserverpb.KV/Range`. */
   readonly path: string
   readonly client: EtcdClient
-  /** The metadata `hasleader: true`: a stream must end when the node has no leader. */
+  /** True if the call has the gRPC metadata `hasleader: true`. A stream must then end when the node has no leader. */
   readonly requiresLeader: boolean
 }
 
@@ -88,7 +89,7 @@ export const jsonResponse = (status: number, value: unknown): HttpResponse => ({
   body: JSON.stringify(value),
 })
 
-/** Go's `http.Error`. */
+/** A plain-text response, formatted like those of Go's `http.Error`. */
 export const textResponse = (status: number, text: string): HttpResponse => ({
   status,
   headers: { 'Content-Type': 'text/plain; charset=utf-8' },

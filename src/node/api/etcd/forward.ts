@@ -1,7 +1,8 @@
 /**
- * Serves etcd's APIs on a restricted worker, whose own identity may not read or write the user keys in the store. The
- * worker sends each request to a member. The member applies its own copy of the setting `etcd`, and checks the token.
- * So a stolen worker gets no more access than any other process on a machine of the cluster.
+ * Serves etcd's APIs on a restricted worker (a machine that is not allowed to join Raft). Its own identity is not
+ * allowed to read or write the user keys in the store. The worker sends each request to a Raft member. The member
+ * applies its own copy of the setting `etcd`, and checks the token. So an attacker who controls the worker gets no more
+ * access than any other process on a machine of the cluster.
  */
 import * as Type from 'typebox'
 import { toHex } from '../../../base/encoding/bytes.ts'
@@ -32,13 +33,16 @@ import {
 /** Responses travel in pieces of this size, so that heartbeats on the same connection do not wait. */
 const pieceBytes = 65_536
 /**
- * The limit on open forwarded requests per worker. The worker's own calls need the rest of `maxInFlight`
- * (`wire/calls.ts`).
+ * The limit on open forwarded requests per worker. It is below the connection's limit (`maxInFlight` in
+ * `wire/calls.ts`), to leave room for the worker's own calls.
  */
 const requestsMax = 1024
-/** The bytes of requests and unread responses that a member buffers per worker. Beyond this, large ones are refused. */
+/**
+ * The bytes of requests and unread responses that a member buffers per worker. Beyond this, requests and responses
+ * larger than `pieceBytes` are refused.
+ */
 const heldBytesMax = 2 * responseBytesMax
-/** Leaves room for the worker's own address in an entry of the audit log. */
+/** The client's address is cut to this length, so that the worker's own address also fits into an audit log entry. */
 const addressLengthMax = 32
 
 const text = Type.String({ maxLength: 16_384 })
@@ -76,29 +80,29 @@ const checkHead = checker(
 )
 const checkStatus = checker(Type.Object({ code: Type.Integer(), message: Type.String() }))
 
-/** The API that a node serves under the current setting. */
+/** The API that a node serves with the current value of the setting `etcd`. */
 export interface ServedApi {
   readonly mode: EtcdMode
   readonly api: EtcdApi
-  /** Aborts when the setting changes. */
+  /** Aborts when the setting `etcd` changes. */
   readonly signal: AbortSignal
 }
 
 export interface EtcdForwarderOptions {
   readonly entropy: Entropy
-  /** Undefined while the setting is `off`. */
+  /** Returns undefined while the setting `etcd` is `off`. */
   readonly served: () => ServedApi | undefined
   readonly isThisMachineRestrictedWorker: () => boolean
   /** Rejects with JGD_UNREACHABLE. */
   readonly connectToMember: () => Promise<Pick<CallStream, 'streamingCall'>>
 }
 
-/** A forwarded request, as the member answers it. */
+/** The context in which a member answers one forwarded request. */
 interface ForwardedRequestContext {
   readonly api: EtcdApi
   readonly signal: AbortSignal
   readonly callsToPeer: CallContext['callsToPeer']
-  /** Throws JGD_UNREACHABLE if the worker has accepted the client under another setting. */
+  /** Throws JGD_UNREACHABLE if the worker and this member have different values of the setting `etcd`. */
   clientOf(sent: Type.Static<typeof clientSchema>): EtcdClient
   /** Sets the number of bytes that are currently buffered for the request. Throws JGD_OVERLOADED. */
   hold(bytes: number): void
@@ -119,7 +123,10 @@ export class EtcdForwarder {
     this.#options = options
   }
 
-  /** Returns an API that uses `own`, except while this machine is a restricted worker. */
+  /**
+   * Returns an API that forwards requests while this machine is a restricted worker, and otherwise passes them to
+   * `own`.
+   */
   wrap(own: EtcdApi): EtcdApi {
     const { isThisMachineRestrictedWorker } = this.#options
     return {
@@ -146,7 +153,7 @@ export class EtcdForwarder {
 
   async #sendHttp({ client, signal, ...request }: HttpRequest): Promise<HttpResponse> {
     const items = this.#send('etcd.http', { ...request, client: sentClient(client) }, signal)
-    // The listener does not read the body of a response whose client has gone.
+    // The listener does not read the body of a response whose client has gone, so the generator must be closed here.
     signal.addEventListener('abort', () => void items.return(undefined).catch(() => undefined))
     try {
       const head = checkHead((await items.next()).value)

@@ -4,7 +4,10 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { EtcdClient, EtcdContext } from './exchange.ts'
 
-/** The release of etcd whose behaviour the APIs follow. Clients parse it, so it has no suffix. */
+/**
+ * The release of etcd whose behaviour the APIs follow. Clients parse the version, so it has no suffix that identifies
+ * Jangada.
+ */
 export const etcdVersion = { etcdserver: '3.4.23', etcdcluster: '3.4.0' } as const
 
 export interface EtcdMember {
@@ -24,8 +27,8 @@ export const etcdId = (id: string): bigint =>
   BigInt(`0x${id.slice(0, 16)}`) ^ BigInt(`0x${id.slice(16)}`)
 
 /**
- * Clients replace their endpoints with the URLs of this list, so it has only URLs that the client can reach. The
- * node that the client has connected to comes first. With `etcd=tls`, the machines of the other members follow.
+ * Clients replace their endpoints with the URLs of this list, so the list contains only URLs that the client can reach.
+ * The node that the client has connected to comes first. With `etcd=tls`, the machines of the other members follow.
  * Needs no quorum.
  */
 export async function listMembers(
@@ -42,7 +45,8 @@ export async function listMembers(
       id === client.machineId ? client.url : machine && `https://${machine.address}:${port}`
     if (url === undefined) continue
     const name = machine?.name ?? id
-    // Clients avoid learners, because etcd learners refuse most requests. Every node here answers all requests.
+    // Report no member as a learner. Clients avoid learners, because etcd learners refuse most requests, but every
+    // Jangada node answers all requests.
     listed.push({ id: etcdId(id), name, peerUrls: [], clientUrls: [url], isLearner: false })
   }
   return listed

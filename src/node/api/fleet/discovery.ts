@@ -1,6 +1,6 @@
 /**
  * `/fleet/v1/discovery`: the description from which fleet's clients are generated (Google's Discovery
- * format, v1). It is built from the few facts that differ between entities and between methods.
+ * format, v1). Helper functions generate the parts that all entities, or all methods, have in common.
  */
 
 interface Property {
@@ -30,7 +30,7 @@ const schemas = [
     options: listOf('UnitOption'),
     desiredState: state,
     currentState: state,
-    // As in fleet's own document.
+    // fleet's own document also marks this field as required.
     machineID: { ...text, required: true },
   }),
   page('Unit', 'units'),

@@ -18,7 +18,7 @@ const types = [
   'swap',
 ]
 
-/** Undefined when fleet accepts the name. That does not mean that the unit can run here. */
+/** Returns undefined when fleet accepts the name. Jangada may still be unable to run such a unit. */
 export function findNameError(name: string): string | undefined {
   if (name === '') return 'unit name cannot be empty'
   if (utf8(name).length > nameBytesMax) return `unit name exceeds maximum length (${nameBytesMax})`

@@ -1,5 +1,5 @@
 /**
- * Pages of fleet's lists. A token holds the page's size and its number: two little-endian 16-bit words in
+ * Pages of fleet's lists. A page token contains the page's size and its number: two little-endian 16-bit words in
  * base64url. A page is cut from the list as it is at the time of the request (fleet `api/pagination.go`).
  */
 import { fromBase64, toBase64 } from '../../../base/encoding/bytes.ts'

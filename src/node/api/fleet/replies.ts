@@ -2,7 +2,7 @@
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import type { ApiReply } from '../route.ts'
 
-/** Thrown by the handlers of this folder. `message` may be empty, as some of fleet's are. */
+/** Thrown by the handlers of this folder. `message` may be empty, because some of fleet's errors have no message. */
 export class FleetError extends Error {
   readonly status: number
 

@@ -1,4 +1,4 @@
-/** Decides which jobs a limited token may see and change. */
+/** Decides which jobs a token may see and change if it is limited to some units or machines. */
 import { JangadaError } from '../../../base/errors.ts'
 import type { JobRecord, JobPermissions } from '../../../core/records/schemas/job.ts'
 import { noAccessProblem } from '../../../core/trust/token-limits.ts'
@@ -10,7 +10,7 @@ import {
   type Permissions,
 } from '../permissions.ts'
 
-/** Throws JGD_FORBIDDEN unless `hasJobAccess`. */
+/** Throws JGD_FORBIDDEN if `hasJobAccess` returns false. */
 export function requireJobAccess(
   permissions: Permissions,
   name: string,
@@ -39,8 +39,9 @@ export function requireMayRerun(
 }
 
 /**
- * The leader runs this check for each instance, with the values of its row filled in. Throws JGD_FORBIDDEN if the job's
- * owner, or the submitter of the job's file, may not submit the resulting unit.
+ * The leader runs this check for each instance (a unit that runs rows of the job's parameter table), with the values of
+ * its row filled in. Throws JGD_FORBIDDEN if the job's owner, or the submitter of the job's file, may not submit the
+ * resulting unit.
  */
 export function requireInstanceAllowed(owner: JobPermissions, parsed: ParsedFile): void {
   const { isPrivileged, limits, submitterLimits, secrets } = owner

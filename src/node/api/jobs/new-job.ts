@@ -1,4 +1,7 @@
-/** Checks the file and the table of a new job, for a request to start it and for a schedule. */
+/**
+ * Checks the unit file and the table of a new job. A job runs once for each row of its table of parameters. The check
+ * is used both to start a job and to store a schedule.
+ */
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { jobLimits, jobNamePattern, resultsPath } from '../../../base/units/jobs.ts'
@@ -42,9 +45,10 @@ export interface CheckedJob {
 }
 
 /**
- * Checks a job as if the caller submitted the instance of its first row, and stores the blobs of its file on two members.
- * It writes no record, and does not check whether the name is free. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN,
- * JGD_FEATURE_LEVEL, JGD_TOO_LARGE, JGD_NOT_FOUND for a missing blob, and the errors of unit files.
+ * Checks a job as if the caller submitted the unit of its first row. Also stores the blobs (uploaded archives) that its
+ * file refers to on two members. It writes no record, and does not check whether the name is free. Rejects with
+ * JGD_BAD_REQUEST, JGD_FORBIDDEN, JGD_FEATURE_LEVEL, JGD_TOO_LARGE, JGD_NOT_FOUND for a missing blob, and the errors of
+ * unit files.
  */
 export async function checkNewJob(
   context: ApiContext,
@@ -87,7 +91,7 @@ export function requireJobName(name: string): void {
   )
 }
 
-/** Only the known settings, because a request may have any other fields. */
+/** Picks the known settings and adds the defaults. A request may contain arbitrary other fields, which are dropped. */
 export const settingsOf = (given: Partial<JobSettings>): JobSettings => ({
   ...defaults,
   ...Object.fromEntries(
@@ -107,8 +111,8 @@ const tableOf = (table: Table): Table =>
       }
 
 /**
- * Returns the submitter of the unit from which the client has copied the file. Rejects with JGD_CONFLICT if the unit's
- * file has changed since.
+ * If the client has copied the file from an existing unit (`fromUnit`), returns the permissions of that unit's
+ * submitter. Rejects with JGD_CONFLICT if the unit's file has changed since.
  */
 async function readSubmitter(
   context: ApiContext,
@@ -127,7 +131,10 @@ async function readSubmitter(
   })
 }
 
-/** The limits of the caller decide who sees the job. For a caller without limits, those of the submitter do. */
+/**
+ * The job gets the caller's limits, or the submitter's if the caller has none. These limits determine who can see the
+ * job.
+ */
 function jobPermissionsOf(
   callerPermissions: Permissions,
   submitter: CallerPermissions | undefined,

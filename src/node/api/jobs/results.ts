@@ -1,4 +1,7 @@
-/** Streams the results of a job, and lists its interruptions. */
+/**
+ * Streams the results of a job, one for each row of its parameter table. Also lists its interruptions: the instances
+ * that lost their machine or container, and ran again.
+ */
 import * as Type from 'typebox'
 import { toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
@@ -95,7 +98,7 @@ class ReadersMemory {
 
   /** Returns a function that releases the share. Throws JGD_OVERLOADED. */
   take(callerId: string, { resultBytes, total }: JobStatusRecord): () => void {
-    // A reader also has two numbers for each row, and a chunk.
+    // Besides its cache of results, a reader keeps two numbers for each row, and one chunk of output.
     const bytes = Math.min(resultBytes, cacheBytesMax) + 8 * total + 4 * chunkLength
     let [all, own] = [bytes, bytes]
     for (const share of this.#shares) {

@@ -176,7 +176,7 @@ function requireNameAndAccess(callerPermissions: Permissions, name: string): voi
   requireJobAccess(callerPermissions, allJobsOf(name))
 }
 
-/** Rejects with JGD_FORBIDDEN if the schedule's jobs may run on machines that the caller's token does not cover. */
+/** Rejects with JGD_FORBIDDEN if the schedule's jobs can run on machines that the caller's token does not cover. */
 async function readAccessibleSchedule(
   store: RecordReader,
   callerPermissions: Permissions,

@@ -1,4 +1,4 @@
-/** Receives the table of a job as a stream, and stores it block by block. */
+/** Receives a job's table of parameters as a stream, and stores it in blocks of rows. */
 import { jobLimits } from '../../../base/units/jobs.ts'
 import { lineBatches } from '../../../base/text/lines.ts'
 import { blockBytesMax } from '../../../core/jobs/table.ts'
@@ -22,7 +22,8 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
     method: 'POST',
     url: '/v1/job-tables',
     access: 'deploy',
-    // The response describes only the upload, and names no job of another user.
+    // Limited tokens are allowed, and nothing needs filtering: the response describes only the upload, and reveals no
+    // job of another user.
     limitedTokens: 'filtered',
     bodyFormat: 'bytes',
     schema: {

@@ -270,7 +270,8 @@ function rangeFrom(
     ...(at === undefined ? {} : { revision: revision(at) }),
     ...(keysOnly ? { keysOnly } : {}),
   }
-  // A page may begin directly after the longest possible key, at a position that is not a valid key.
+  // Validate with the selection's key instead of the page's. A page may begin directly after the longest possible key,
+  // and that position is too long to be a valid key.
   const fault = faultOfRange({ ...range, key: selection.key })
   if (fault !== undefined) throw badRequest(fault)
   return range
@@ -284,8 +285,8 @@ function pageStart({ key, rangeEnd }: Selection, after: string): string {
 }
 
 /**
- * Leaves out the system's keys if the range also contains other keys, so that every user can list the other
- * keys. Rejects like `StoreAccess.range`.
+ * If the range contains both system keys and user keys, leaves out the system keys, so that listing it does not need
+ * the scope `admin`. Rejects like `StoreAccess.range`.
  */
 async function rangeForUsers(
   { store }: ApiContext,
@@ -381,7 +382,7 @@ function conditionOf(
   return { target: 'value', key, is: '=', to: valueOf(expected, expectedEncoding) }
 }
 
-/** Checks all operations before anything is proposed. Rejects like `StoreAccess.transact`. */
+/** Checks all operations before anything is proposed to Raft. Rejects like `StoreAccess.transact`. */
 export function commit(context: ApiContext, transaction: Transaction): Promise<TransactionResult> {
   for (const operation of [...transaction.then, ...transaction.otherwise]) {
     if (operation.kind !== 'range') rejectSystemKeys(operation)

@@ -64,7 +64,7 @@ export const kvLeaseRoutes = ({ store }: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/kv/leases/:id/keepalive',
     access: 'deploy',
-    // A keep-alive writes nothing, and programs send one every few seconds.
+    // Not audited, because a keep-alive writes nothing, and programs send one every few seconds.
     isAudited: false,
     schema: {
       operationId: 'renewKvLease',

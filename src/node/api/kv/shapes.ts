@@ -57,11 +57,11 @@ export function selectionOf({ key, prefix, from, end }: RequestedSelection): Sel
   }
 }
 
-/** The whole selection is under `/jangada/`. */
+/** Whether the whole selection is under `/jangada/`. */
 export const isInSystemRange = ({ key, rangeEnd }: Selection): boolean =>
   key.startsWith(systemPrefix) && (rangeEnd === undefined || rangeEnd <= systemEnd)
 
-/** Some part of the selection is under `/jangada/`. */
+/** Whether any part of the selection is under `/jangada/`. */
 export const overlapsSystemRange = ({ key, rangeEnd }: Selection): boolean =>
   rangeEnd === undefined
     ? key.startsWith(systemPrefix)

@@ -137,7 +137,8 @@ function operationOf(requested: RequestedOperation): Operation {
         kind: 'range',
         range: {
           ...selection,
-          // A leader that runs an earlier release reads the whole range unless the request has a limit.
+          // Always send a limit: a leader that runs an earlier release reads the whole range unless the request has a
+          // limit.
           ...(selection.rangeEnd === undefined ? {} : { limit }),
           ...(at === undefined ? {} : { revision: revision(at) }),
           ...(keysOnly === undefined ? {} : { keysOnly }),

@@ -98,7 +98,7 @@ async function watch(
   return reply.type('text/event-stream').headers({ 'cache-control': 'no-store' }).stream(chunks)
 }
 
-/** The first revision to send; undefined: the next revision that is written. */
+/** Returns the first revision to send, or undefined to start with the next revision that is written. */
 function startFrom({ headers, query }: WatchRequest): Revision | undefined {
   const lastEventId = headers['last-event-id'] ?? ''
   if (lastEventId === '') return query.revision === undefined ? undefined : revision(query.revision)
@@ -108,10 +108,10 @@ function startFrom({ headers, query }: WatchRequest): Revision | undefined {
 }
 
 /**
- * Refuses a revision that the history no longer holds or that the store has not reached. The HTTP status of
- * the refusal stops a browser from reconnecting by itself. Rejects with JGD_COMPACTED, JGD_FUTURE_REVISION,
- * or JGD_NO_QUORUM when this node has not reached the revision, and there is no quorum to check whether the cluster
- * has.
+ * Refuses a revision that the history no longer holds or that the store has not reached. This happens before the stream
+ * begins, so the refusal has an HTTP error status, which stops a browser from reconnecting by itself. Rejects with
+ * JGD_COMPACTED, JGD_FUTURE_REVISION, or JGD_NO_QUORUM when this node has not reached the revision, and there is no
+ * quorum to check whether the cluster has.
  */
 async function checkStart(
   { store }: ApiContext,

@@ -1,4 +1,4 @@
-/** The boots of all machines, as the boot nodes of the cluster have seen them. */
+/** The network boots of all machines, as reported by the boot nodes (the nodes that serve DHCP and boot files). */
 import * as Type from 'typebox'
 import type { MachineId } from '../../../base/ids.ts'
 import {
@@ -70,7 +70,10 @@ export const bootRoutes = (context: ApiContext): Route[] => {
 const hasNameOrMac = (admission: AdmissionRecord, text: string): boolean =>
   isNamedBy(namesOf(admission), text) || admission.macs.includes(parseMac(text) ?? '')
 
-/** Leaves out pending machines, which may have reported the name or MAC address of an admitted one. */
+/**
+ * Leaves out the boots of machines that wait for admission, because they can claim the name or MAC address of an
+ * admitted machine.
+ */
 function bootsOf(
   admitted: readonly AdmissionRecord[],
   boots: readonly BootRow[],
@@ -115,7 +118,8 @@ export class BootsSource {
 
   async #read(machineRecords: readonly MachineRecord[]): Promise<BootsResponse> {
     const { clock, machineId } = this.#context
-    // Skip restricted workers: they boot no other machines, and a forged response could mislead the operator.
+    // Skip restricted workers (machines that are not allowed to vote): they boot no other machines, and a forged
+    // response could mislead the operator.
     const bootNodes = machineRecords.filter(
       ({ id, status, roleCeiling, bootAddresses = [] }) =>
         status === 'ready' &&

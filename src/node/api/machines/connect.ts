@@ -27,7 +27,7 @@ export const connectRoutes = ({ connect, machineId }: ApiContext): Route[] => [
       responses: { 200: connectResponseSchema },
     },
     handler: async ({ body: { address } }) => {
-      // This reads no records, because it serves nodes that have lost contact with the cluster.
+      // This route reads nothing from the store, because it must work on nodes that have lost contact with the cluster.
       const machine = await connect(address)
       if (machine !== machineId) return { machine }
       throw new JangadaError('JGD_CONFLICT', `${address} is the address of this machine`, {

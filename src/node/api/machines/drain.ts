@@ -19,7 +19,7 @@ import { findMachine } from './find-machine.ts'
 import { type Route, route } from '../route.ts'
 import { drainResponseSchema } from '../operation-response-schemas.ts'
 
-/** One week. For a longer drain, an operator should repeat the request. */
+/** One week. An operator who needs a later deadline should repeat the request. */
 const deadlineMsMax = 7 * 86_400_000
 
 const drainSchema = Type.Object({

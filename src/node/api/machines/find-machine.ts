@@ -12,7 +12,10 @@ const idPrefixPattern = new RegExp(`^[0-9a-f]{${idDigitsMin},32}$`)
 interface MachineNames {
   readonly id: string
   readonly name: string
-  /** If false, the machine is found only when no admitted machine matches, because it chose its own name and id. */
+  /**
+   * If false, the machine is found only when no admitted machine matches. A machine that is not admitted can claim any
+   * name and id.
+   */
   readonly isAdmitted?: boolean
 }
 

@@ -1,4 +1,4 @@
-/** The system images of the cluster, which blank machines boot. */
+/** The system images of the cluster: the operating systems that machines boot over the network. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { type ImageManifest, isImageName, isSha256 } from '../../../base/machines/image-manifest.ts'
@@ -101,7 +101,7 @@ async function listImages({ store }: ApiContext): Promise<ImageRow[]> {
   })
 }
 
-/** Undefined for a machine that is not a boot node and has no part of the image. */
+/** Returns undefined for a machine that neither serves network boot nor stores any part of the image. */
 function nodeRow(
   manifest: ImageManifest,
   node: BootFilesRecord,

@@ -127,7 +127,7 @@ async function decideLabelsOfUnknownMachine(
     value: { name: id.slice(0, 8), metadata },
     compare: [
       unchanged(labels.key(id), found),
-      // The machine may register in the meantime. It would then never read these labels.
+      // Fail if the machine has registered in the meantime, because it would then never read these labels.
       unchanged(machines.key(id), undefined),
     ],
     then: [labels.put(record, id)],

@@ -1,8 +1,9 @@
 /**
- * Removes a machine from the cluster. When other members have all of its blobs, its status becomes `left`. Then its
- * remaining units move to other machines, and another machine replaces it as voter. When it has neither units
- * nor a Raft member any more, its key is revoked. The client repeats the request until the response has
- * `isDone: true`. If the client stops earlier, the leader revokes the key (`leader/housekeeping.ts`).
+ * Removes a machine from the cluster. Its status becomes `left` when other members have copies of all its blobs
+ * (uploaded files, built images and job data). Then its remaining units move to other machines, and another machine
+ * replaces it as voter. When it has neither units nor a Raft member any more, its key is revoked. The client repeats
+ * the request until the response has `isDone: true`. If the client stops earlier, the leader revokes the key
+ * (`leader/housekeeping.ts`).
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
@@ -66,7 +67,8 @@ export const leaveRoutes = (context: ApiContext): Route[] => [
       responses: { 200: leaveResponseSchema },
     },
     handler: ({ params: { id }, body }) => {
-      // A machine cannot read from the cluster after the write that revokes its own key.
+      // A machine that removes itself does not wait for the write to be applied: it cannot read from the cluster once
+      // its key is revoked.
       const commit = id === context.machineId ? decideAndCommit : commitAndAwaitApplied
       return commit(context.store, () => decideLeave(context, id, body))
     },
@@ -112,7 +114,7 @@ async function decideLeave(
         { v: 1, machineId: machine.id, preference: 'worker', setMs: record.statusSinceMs },
         machine.id,
       ),
-      // The machine may have woken since `records` was read.
+      // Check `stored`, not `machine`: the machine may have woken since `records` was read.
       ...(stored && wasSwitchedOff(stored.value) ? forgetUnitsOn(machine.id) : []),
       putEvent(context, event),
     ],
@@ -126,7 +128,7 @@ function findLeavingMachine(records: ClusterRecords, text: string): MachineRecor
   return records.machines.get(text) ?? (hasLeft ? named : findMachine(records, text))
 }
 
-/** A machine that the cluster has switched off has stopped its units. */
+/** Whether the cluster itself has switched the machine off. Its units are then known to have stopped. */
 const wasSwitchedOff = ({ status, power }: MachineRecord): boolean =>
   status === 'lost' && power?.bootId !== undefined
 
@@ -208,10 +210,10 @@ const mayStillRunError = (name: string): JangadaError =>
   })
 
 /**
- * Revokes the key of a machine with the status `left`, once its containers and its member are gone. A lost machine
- * cannot report its containers, so this throws JGD_CONFLICT until an operator confirms with `force` that they are gone.
- * With `force`, this does not wait for reports from a machine that is silent or has no key. That machine's units with
- * `Fencing=stop` then keep their placements until a request has `isOff`.
+ * Revokes the key of a machine with the status `left`, as soon as its containers and its Raft member are gone. A lost
+ * machine cannot report its containers, so this throws JGD_CONFLICT until an operator confirms with `force` that they
+ * are gone. With `force`, this does not wait for reports from a machine that is silent or has no key. That machine's
+ * units with `Fencing=stop` then keep their placements until a request has `isOff`.
  */
 async function decideRevocation(
   context: ApiContext,
@@ -244,7 +246,7 @@ async function decideRevocation(
   }
 }
 
-/** The units that may still run on the machine. */
+/** The units that might still be running on the machine. */
 function unitsOn(
   records: ClusterRecords,
   { id, silent }: MachineRecord,

@@ -57,7 +57,7 @@ const metadataSchema = Type.Object({
   metadata: Type.Record(
     Type.String({ maxLength: labelNameMax, pattern: labelNamePattern }),
     Type.Union([Type.String({ maxLength: labelValueMax }), Type.Null()]),
-    // Without this option a name that does not match the pattern would be accepted unchecked.
+    // Without this option, a label name that does not match the pattern would be accepted unchecked.
     { additionalProperties: false },
   ),
 })

@@ -1,4 +1,7 @@
-/** The routes of boot profiles. See `core/netboot/profiles`. */
+/**
+ * The routes of boot profiles. A profile has the boot settings of a group of machines, such as the image and the kernel
+ * arguments. See `core/netboot/profiles`.
+ */
 import * as Type from 'typebox'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { isImageName } from '../../../base/machines/image-manifest.ts'
@@ -51,7 +54,7 @@ import {
 import { type Route, route } from '../route.ts'
 import { findByIdOrName, namesOf } from './find-machine.ts'
 
-/** Bounded because all profiles are read every time a machine boots. */
+/** The number of profiles is limited, because all profiles are read every time a machine boots. */
 const profilesMax = 200
 /**
  * Limits the cloud-config as a JSON string, with its escapes. It is sent in that form in the response that
@@ -150,7 +153,8 @@ async function decide(
       'use lower-case letters, digits, dots and hyphens',
     )
   }
-  // Read before the list, so that any change after the list makes the transaction fail.
+  // Read this record before listing the profiles, so that the transaction fails if any profile changes after the
+  // listing.
   const lastChange = await readRecord(context.store, profileChanges, 'last')
   const all = await listRecords(context.store, profiles, 'linearizable')
   const stored = all.find(({ value }) => value.name === name)

@@ -1,4 +1,4 @@
-/** The members of the consensus group: the list, which machines should vote, and transfer of leadership. */
+/** The routes that list the Raft members, set which machines should vote, and transfer leadership. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { machineId } from '../../../base/ids.ts'
@@ -90,7 +90,7 @@ async function listMembers(context: ApiContext): Promise<MembersResponse> {
   return { revision: records.revision, stale: stalenessOf(view), members }
 }
 
-/** The preferences by machine. For a machine without an entry, the cluster chooses. */
+/** The preferences by machine. For a machine without an entry, the cluster chooses whether it votes. */
 export async function readPreferences(
   store: Pick<StoreAccess, 'range'>,
 ): Promise<ReadonlyMap<string, VotingRecord['preference']>> {

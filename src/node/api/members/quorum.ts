@@ -75,7 +75,7 @@ async function readQuorum(context: ApiContext): Promise<QuorumResponse> {
   }
 }
 
-/** Undefined when no leader answers: then the quorum itself is in doubt. */
+/** Returns undefined when no leader answers. The cluster may then have lost its quorum. */
 async function requestReport(context: ApiContext): Promise<QuorumReport | undefined> {
   try {
     return await context.quorum()

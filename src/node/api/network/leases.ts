@@ -121,7 +121,10 @@ const leaseStates = {
   declined: 'declined',
 } as const
 
-/** The bindings of a MAC address or an IP address. Throws JGD_BAD_REQUEST for any other text. */
+/**
+ * The bindings (records of which network card has which address) that match a MAC address or an IP address. Throws
+ * JGD_BAD_REQUEST for any other text.
+ */
 function selectBindings(all: readonly StoredBinding[], text: string): readonly StoredBinding[] {
   const mac = parseMac(text)
   const address = parseIpv4(text)
@@ -182,7 +185,7 @@ async function decideReservation(
   }
   const replaced = [...new Set([holder, currentBinding])].filter((binding) => binding !== undefined)
   let write = replaceBindings(replaced, record)
-  // The card uses its old address until it renews its lease or restarts.
+  // The card uses its old address until it renews its lease or restarts, so that address must not be given out yet.
   const old = currentBinding?.value
   if (old !== undefined && old.address !== text && old.seenMs !== 0) {
     write = withMovedAddress(write, old, clock.wallMs())

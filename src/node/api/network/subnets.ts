@@ -133,8 +133,9 @@ async function decide(
 }
 
 /**
- * A node on the subnet may be in proxy mode because it found another DHCP server. Once the subnet has a relay, the
- * node stops probing for other servers, so the operator must choose the mode explicitly.
+ * A node on the subnet may have found another DHCP server, and therefore supply only the boot options (proxy mode).
+ * When the subnet has a DHCP relay, the node stops probing for other servers, so the operator must choose the mode
+ * explicitly.
  */
 async function requireChosenMode(
   { store }: ApiContext,
@@ -152,7 +153,7 @@ async function requireChosenMode(
   )
 }
 
-/** Rejects with JGD_CONFLICT when a machine has the address of the router or of a relay. */
+/** Rejects with JGD_CONFLICT when the address of the router or of a DHCP relay is leased to a machine. */
 async function requireUnusedRouter(
   { store }: ApiContext,
   { router = 'none', relays = [] }: SubnetRecord,

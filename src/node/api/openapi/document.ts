@@ -144,7 +144,7 @@ function operationOf(group: RouteGroup, route: DocumentedRoute, components: Comp
   }
 }
 
-/** The resource, such as `units` or `fleet`. The paths at the root describe the node. */
+/** The tag is the resource, such as `units` or `fleet`. Top-level paths, such as `/health`, get the tag `node`. */
 function tagOf(url: string): string {
   const [, first = '', second] = url.split('/')
   if (second === undefined) return 'node'
@@ -203,7 +203,7 @@ function requestBodyOf(
     ...(bodyFormat === 'bytes' && bytes('').content),
   }
   if (Object.keys(content).length === 0) return undefined
-  // A missing body counts as an empty object.
+  // The server treats a missing body as an empty object, so a body without required fields is optional.
   const { type, required: requiredFields } = (body ?? {}) as JsonSchema
   const required = type !== 'object' || requiredFields !== undefined
   return { required, content: convertContent(content, components) }

@@ -1,6 +1,6 @@
 /**
- * Runs on the leader. It monitors the updates of projects with `failure_action: rollback`, and deploys the previous
- * revision when an update fails. The update is stored in the project's record, so monitoring survives a change
+ * Runs on the leader. It monitors the updates of Compose projects that have `failure_action: rollback`, and deploys the
+ * previous revision when an update fails. The update is stored in the project's record, so monitoring survives a change
  * of leader and needs no connected client.
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
@@ -51,7 +51,10 @@ export function startAutomaticRollbacks(context: ControllerContext, leaderTerm: 
   })
 }
 
-/** Runs until the project's record changes. The monitor's own final write is such a change. Never rejects. */
+/**
+ * Runs until the project's record changes. The monitor ends itself in the same way: its final write changes that
+ * record. Never rejects.
+ */
 async function monitorUpdate(
   context: ControllerContext,
   leaderTerm: LeaderTerm,

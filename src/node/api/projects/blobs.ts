@@ -1,4 +1,4 @@
-/** Uploads of blobs, and builds of images from them. */
+/** Uploads blobs (archives that the cluster stores by their SHA-256), and builds container images from them. */
 import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { isSha256 } from '../../../base/machines/image-manifest.ts'

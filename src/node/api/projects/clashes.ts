@@ -12,12 +12,15 @@ import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { StoreContext } from '../context.ts'
 
 interface Claims {
-  /** The service ports, in the format of `portKey`. */
+  /** The service ports, which every machine forwards to a service's containers. In the format of `portKey`. */
   readonly ports: readonly string[]
-  /** The ports that the engine publishes on all addresses of a machine. They would hide a service port there. */
+  /**
+   * The ports that Docker publishes on all addresses of a machine. On that machine, they would shadow a service port
+   * with the same number.
+   */
   readonly machinePorts: readonly string[]
   readonly overlayNetworks: readonly string[]
-  /** The bridges that other projects may use too. */
+  /** The bridge networks that other projects may use too. */
   readonly sharedBridges: readonly string[]
 }
 
@@ -41,7 +44,8 @@ function claimsOf(project: string, { name, replicas, file }: ServiceRecord): Cla
 
 /**
  * Rejects with JGD_CONFLICT if two projects publish the same port and at least one uses it as a service port. Also
- * rejects if one project uses a shared network as a bridge, and the other uses it in the overlay.
+ * rejects if one project uses a shared network as a bridge, and the other uses it in the overlay (the network that
+ * spans machines).
  */
 export async function requireNoClash(
   { store, clock }: StoreContext,

@@ -1,6 +1,7 @@
 /**
- * Decides the one transaction of a deployment: it creates, replaces and destroys the units of a project, and records the
- * revision. Each unit passes the same checks as a unit that is submitted alone.
+ * Decides the one transaction of a deployment: it creates, replaces and destroys the units of a Compose project, and
+ * records the project's new revision (a numbered version, unrelated to the store's revision). Each unit passes the same
+ * checks as a unit that is submitted alone.
  */
 import { JangadaError } from '../../../base/errors.ts'
 import {
@@ -154,8 +155,8 @@ function newVersions(
 }
 
 /**
- * Checks the new files that no unit uses yet, so that their submitter gets the error, not the user who later scales the
- * service up.
+ * Checks that the caller may submit the new files that no unit uses yet, such as the file of a service with 0 replicas.
+ * Otherwise the error would go to the user who later scales the service up.
  */
 function requireMaySubmitUnusedFiles(
   permissions: Permissions,
@@ -172,7 +173,7 @@ function requireMaySubmitUnusedFiles(
 
 /**
  * The ids of those files of `services` that an unprivileged caller has submitted, now or in a kept revision. Clients
- * send stored files back when they scale or roll back, so the current caller may not be the original submitter of a
+ * send stored files back when they scale or roll back, so the current caller is not always the original submitter of a
  * file.
  */
 function findUnprivilegedFiles(
@@ -337,7 +338,8 @@ export async function decidePause(
 
 /**
  * Changes the number of replicas within the current revision, so that scaling does not push earlier revisions out of
- * the history. The decision's value lists the changed units. It writes no event, and fails if `revision` is outdated.
+ * the history. The decision's value lists the changed units. The transaction writes no event, and fails if `revision`
+ * is outdated.
  */
 export async function decideReplicas(
   context: Context,
@@ -468,7 +470,10 @@ async function decideUnits(
   return decisions
 }
 
-/** A name alone does not prove that a unit is the project's: after `jangada destroy`, anybody may take the name. */
+/**
+ * Whether the unit has the service's file. The name alone does not prove that a unit belongs to the project: after
+ * `jangada destroy`, anybody may take the name.
+ */
 function hasFileOf(unit: UnitRecord, { file }: ServiceRecord): boolean {
   if (unit.file === file) return true
   const parsed = parseOptions(file)
@@ -519,7 +524,8 @@ async function findUnusedSecrets(
       .filter(({ value }) => !ownNames.has(value.name))
       .flatMap(({ value }) => unitFileOf(value).secrets),
   )
-  // Jobs and schedules need their secrets even while they have no units, such as between two rows or before a rerun.
+  // Jobs and schedules need their secrets even while they have no units, such as between two instances of a job, or
+  // before a rerun.
   for (const { value } of [
     ...(await listRecords(store, jobs, 'local')),
     ...(await listRecords(store, schedules, 'local')),

@@ -285,7 +285,7 @@ async function readRevision(
 /**
  * A secret of a project never changes. A new value gets a new name, `<project>_<secret>.<random>`, so that the units
  * that use it restart, and so that an earlier revision keeps its own value. Resolves with that name. The name is not
- * derived from the value, because more people may read unit files than secrets.
+ * derived from the value, because it appears in unit files, and more people can read those than can read secrets.
  */
 async function storeSecret(
   context: ApiContext,

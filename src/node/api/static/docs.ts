@@ -30,7 +30,7 @@ export function docsRoutes({ staticFiles }: ApiContext): Route[] {
     route({
       ...open,
       url: '/docs',
-      // The pages have relative links, which need the slash.
+      // Redirect, because the relative links of the pages work only with the trailing slash.
       handler: async (_request, reply) => void reply.code(302).headers({ location: '/docs/' }),
     }),
     route({

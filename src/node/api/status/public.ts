@@ -1,4 +1,7 @@
-/** Routes without authentication: `/health`, `/status`, `/metrics`; and `/boot/…` on boot links. */
+/**
+ * Routes without authentication: `/health`, `/status`, `/metrics`; and `/boot/…` on the interfaces that serve network
+ * boot. `/v1/status` is here too, and needs a credential.
+ */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { metricsContentType } from '../../../ports/metrics.ts'

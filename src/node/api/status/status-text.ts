@@ -20,8 +20,8 @@ import {
 import { countRows, statusHead, type StatusSnapshot, storeStatus } from './status.ts'
 
 /**
- * `readers` and `monitors` have a token. Only readers see the messages of units, which can hold secrets from
- * a command line.
+ * `monitors` are callers with only the scope `monitor`, and `readers` have at least the scope `read`. Only readers see
+ * the messages of units, which can hold secrets from a command line.
  */
 export type Audience = 'public' | 'monitors' | 'readers'
 
@@ -47,7 +47,7 @@ export class StatusText {
     this.#boots = new BootsSource(context)
   }
 
-  /** JSON in UTF-8. Requests get the same array for as long as nothing has changed. */
+  /** JSON in UTF-8. Returns the same `Uint8Array` until the status changes. */
   async json(snapshot: StatusSnapshot, audience: Audience): Promise<Uint8Array> {
     const lists = await this.#listsOf(snapshot, audience)
     const boots = showsCounts(snapshot, audience) ? '' : await this.#renderBoots(snapshot)

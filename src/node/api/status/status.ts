@@ -26,7 +26,7 @@ interface CachedStatus {
   readonly records: ClusterRecords
   readonly events: readonly PublicEvent[]
   readonly view: MemberView
-  /** When this state was current, on the monotonic clock. */
+  /** When this state was last known to be current, on the monotonic clock. */
   readonly atMs: number
 }
 

@@ -1,4 +1,4 @@
-/** Decides how a unit's record changes and which events are written, for Jangada's API and for fleet's. */
+/** Decides how a unit's record changes and which events are written, for both Jangada's API and fleet's API. */
 import { JangadaError } from '../../../base/errors.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
 import { binaryFeatureLevel } from '../../../core/records/features.ts'
@@ -122,8 +122,8 @@ export interface UnitFileSource {
   /** The name of the file in reported problems. */
   readonly fileName: string
   /**
-   * Set if the text comes from a record. `submitter` is undefined if the caller that submitted the record had all
-   * permissions.
+   * Set if the text is already stored in the cluster, for example as a template. `submitter` has the permissions of the
+   * caller that originally submitted it, and is undefined if that caller had all permissions.
    */
   readonly record?: { readonly submitter: CallerPermissions | undefined }
 }
@@ -185,11 +185,11 @@ export function unitFileError(name: string, problems: readonly UnitProblem[]): J
 
 /**
  * Creates a unit or replaces its file: every new or changed unit file passes through this function. Rejects
- * with JGD_FORBIDDEN when the caller may not submit the file. An instance counts as a new file, because its
- * name can change the meaning of its template.
+ * with JGD_FORBIDDEN when the caller may not submit the file. An instance counts as a new file, because `%i` expands to
+ * a part of its name, which can change the template's settings.
  *
- * Also rejects with JGD_FEATURE_LEVEL: a leader of an older release could not read the unit, and would stop
- * it.
+ * Also rejects with JGD_FEATURE_LEVEL if the file uses a feature that not all members support: a leader of an older
+ * release could not read the unit, and would stop it.
  */
 export async function decideNew(
   context: StoreContext,
@@ -263,7 +263,10 @@ const stateAfterSubmit = { inactive: '', loaded: ' and loaded', launched: ' and 
 const areHostUnitsOn = async ({ store }: StoreContext): Promise<boolean> =>
   (await readLocalRecord(store, clusterSettings, 'cluster'))?.value.hostUnits === true
 
-/** Throws JGD_FORBIDDEN for a host unit. Call it only if the setting `host-units` is off. */
+/**
+ * Throws JGD_FORBIDDEN for a host unit (one that systemd runs outside a container). Call it only if the setting
+ * `host-units` is off.
+ */
 export function refuseHostUnit(spec: UnitSpec, fileName: string): void {
   if (spec.runsAs === 'container') return
   throw new JangadaError(
@@ -286,8 +289,8 @@ export function refuseInactiveHostUnit(record: UnitRecord): void {
 }
 
 /**
- * Throws JGD_FORBIDDEN when the unit may not use one of the secrets. A secret that does not exist yet is not an
- * error: the unit waits for it.
+ * Throws JGD_FORBIDDEN when the unit is not allowed to use one of the secrets. A secret that does not exist yet is not
+ * an error: the unit waits for it.
  */
 export async function requireSecretAccess(
   { store }: StoreContext,
@@ -314,8 +317,9 @@ async function readSubmitterOfCopy(
 }
 
 /**
- * Setting the desired state, even to its current value, clears the unit's crashes, so that the cluster retries the
- * unit. A unit that has ended stays ended: to run it again, `jangada start` stops it before it starts it.
+ * Setting the desired state, even to its current value, deletes the unit's crash record, so that the cluster retries
+ * the unit. A unit whose container has exited for good (`ended`) runs again only if its desired state changes. That is
+ * why `jangada start` first stops such a unit, and then starts it.
  */
 export async function decideDesired(
   context: StoreContext,

@@ -34,8 +34,8 @@ export class ExecEvents {
   }
 
   /**
-   * Never rejects. The command does not wait for the event, because operators also need commands in
-   * containers when there is no quorum.
+   * Logs the start of a command and writes the event. Never rejects. The command does not wait for the event, because
+   * operators must be able to run commands in containers even without a quorum.
    */
   async recordStart(
     { client, caller }: Pick<ApiRequest, 'client' | 'caller'>,
@@ -63,7 +63,7 @@ export class ExecEvents {
     }
   }
 
-  /** Tokens have no names: `jangada token ls` shows their ids and scopes. */
+  /** A token is described by its id, because tokens have no names. `jangada token ls` shows the scope for each id. */
   #describeCaller(caller: Caller, { address }: ApiClient): string {
     return caller.kind === 'token' || caller.kind === 'user'
       ? `${caller.kind} ${caller.id} from ${address}`

@@ -25,7 +25,10 @@ import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { bytes } from '../responses.ts'
 
-/** An error within this time becomes an error response instead of a broken stream. */
+/**
+ * The response waits up to this long for the first output. An error within this time becomes an error response instead
+ * of a broken stream.
+ */
 const firstChunkMs = 1000
 
 const execQuery = Type.Object({
@@ -87,8 +90,8 @@ async function runInContainer(
   }
   const command = checkExecCommand(readExecJson(first.value))
   requireSettingsSupport(command, records.machines.get(machine))
-  // The permissions were checked against the current file. Pass its hash, so that the command is refused while the
-  // container still runs with an earlier file.
+  // The permissions were checked against the current file. For an unprivileged caller, pass the hash of that file, so
+  // that the command is refused if the container still runs with an earlier file.
   const output = context.unitExec(
     { unit, machine, ...(!permissions.isPrivileged && { hash: record.hash }) },
     command,

@@ -1,4 +1,7 @@
-/** The output of units, from all machines that have it. `node/logs` reads and merges it. */
+/**
+ * The route that returns the output of units. `node/logs` reads the output from all machines that have it, and merges
+ * it.
+ */
 import * as Type from 'typebox'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
@@ -38,7 +41,7 @@ const tailDefault = 10
 const requestsMax = 64
 const requestsPerClientMax = 32
 
-/** Times in µs must stay safe integers. */
+/** A time in ms. The maximum ensures that it is still a safe integer after the conversion to µs. */
 const time = (description: string) =>
   Type.Optional(Type.Integer({ minimum: 0, maximum: 9e12, description }))
 
@@ -79,7 +82,7 @@ const logsQuery = Type.Object({
   ),
 })
 
-/** Replaces each sequence of lines with one item. */
+/** Packs each sequence of consecutive lines into one item. Other records stay as they are. */
 function pack(records: readonly LogRecord[]): SentLogRecord[] {
   const items: SentLogRecord[] = []
   let lines: LogLine[] = []
@@ -112,7 +115,7 @@ export function logRoutes(context: ApiContext): Route[] {
     id: string,
     isPacked: boolean,
   ): AsyncGenerator<Uint8Array> {
-    // Other requests may have begun since the first check.
+    // Check the limits again: other requests may have begun since the handler checked them.
     requireRoom(id)
     const request = { id }
     open.add(request)

@@ -120,8 +120,8 @@ export const planRoutes = (context: ApiContext): Route[] => [
 ]
 
 /**
- * A plan shows what a submit of the same client would do. A client with the scope `read` can submit nothing,
- * so its plan shows what a submit of a privileged client would do.
+ * A plan shows what would happen if the same client submitted the files. A client with the scope `read` cannot submit
+ * anything, so its plan shows what would happen if a privileged client submitted them.
  */
 function planningPermissions(caller: Caller): Permissions {
   const permissions = permissionsOf(caller)
@@ -144,8 +144,8 @@ async function rowsOf(
   const snapshot = await snapshotOf({ ...records, units }, clock)
   const plan = await slices.runToEnd(planYielding(snapshot))
   const placedUnits = new Set(records.placements.map(({ value }) => value.unit))
-  // Leave out units that were waiting already and that the caller did not ask for: these files are not the
-  // cause.
+  // Leave out units that were waiting already and that the caller did not ask for: the files in the request are not the
+  // reason why they wait.
   const changes = changesOf(records, units, plan).filter(
     ({ unit, change }) => change !== 'wait' || requestedNames.has(unit) || placedUnits.has(unit),
   )
@@ -185,8 +185,8 @@ async function withReasons(
     explainer ??= await slices.runToEnd(Explainer.fromSnapshotYielding(after))
     const reasons = explainer.why(unit, nameOf)
     if (slices.isSliceOver) await slices.yieldToEventLoop()
-    // At least one machine may run the unit, so the unit waits for another cause. Keep the plan's reason, which states
-    // that cause.
+    // If at least one machine is eligible, the reasons per machine do not explain why the unit waits. Keep the plan's
+    // reason, which does.
     if (reasons.some(({ verdict }) => verdict !== 'refused')) continue
     const byMachine = reasons.map(({ machine, text }) => ({ name: nameOf(machine), reason: text }))
     result[result.length - 1] = { ...each, reason: reasonsByMachine(byMachine) }
@@ -196,7 +196,7 @@ async function withReasons(
 
 const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 
-/** The units as they would be, with every requested unit launched. */
+/** Returns the cluster's units as they would be if every requested unit were submitted and launched. */
 async function withUnits(
   permissions: Permissions,
   records: ClusterRecords,
@@ -228,7 +228,8 @@ async function withUnits(
       units.set(name, record)
       names.add(name)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
-      // Reading the file here, in time slices, caches its facts for later callers.
+      // Parse the file here, where the loop yields to the event loop between files. Later callers get the cached
+      // result.
       const { needs, rules } = unitFileOf(record)
       remaining.ports -= needs.ports.length
       remaining.patterns -= (rules?.conflicts.length ?? 0) + (rules?.replaces.length ?? 0)
@@ -257,7 +258,7 @@ function fileFor(units: ReadonlyMap<string, UnitRecord>, name: string): string {
   return record?.file ?? ''
 }
 
-/** Throws the same errors as a submit. */
+/** Returns the record that submitting the unit would store. Throws the same errors as a real submission. */
 function recordOf(
   permissions: Permissions,
   units: ReadonlyMap<string, UnitRecord>,
@@ -301,7 +302,10 @@ function recordOf(
   }
 }
 
-/** If the plan removes a unit and places it again, the unit moves, or stays if both machines are the same. */
+/**
+ * Converts the plan to rows. A unit that the plan removes and places again is shown as a move, unless it returns to the
+ * same machine.
+ */
 function changesOf(
   records: ClusterRecords,
   units: ReadonlyMap<string, UnitRecord>,
@@ -336,7 +340,10 @@ function changesOf(
   return rows
 }
 
-/** The key that matches a removal with a placement. A global unit is on many machines and never moves. */
+/**
+ * The key that pairs a removal with a placement. For a global unit it includes the machine, because such a unit is on
+ * many machines and never moves.
+ */
 function keyOf(units: ReadonlyMap<string, UnitRecord>, { unit, machine }: Decision): string {
   const record = units.get(unit)
   return record !== undefined && unitFileOf(record).isGlobal ? `${unit}/${machine}` : unit

@@ -32,7 +32,7 @@ import { type Route, route } from '../route.ts'
 
 const movesDefault = 100
 const movesMax = 1000
-/** If no other machine is found in this time, the unit stays. */
+/** The timeout of a move. If the leader finds no other machine in this time, the unit stays where it is. */
 const movingMs = 300_000
 
 const rebalanceQuery = Type.Object({

@@ -4,9 +4,9 @@
  */
 
 /**
- * Returns an iterator over `first` and all further items of `iterator`. If the caller ends the returned
- * iterator, `iterator` ends too, even before the first read. A generator could not do that, because its code
- * starts only at the first read.
+ * Returns an iterator over `first` and all further items of `iterator`. If the caller closes the returned iterator,
+ * `iterator` is closed too, even if nothing has been read yet. A generator could not do that, because its code starts
+ * only at the first read.
  */
 export function resumeStream<T>(
   iterator: AsyncIterator<T>,

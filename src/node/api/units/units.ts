@@ -133,7 +133,7 @@ export const templateCannotRunError = (name: string): JangadaError =>
 function unitResponse(records: ClusterRecords, listing: Listing, name: string): UnitResponse {
   const { file, hash, desired, submittedMs } = requireUnit(records, name)
   const parsed = parseUnit(name, file)
-  // Finds what would be refused today, although an earlier release accepted the unit.
+  // Parse the file again as if it were new, to find problems that this release refuses but an earlier release accepted.
   const parsedAsNew = parseUnit(name, file, { isNew: true })
   return {
     ...listing,
@@ -220,7 +220,7 @@ async function explainPlacement(
     ended === undefined
       ? describeReplacementDelay(name, all)
       : `; but it has ended (${ended.message}): jangada start ${name} runs it again`
-  /** The scheduler knows that the unit failed, but not why. */
+  /** The scheduler's reason says only that the unit failed. The crash record adds the cause. */
   const failure = records.crashes.get(name)?.message ?? ''
   const lastFailure = (obstacle: Obstacle | undefined): string =>
     obstacle?.kind === 'crashPause' || obstacle?.kind === 'startLimitHit' ? `: ${failure}` : ''
@@ -252,8 +252,8 @@ async function explainPlacement(
 }
 
 /**
- * Why a unit of a lost machine waits although other machines may run it: many machines were lost at the same
- * time.
+ * Explains why a unit of a lost machine waits although other machines could run it: replacements are rate-limited after
+ * many machines were lost at the same time. Returns '' in any other case.
  */
 function describeReplacementDelay(
   name: string,

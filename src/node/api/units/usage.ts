@@ -39,7 +39,7 @@ export const usageRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-/** Asks one machine, or all that are ready. */
+/** Queries the requested machine, or else all ready machines. */
 async function readUsage(
   context: ApiContext,
   permissions: Permissions,

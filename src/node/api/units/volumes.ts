@@ -1,4 +1,7 @@
-/** Lists named volumes with their machines and the units that use them, and forgets volumes. */
+/**
+ * Lists named volumes with their machines and the units that use them. Also forgets a volume: this deletes its record,
+ * so that the volume can be created on another machine.
+ */
 import { JangadaError } from '../../../base/errors.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { volumes } from '../../../core/records/keyspace.ts'
@@ -68,7 +71,8 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
 ]
 
 /**
- * By volume: the names of the units that use it. Each unit is read once, however many volumes there are.
+ * Maps the name of each volume to the names of the units that use it. Each unit is read once, however many volumes
+ * there are.
  */
 function mapUnitsByVolume({ units }: ClusterRecords): ReadonlyMap<string, readonly string[]> {
   const unitsByVolume = new Map<string, string[]>()
@@ -100,8 +104,8 @@ function rowOf(
 }
 
 /**
- * Throws JGD_NOT_FOUND. Throws JGD_CONFLICT when a unit on the volume's machine uses it, or when several
- * machines have a volume of this name.
+ * Throws JGD_NOT_FOUND. Throws JGD_CONFLICT when the volume's machine is ready and a unit there uses the volume, or
+ * when several machines have a volume of this name and `machine` is not given.
  */
 async function decideForget(
   context: ApiContext,

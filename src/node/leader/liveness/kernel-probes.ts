@@ -60,7 +60,7 @@ export class KernelProbes {
   }
 
   /**
-   * Starts the next round of probes, unless one is running. `silent`: all machines whose heartbeats are
+   * Starts the next round of probes, unless one is running. `silent` must contain all machines whose heartbeats are
    * missing.
    */
   probe(silent: ReadonlySet<MachineId>): void {

@@ -1,6 +1,6 @@
 /**
- * The leader's liveness controller: acknowledges heartbeats, and declares machines lost. `core/liveness`
- * decides; this file receives the heartbeats, waits for the quorum and writes.
+ * The leader's liveness controller: acknowledges heartbeats, and declares machines lost. `core/liveness` decides which
+ * machines are lost. This file receives the heartbeats, confirms the leader's quorum and writes the records.
  */
 import { describeError } from '../../../base/errors.ts'
 import { isMachineId, type MachineId, machineId } from '../../../base/ids.ts'
@@ -41,8 +41,8 @@ import { StallWatch } from './stall-watch.ts'
 import { KernelProbes } from './kernel-probes.ts'
 
 /**
- * How long a member may take to send its heartbeat table. A table is still merged if it arrives after
- * `tablesWaitMs`.
+ * The timeout for fetching a member's heartbeat table, which says when that member last heard from each machine. A
+ * table that arrives after `tablesWaitMs` but within this timeout is still merged.
  */
 const tableTimeoutMs = 250
 /**
@@ -93,7 +93,8 @@ export class LivenessController {
     { readonly memberId: number; readonly sinceMs: number }
   >()
   /**
-   * The position of the last handled heartbeat of each machine. Reports in earlier heartbeats are outdated.
+   * For each machine, the position of the last handled heartbeat in the sequence that its agent has sent. Reports in
+   * earlier heartbeats are outdated.
    */
   readonly #lastPositions = new Map<MachineId, HeartbeatPosition>()
   /**
@@ -177,9 +178,10 @@ export class LivenessController {
 
   /**
    * How long until the fencer of a machine has certainly stopped a unit, if the machine's heartbeats are no
-   * longer acknowledged. An earlier leader can have acknowledged heartbeats only before this leader was
-   * elected. The deadline grows with the number of machines. This function counts every machine that has a record. The
-   * agent never counts more machines, so its fencing deadline is never later than the one computed here.
+   * longer acknowledged. The time runs from the last acknowledgement, or from this leader's election if that is later,
+   * because an earlier leader may have acknowledged heartbeats until then. The deadline grows with the number of
+   * machines. This function counts every machine that has a record. The agent never counts more machines, so its
+   * fencing deadline is never later than the one computed here.
    */
   msUntilFenced(machine: MachineId, graceMs: number): number {
     const { context, leaderTerm } = this.#options
@@ -203,7 +205,7 @@ export class LivenessController {
       : report.memberId
   }
 
-  /** Call this when the machine has just been given a member: its earlier reports are no longer true. */
+  /** Call this when a Raft member has just been created on the machine: the id that it reported earlier is outdated. */
   forgetReportedMember(machine: MachineId): void {
     this.#reportedMembers.delete(machine)
   }
@@ -233,7 +235,8 @@ export class LivenessController {
   /** A registration counts as a heartbeat, whichever node has handled it. */
   #machinesChanged(): void {
     const nowMs = this.#options.context.clock.monotonicMs()
-    // The first list contains machines that registered before this leader was elected, so it proves nothing.
+    // The view's initial list contains machines that registered before this leader was elected, so it does not show
+    // that they are alive now.
     const isFirstList = this.#knownRevisions.size === 0
     for (const { key, value, modRevision } of this.#machines.items.values()) {
       if (this.#knownRevisions.get(key) === modRevision) continue
@@ -304,7 +307,7 @@ export class LivenessController {
     if (nowMs < this.#declareLostFromMs) return this.#declareLostFromMs - nowMs
     this.#silentAgentRecorder.check(this.#machines)
     const candidates = ready.map(({ id }) => this.#livenessOf(machineId(id)))
-    // A machine that has announced a silence is not probed until the silence is over.
+    // A machine that has announced a pause in its heartbeats (for a restart) is not probed until the pause is over.
     const probed = candidates
       .filter(({ lastHeartbeatMs = -Infinity }) => lastHeartbeatMs + probeMs <= nowMs)
       .filter(({ silentUntilMs }) => silentUntilMs <= nowMs)
@@ -322,7 +325,7 @@ export class LivenessController {
     }
     if (decision.lost.length > 0) {
       if (!(await this.#hasQuorum(lostMs))) return checkEveryMsMax
-      // A machine that sent a heartbeat during that wait is alive.
+      // A machine that sent a heartbeat during the wait for the quorum is alive.
       const silent = decision.lost.filter((id) => (table.lastHeartbeatMs(id) ?? -Infinity) <= nowMs)
       await Promise.all(silent.map((id) => this.#declareLost(id, nowMs)))
     }
@@ -371,8 +374,8 @@ export class LivenessController {
     this.#declaringLost.add(id)
     try {
       const { power, ...machine } = stored.value
-      // The machine is off only if its shutdown was already recorded. If it goes silent earlier in a power-off, it is
-      // lost.
+      // Report the machine as switched off only if its shutdown was already recorded. If it goes silent at an earlier
+      // stage of a power-off, report it as lost.
       const isOff = power?.state === 'off'
       const record = {
         ...(isOff ? stored.value : machine),

@@ -1,6 +1,7 @@
 /**
- * Records the conditions of machines when they change: those that agents report with their heartbeats, and
- * how far each clock is from the clocks of most machines. Each change is an event.
+ * Writes the conditions of machines (such as `DiskPressure`) to their records when they change, with an event for each
+ * change. Agents report most conditions in their heartbeats. The leader computes `ClockInSync` itself, by comparing
+ * each clock with the clocks of most machines.
  */
 import { describeError } from '../../../base/errors.ts'
 import { type MachineId, machineId } from '../../../base/ids.ts'
@@ -47,8 +48,8 @@ export class MachineConditions {
   /** The last report of each machine. */
   readonly #reports = new Map<MachineId, MachineReport>()
   /**
-   * By machine: how wrong its clock is, or undefined if it is right. A machine has no entry until its clock could be
-   * compared.
+   * Keyed by machine: the error of its clock in milliseconds, or undefined if the clock is in sync. A machine has no
+   * entry until its clock could be compared.
    */
   #clockErrors: ReadonlyMap<MachineId, number | undefined> = new Map()
   #clocks: ClockStates = new Map()
@@ -125,7 +126,7 @@ export class MachineConditions {
     }
   }
 
-  /** Rate-limits the writes, so that a stolen worker cannot fill the store by reporting new conditions. */
+  /** Rate-limits the writes, so that a compromised worker cannot fill the store by reporting new conditions. */
   #mayWrite(id: MachineId): boolean {
     const nowMs = this.#context.clock.monotonicMs()
     let budget = this.#writeBudgets.get(id)

@@ -1,7 +1,7 @@
 /**
- * The leader checks once whether it can reach each machine at the address that the machine announces. Much
- * works even if it cannot, because a machine is also contacted at the address that its heartbeats come from.
- * What does fail is hard to diagnose, so an event reports the machine, the address and the fix.
+ * The leader checks once whether it can reach each machine at the address that the machine announces. Most features
+ * work even if that address is unreachable, because a machine is also contacted at the address that its heartbeats come
+ * from. The remaining failures are hard to diagnose, so an event reports the machine, the address and the fix.
  */
 import { describeError } from '../../../base/errors.ts'
 import { machines } from '../../../core/records/keyspace.ts'

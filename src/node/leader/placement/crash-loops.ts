@@ -34,7 +34,7 @@ import { UnitStateQueue } from '../units/state-queue.ts'
 
 const eventTextMax = 1024
 
-/** The placements of a unit on all machines but one. */
+/** Returns the placements of `unit` on machines other than `machine`. */
 export type OtherPlacements = (unit: string, machine: string) => readonly Stored<PlacementRecord>[]
 
 export class CrashLoops {
@@ -62,7 +62,10 @@ export class CrashLoops {
     if (!this.#queue.isEmpty) this.#task.request()
   }
 
-  /** Handles the single failure of a replacement like a crash loop. `state` is `final`. */
+  /**
+   * Handles a single failure of a replacement (the new copy of a moving unit) like a crash loop. `state.final` is set:
+   * the agent will not restart this copy.
+   */
   retry(state: UnitStateRecord): void {
     this.receive(state.machine as MachineId, [
       { kind: 'state', state: { ...state, crashLoop: 'run' } },
@@ -70,9 +73,10 @@ export class CrashLoops {
   }
 
   /**
-   * Records the failure and removes the placement. Does neither if another unit on the same machine names the
-   * failing unit in `MachineOf=`: the other unit keeps running there, and the agent keeps trying to start the
-   * failing one. The agent does not start a failed replacement again, so that one leaves with its followers.
+   * Records the failure and removes the placement. Does neither if another unit on the same machine names the failing
+   * unit in `MachineOf=`. Such a *follower* keeps running there, and the agent keeps trying to start the failing unit.
+   * A failed replacement is the exception, because the agent does not start it again: it is removed together with its
+   * followers.
    */
   async #handleCrashLoop(state: UnitStateRecord): Promise<void> {
     const { machine, unit, hash } = state
@@ -84,7 +88,8 @@ export class CrashLoops {
     // the failure twice.
     if (placement.value.fence?.leaving === true) return
     const followers = await this.#followersOf(machine, unit)
-    // A follower without a second placement would stop, and could not return to a draining machine.
+    // Remove a follower only if it still has a placement on another machine. Otherwise it would stop, and it could not
+    // return to its old machine if that machine is being drained.
     const mayStop = ({ value }: Stored<PlacementRecord>): boolean =>
       state.final === true && this.#otherPlacements(value.unit, machine).length > 0
     if (!followers.every(mayStop)) return

@@ -1,8 +1,8 @@
 /**
  * Computes how much time draining machines have left. The deadline in the record comes from the wall clock of
  * another node, which may be wrong. So this leader uses only the length of the drain, from its start to its
- * deadline, and measures it on its own monotonic clock from when it first saw the drain. A new leader gives
- * the drain its full length again.
+ * deadline, and measures it on its own monotonic clock from when it first saw the drain. After an election, the
+ * countdown therefore starts again.
  */
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'

@@ -1,7 +1,7 @@
 /**
  * The events about the scheduler's decisions. A plan may have tens of thousands of decisions, and their events would
- * displace all others. So each decision gets an event only within a budget. The other decisions are counted, and one
- * event reports their number.
+ * displace all others. So the events are rate-limited, and a decision gets one only while the budget lasts. The other
+ * decisions are counted, and one event reports their number.
  */
 import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
 import { obstacleTitles } from '../../../core/placement/constraints/list.ts'
@@ -16,9 +16,12 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 
-/** First placements have a budget of their own, so that a large deployment does not hide the moves of other units. */
+/**
+ * There are two budgets of this size, one for first placements and one for all other decisions, so that a large
+ * deployment does not hide the moves of other units.
+ */
 export const eventBudget = { perSecond: 0.2, burst: 200 }
-/** The time from the first decision without an event to the summary that counts it. */
+/** The summary event is written this long after the first decision that got no event of its own. */
 const summaryAfterMs = 10_000
 
 type Outcome = 'placed' | 'moved' | 'removed'
@@ -37,7 +40,10 @@ export class PlacementEvents {
   readonly #updater: () => Pick<SchedulerUpdater, 'placementsOnOtherMachines'>
   readonly #placementBudget: TokenBucket
   readonly #moveBudget: TokenBucket
-  /** The committed decisions without an event since the last summary. A summary is scheduled while it is not empty. */
+  /**
+   * The committed decisions without an event since the last summary. A summary is scheduled whenever this map is not
+   * empty.
+   */
   readonly #unlisted = new Map<Outcome, number>()
 
   constructor(
@@ -148,7 +154,8 @@ function causeOfMove(
   if (from?.status !== 'ready') return { severity: 'info', cause: ', which leaves the cluster,' }
   if (from.power !== undefined) return { severity: 'info', cause: ', which is being switched off,' }
   if (from.drain !== undefined) return { severity: 'info', cause: ', which is being drained,' }
-  // The event that marked the placement as moving has the cause: a user's request, or a machine that starts nothing.
+  // An earlier event, written when the placement was marked as moving, already gave the cause: a user's request, or a
+  // machine that cannot start containers.
   return { severity: 'info', cause: '' }
 }
 

@@ -1,4 +1,7 @@
-/** The fences of placements, for units that must never run twice (`Fencing=stop`). */
+/**
+ * Handles the `fence` field in the placements of units that must never run twice (`Fencing=stop`). When a machine is
+ * cut off from the cluster, its *fencer* process kills these units, so that they can safely start elsewhere.
+ */
 import { type MachineId, type UnitName, machineId } from '../../../base/ids.ts'
 import { machines, placements, states } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -85,8 +88,8 @@ export class Fences {
   }
 
   /**
-   * Guards that fail if the machine comes back before the commit: it then keeps its units, so their
-   * placements must not be removed.
+   * Transaction compares that fail if the machine comes back before the commit. The machine then keeps running its
+   * units, so their placements must not be removed.
    */
   machineUnchangedGuards(machine: MachineId, unit: UnitName): Compare[] {
     const usesFencing = this.#placements.get(machine, unit)?.value.fence !== undefined

@@ -1,6 +1,6 @@
 /**
- * Postpones the moves of job instances that may have ended. A move would make the old machine delete the results.
- * The rest of the plan is committed at once.
+ * Postpones the move of a job instance (a unit that runs part of a job) if it may have ended already. A move would make
+ * the old machine delete the instance's results. The rest of the scheduler's plan is committed at once.
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import { type Decision, isRemoval } from '../../../core/placement/decisions.ts'
@@ -26,7 +26,7 @@ interface InstanceMovesOptions {
 
 export class InstanceMoves {
   readonly #options: InstanceMovesOptions
-  /** The machines to which the current plan moves units of lost machines, apart from job instances. */
+  /** The machines to which the current plan moves units from lost machines. Moves of job instances are ignored here. */
   readonly #failoverTargets = new Set<string>()
   /** For each instance in the current plan, the time when its job first refused the move. */
   #refusedSinceMs = new Map<string, number>()
@@ -84,7 +84,10 @@ export class InstanceMoves {
     return nowMs < sinceMs + postponedMsMax
   }
 
-  /** Only a ready machine can report. A failover does not wait for a report that might not exist. */
+  /**
+   * Whether the decision should wait for a possible report that the instance has ended. Only a ready machine can
+   * report. A failover does not wait for a report that might not exist.
+   */
   #awaitsReport(decision: Decision): boolean {
     const { records, updater } = this.#options
     const { unit, machine } = decision

@@ -1,6 +1,7 @@
 /**
  * The placement controller. When machines, units or placements change, the scheduler makes a plan from the
- * store's records, and this controller checks the plan and commits it in guarded chunks.
+ * store's records, and this controller checks the plan and commits it in one or more transactions. Each transaction has
+ * *guards*: compares that fail if a record that the plan used has changed.
  */
 import { describeError, type ErrorCode, isJangadaError } from '../../../base/errors.ts'
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
@@ -55,7 +56,8 @@ const pauseAfterConflictMs = 10
 /** How often to plan again while a unit moves: its old placement is removed once its replacement runs. */
 const replacementCheckMs = 250
 /**
- * How often to plan again while a unit waits for capacity held by units that `MinAvailable=` keeps from leaving.
+ * How often to plan again while a unit waits for capacity that other units occupy, and `MinAvailable=` does not yet
+ * allow them to leave.
  */
 const capacityCheckMs = 2_000
 /** Caps the wait for the next plan, because timers have a maximum delay and the wall clock may be changed. */
@@ -64,8 +66,8 @@ const nextPlanMsMax = 60_000
 const postponedCheckMs = 100
 const eventTextMax = 1024
 /**
- * A plan ends after about this many decisions, and the next one begins with all changes that have arrived. So
- * the units of a lost machine do not wait until a very large number of new units is placed. Smaller plans
+ * A plan ends after about this many decisions, and the next plan takes into account all changes that have arrived
+ * meanwhile. So the units of a lost machine do not wait until a very large number of new units is placed. Smaller plans
  * take more time in total, because each plan checks all units on the machines that it touches. While records
  * change often, plans are smaller, because the rest of an outdated plan is dropped.
  */
@@ -169,8 +171,8 @@ export class PlacementController {
   }
 
   /**
-   * The number of wanted units that the last plan could not place. Job instances do not count, because they often wait
-   * for each other. Undefined before the first plan.
+   * The number of units that need a machine, but that the last plan could not place. Job instances do not count,
+   * because they often wait for each other. Undefined before the first plan.
    */
   get unplacedUnitCount(): number | undefined {
     return this.#unplaced?.keys().reduce((count, name) => {
@@ -183,7 +185,7 @@ export class PlacementController {
   start(afterPlan?: () => void, mayMoveInstance?: MayMoveInstance): void {
     this.#afterPlan = afterPlan
     this.#mayMoveInstance = mayMoveInstance ?? this.#mayMoveInstance
-    // Prometheus sees the first failure as an increase only if the counter existed before.
+    // Create the counter at 0. Prometheus sees the first failure as an increase only if the counter existed before.
     this.#context.metrics.count('jangada_placement_failures_total', {}, 0)
     this.#planTask.request()
   }
@@ -193,7 +195,7 @@ export class PlacementController {
     return this.#views.every(({ revision }) => revision !== undefined)
   }
 
-  /** The units for which the plans so far have found no machine. The next plan changes the map. */
+  /** The units for which the plans so far have found no machine. The next plan modifies the returned map. */
   get unplaced(): Plan['unplaced'] {
     return this.#unplaced ?? new Map()
   }
@@ -373,7 +375,10 @@ export class PlacementController {
     this.#planTask.request()
   }
 
-  /** The updates of placements that the plan's decisions do not change. */
+  /**
+   * The writes that bring placement records up to date with their units. Skips the placements that the plan's decisions
+   * change.
+   */
   *#placementUpdates({
     decisions,
     unitsRevision,
@@ -441,7 +446,7 @@ export class PlacementController {
     const guards = new Map<Decision, readonly Compare[]>()
     yield* forEachYielding(decisions, (each) => guards.set(each, this.#planWrites.guardsOf(each)))
     const firstWrites = yield* this.#planWrites.writesToMoveStuckUnits(decisions)
-    // If all decisions are postponed, the next plan would be the same.
+    // If all decisions are postponed, treat the plan as complete: planning again at once would give the same plan.
     const isAllPostponed = postponedMs < Infinity && decisions.length === 0
     const isComplete = plan.isComplete || isAllPostponed
     return { decisions, guards, firstWrites, isComplete, unitsRevision: this.#units.revision ?? 0 }
@@ -486,7 +491,7 @@ export class PlacementController {
       term: this.#leaderTerm.term,
     })
     if (!result.succeeded) {
-      // The views are a few milliseconds behind the store.
+      // The views are a few milliseconds behind the store, so let them catch up before planning again.
       await sleep(this.#context.clock, pauseAfterConflictMs, this.#leaderTerm.signal)
       this.#dropRestOfPlan()
       return false

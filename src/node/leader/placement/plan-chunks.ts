@@ -1,4 +1,4 @@
-/** Splits plans into transactions. */
+/** Splits the scheduler's plans into transactions. */
 import type { UnitName } from '../../../base/ids.ts'
 import type { Needs } from '../../../base/units/resources.ts'
 import type { Decision } from '../../../core/placement/decisions.ts'
@@ -25,9 +25,8 @@ const portBytes = 80
 type NeedsOf = (unit: UnitName) => Pick<Needs, 'ports' | 'volumes'> | undefined
 
 /**
- * Splits a plan into transactions. A plan may remove a unit from a machine and place it there again, because
- * the unit that it names in `MachineOf=` was placed there in between. That takes two transactions: no
- * transaction may both delete a key and put it.
+ * Splits a plan into transactions. A plan may remove unit A from a machine, place unit B there, and then place A there
+ * again because A has `MachineOf=B`. That takes two transactions: no transaction may both delete a key and put it.
  */
 export function* decisionChunks(
   decisions: readonly Decision[],
@@ -44,7 +43,8 @@ export function* decisionChunks(
     const needs = needsOf(unit)
     const volumes = needs?.volumes?.length ?? 0
     const ownCost = operationCosts[decision.kind] + (decision.kind === 'unplace' ? 0 : volumes)
-    // One record on the new machine, and one for what the unit still occupies on the old one.
+    // Two records: the placement on the new machine, and the reservation of what the unit still occupies on the old
+    // one.
     const ownBytes = 2 * (recordBytes + portBytes * (needs?.ports.length ?? 0))
     cost += ownCost
     bytes += ownBytes

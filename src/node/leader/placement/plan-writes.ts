@@ -1,4 +1,7 @@
-/** The writes of a plan, and the guards under which they are committed. */
+/**
+ * Turns the decisions of the scheduler's plan into store writes, and into their *guards*: the compares that must
+ * succeed for the writes to be committed.
+ */
 import { assert, assertNever, assertPresent } from '../../../base/assert.ts'
 import { type MachineId, machineId, type UnitName, unitName } from '../../../base/ids.ts'
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
@@ -142,7 +145,8 @@ export class PlanWrites {
     guards: readonly Compare[],
   ): GuardedWrites {
     const { unit, machine } = decision
-    // A displaced unit is updated on its old machine if the obstacle there has cleared.
+    // A placement is *displaced* when its machine is not allowed to run the unit's new file. If the machine is allowed
+    // again, the scheduler may choose it, and the existing placement is then updated.
     const existing = this.#records.placements.get(machine, unit)
     const displaced = existing?.value.displaced === true ? existing : undefined
     const resourceWrites = this.#records.resources.writesForPlacement(
@@ -251,7 +255,8 @@ export class PlanWrites {
     const { machine, unit, desired, hash, fence, displaced } = placement.value
     const item = this.#records.units.get(unit)
     if (item === undefined || item.value.desired === 'inactive') return undefined
-    // The next plan must first check that the machine may run the new file.
+    // The unit has changed since this plan was made. The next plan must first check that the machine is allowed to run
+    // the new file.
     if (item.modRevision > plannedRevision) return undefined
     if (this.#updater().isDisplaced(placement.value)) return undefined
     if (fence?.leaving === true || changedKeys.has(placementKeyOf(placement.value)))
@@ -339,7 +344,10 @@ function needsOfRecord(unit: UnitRecord): Needs {
   return unit.ended === undefined ? needs : needsOfEndedUnit(needs)
 }
 
-/** The guard that the record is still as it is in the view. Shares the key with the view, because guards are many. */
+/**
+ * A guard that the record in the store still matches the view. It reuses the view's key string, because a plan can have
+ * very many guards.
+ */
 function unchangedIn<T>(view: RecordView<T, [string]>, name: string): Compare {
   const stored = view.get(name)
   return unchanged(stored?.key ?? view.kind.key(name), stored)
@@ -353,7 +361,10 @@ const isSameFinalState = (
   b: FinalStateRecord | undefined,
 ): boolean => a?.atMs === b?.atMs && a?.active === b?.active && a?.message === b?.message
 
-/** The agent needs the order of starts and stops to pass a stop on to other units. */
+/**
+ * The revision at which the unit's desired state last changed. It tells the agent in which order units were started and
+ * stopped, which the agent needs to propagate a stop to other units.
+ */
 function desiredRevisionOf(
   { value: unit, modRevision }: Stored<UnitRecord>,
   oldPlacement: PlacementRecord | undefined,

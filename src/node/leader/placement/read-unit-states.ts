@@ -1,4 +1,4 @@
-/** Reads the unit states that the next plan depends on. */
+/** Reads the unit states (as reported by agents) that the scheduler's next plan depends on. */
 import { generationOf, permits, states } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
@@ -18,14 +18,17 @@ export interface PlacementState {
   readonly isInDesiredState: boolean
   /** The unit does not run on the machine, and will not start there soon. */
   readonly isDown: boolean
-  /** The agent has reported the unit with the content that the placement names. */
+  /** The unit file hash that the agent has reported equals the hash in the placement. */
   readonly isFileHashReported: boolean
   /**
    * The unit should run but waits to start: it has no running container, and had none when its engine last
    * answered.
    */
   readonly isWaiting: boolean
-  /** Undefined unless the placement is displaced. */
+  /**
+   * The progress of the move. Undefined unless the placement is displaced, which means that its machine is not allowed
+   * to run the unit's new file.
+   */
   readonly displacement?: Displacement | undefined
 }
 
@@ -86,7 +89,10 @@ function isInDesiredState(
   return isServing(state) || (state.active === 'inactive' && state.containerId !== '')
 }
 
-/** A container in the overlay gets traffic only when it is ready. During an update, that may be the old container. */
+/**
+ * A container in the overlay gets traffic only when it is ready. During an update, the serving container may be the old
+ * one.
+ */
 const isServing = ({ addresses, active, sub, containerId }: UnitStateRecord): boolean =>
   addresses?.some(({ isReady }) => isReady) ??
   (active === 'active' || (sub === 'waiting' && containerId !== ''))
@@ -119,7 +125,7 @@ function isUnitDown(state: UnitStateRecord | undefined): boolean {
 function waitsToStart(state: UnitStateRecord | undefined): boolean {
   if (state === undefined) return true
   const { active, sub, containerId } = state
-  // The old container runs while the image for new content is pulled, and while an update waits.
+  // The old container runs while the image for a new unit file is pulled, and while an update waits.
   if (active === 'activating') return !['pulling', 'waiting'].includes(sub) || containerId === ''
   return active === 'unknown' && containerId === ''
 }

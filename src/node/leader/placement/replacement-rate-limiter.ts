@@ -45,8 +45,8 @@ export class ReplacementRateLimiter {
     const clusterMachines = machines.filter(countsForMassLoss)
     const lost = clusterMachines.filter(({ status }) => status === 'lost')
     const lostAtMs = lost.map(({ statusSinceMs }) => statusSinceMs)
-    // The limit stays until no unit waits for it. Otherwise all remaining units would start at once when the losses
-    // no longer count as recent.
+    // The limit stays in force until it delays no more units. Otherwise all remaining units would start at once when
+    // the losses no longer count as recent.
     const wasLimiting =
       this.#isLimiting || (this.#isFirstPlan && hadMassLoss(lostAtMs, clusterMachines.length))
     if (!wasLimiting && !isMassLoss(lostAtMs, clusterMachines.length, clock.wallMs())) {

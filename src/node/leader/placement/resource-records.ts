@@ -124,7 +124,9 @@ export class ResourceRecords {
   }
 }
 
-/** The needs of a unit that reserves nothing. It gets a record too, because its container still exists. */
+/**
+ * The needs of a unit that reserves nothing. Such a unit gets a leaving record too, because its container still exists.
+ */
 const noReservation = { memoryBytes: 0, nanoCpus: 0, ports: [] }
 
 /**

@@ -58,7 +58,10 @@ export class SchedulerUpdater {
   readonly #outdated = new Set<string>()
   /** The last unit states that were read, by placement key. */
   #unitStates: ReadonlyMap<string, PlacementState> = new Map()
-  /** The revision of the machine records at which `hasNewlyLostMachine` was last false. */
+  /**
+   * The revision of the machine records at which `hasNewlyLostMachine` was last false. It saves scanning unchanged
+   * records again.
+   */
   #noLossAtRevision: number | undefined
 
   /**
@@ -170,7 +173,7 @@ export class SchedulerUpdater {
     unit: string,
     machine: string,
   ): readonly Stored<PlacementRecord>[] {
-    // A global unit has a placement for each machine.
+    // A global unit is never stuck. Return early, because it has a placement on every machine to search.
     if (
       this.#machinesUnableToStartUnits.size === 0 ||
       this.#input.unit(unit)?.rules.global === true
@@ -235,7 +238,7 @@ export class SchedulerUpdater {
     return unchangedMs
   }
 
-  /** Whether a machine has been lost since the last plan. Its units come before new units. */
+  /** Whether a machine has been lost since the last plan. Moving its units takes priority over placing new units. */
   get hasNewlyLostMachine(): boolean {
     const { machines } = this.#records
     if (this.#noLossAtRevision === machines.revision) return false
@@ -246,7 +249,7 @@ export class SchedulerUpdater {
     return hasLoss
   }
 
-  /** Gives the scheduler some of the changes. Returns false when it already has all of them. */
+  /** Gives the scheduler some of the changes. Returns false when the scheduler already has all of them. */
   #updateSome(wallMs: number): boolean {
     const isCollected = this.#collectChanges()
     const changes = this.#input.takeChanges(batchMax, wallMs)

@@ -1,4 +1,7 @@
-/** Builds the entry that the socket of `ClusterSocket=` lists for an overlay container. */
+/**
+ * Builds the description of a container in the overlay network. A unit with `ClusterSocket=`, such as a reverse proxy,
+ * lists these descriptions through that socket.
+ */
 import { machineId } from '../../../base/ids.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -7,7 +10,7 @@ import type { DescriptionRecord, EndpointRecord } from '../../../core/records/sc
 import { containerFor } from '../../../core/units/container.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 
-/** A container whose labels exceed this length is not listed. */
+/** A container is not listed if its labels, as JSON, exceed this length. */
 const labelCharactersMax = 32_768
 
 /**

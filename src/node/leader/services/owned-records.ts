@@ -6,7 +6,7 @@ import type { Operation } from '../../../core/store/types.ts'
 import { listAll } from '../../cluster-state/follow.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 
-/** The largest endpoint takes about 80 kB, and a transaction holds at most 1.5 MiB. */
+/** The largest endpoint record takes about 80 kB, and a transaction holds at most 1.5 MiB. */
 const bytesPerTransaction = 1_000_000
 const operationsPerTransaction = 256
 
@@ -30,7 +30,7 @@ export class OwnedRecords<T, Parts extends readonly string[]> {
     this.#keyOf = keyOf
   }
 
-  /** Reads the records unless they are cached. Call this before any other method. Rejects like the store. */
+  /** Reads the records unless they are cached. Call this before any other method. Rejects with the store's errors. */
   async load(): Promise<void> {
     if (this.#records !== undefined) return
     const { items } = await listAll(this.#context.store, this.#kind.range, 'linearizable')
@@ -50,7 +50,7 @@ export class OwnedRecords<T, Parts extends readonly string[]> {
     return this.#known.get(this.#kind.key(...parts))
   }
 
-  /** Replaces all records of the kind with `wanted`. Deletions come last. Rejects like the store. */
+  /** Replaces all records of the kind with `wanted`. Deletions come last. Rejects with the store's errors. */
   async write(wanted: readonly T[]): Promise<void> {
     const before = this.#known
     const after = new Map(wanted.map((each) => [this.#keyOf(each), each]))

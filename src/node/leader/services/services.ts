@@ -1,7 +1,8 @@
 /**
- * Coordinates units on different machines. The controller writes the subnets, endpoints and descriptions of the overlay
- * (`core/network`), and the permits of units with `OrderScope=cluster` (`core/rollout`). It recomputes all of them
- * after each change and writes the differences. In a cluster without such units, it watches only the unit files.
+ * Coordinates units on different machines. The controller writes the subnets, endpoints and container descriptions of
+ * the overlay network (`core/network`). For units with `OrderScope=cluster` it also writes *permits*, the records that
+ * tell an agent whether a unit is allowed to start or must wait (`core/rollout`). It recomputes all of them after each
+ * change and writes the differences. In a cluster without such units, it watches only the unit files.
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
@@ -33,7 +34,10 @@ import { describeContainer } from './descriptions.ts'
 import { OwnedRecords } from './owned-records.ts'
 
 const retryMs = 100
-/** The polling interval while a unit waits for its turn or its replacement. `UpdateDelay=` can expire without any record changing. */
+/**
+ * The polling interval while a unit waits for its turn in a rolling update, or for its replacement on another machine.
+ * `UpdateDelay=` can expire without any record changing.
+ */
 const turnCheckMs = 250
 /** How long an update waits for the scheduler to place an instance that has no machine. */
 const placementWaitMs = 1000
@@ -118,7 +122,8 @@ export class OverlayAndPermitController {
       await this.#update(views)
     } catch (error) {
       if (signal.aborted) return
-      // An error without a code is a bug. It does not end the process, because the next leader would hit the same bug.
+      // Anything other than a `JangadaError` is a bug. It is only logged and does not crash the process, because the
+      // next leader would hit the same bug.
       const level = isJangadaError(error) ? 'debug' : 'error'
       log[level]('cannot write the endpoints and permits', { cause: describeError(error) })
       await sleep(clock, isJangadaError(error) ? retryMs : 50 * retryMs, signal)

@@ -1,7 +1,7 @@
 /**
  * Writes to the store that a unit has ended permanently: it has exited, and `Restart=` does not start it again. The
- * exited container is not enough evidence, because anybody can remove it, and its machine may be lost. The unit would
- * then run a second time, on the same machine or elsewhere.
+ * exited container is not enough evidence, because anybody can remove it, and its machine may be lost. Without a record
+ * in the store, the unit would then run a second time, on the same machine or elsewhere.
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
@@ -89,7 +89,7 @@ export class EndedUnits {
     const isLeavingMachine = placement.fence?.leaving === true
     if (!isCurrent || !isWanted || placement.ended !== undefined || isLeavingMachine) return
     const { isGlobal } = unitFileOf(storedUnit.value)
-    // A replacement that has failed must not end the unit, because the original would then be stopped.
+    // If the new copy of a moving unit has failed, do not mark the unit as ended: that would stop the old copy too.
     if (!isGlobal && (await this.#isFailedReplacement(state))) return this.#moving.retry(state)
     const finalState = {
       active: active === 'failed' ? ('failed' as const) : ('inactive' as const),

@@ -44,7 +44,7 @@ export class UnitStates {
   receive(machine: MachineId, reports: readonly UnitReport[]): void {
     for (const report of reports) {
       const unit = report.kind === 'gone' ? report.unit : report.state.unit
-      // Agents read unit names from container labels, which anybody can set.
+      // The name may be invalid: agents read unit names from container labels, which anybody can set.
       if (!parseUnitName(unit).ok) continue
       const key = states.key(machine, unit)
       if (this.#waiting.size >= maxWaiting && !this.#waiting.has(key)) continue
@@ -93,8 +93,8 @@ export class UnitStates {
   }
 
   /**
-   * Whether the report differs from the store. Batches are written one at a time, so no earlier report is
-   * still on its way. The first state of a unit on a machine is written only if the unit exists, is placed there, or is
+   * Whether the report differs from the store. Batches are written one at a time, so no write of an earlier report is
+   * still pending. The first state of a unit on a machine is written only if the unit exists, is placed there, or is
    * leaving that machine. So no machine can fill the store with invented names.
    */
   async #differsFromStore({ key, value }: Report): Promise<boolean> {

@@ -1,6 +1,7 @@
 /**
  * The steps of `UpgradeController` that are specific to system image upgrades: drain, reboot and undrain
- * (`core/upgrade/image-turn.ts`). The controller writes their results together with the record of the upgrade.
+ * (`core/upgrade/image-turn.ts`). A machine's pass through these steps is its *turn*. The controller writes the result
+ * of each step together with the record of the upgrade.
  */
 import { assertNever } from '../../../base/assert.ts'
 import { describeError } from '../../../base/errors.ts'

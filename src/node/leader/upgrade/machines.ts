@@ -1,4 +1,4 @@
-/** The machines as `core/upgrade` needs them. */
+/** Converts the records of machines and members into the input of `core/upgrade`. */
 import { statusOf } from '../../../base/machines/status.ts'
 import {
   admissions,
@@ -73,7 +73,7 @@ function roleOf(report: MemberReport | undefined, leader: number): UpgradeMachin
 }
 
 export interface ImageMachine extends UpgradeMachine {
-  /** Why the upgrade does not reboot a machine that needs the image. */
+  /** Set if the machine needs the image but only an operator may reboot it. Says why. */
   readonly skipReason?: string
 }
 
@@ -120,7 +120,10 @@ export async function readImageMachines(
   return result
 }
 
-/** Describes a volume of a unit on the machine. Some volumes have no record, for example `data-%H`. */
+/**
+ * Finds a volume that a unit on the machine uses, and returns a description for messages; undefined if there is none.
+ * It reads the unit files, because some volumes have no volume record, for example `data-%H`.
+ */
 export async function findUnitVolume(
   store: RecordReader,
   machine: string,

@@ -39,11 +39,14 @@ import { ImageSteps, type ImageStepsOptions, type Writes } from './image.ts'
 import { type ImageMachine, readImageMachines, toUpgradeMachines } from './machines.ts'
 
 const checkEveryMs = 250
-/** The pause between two checks while there is no upgrade, and while an upgrade waits. */
+/** The pause between two checks when no upgrade is in progress, or when the upgrade is blocked. */
 const waitMs = 1000
 /** An obstacle that lasts for this long is reported in an event, in case nobody is watching the upgrade. */
 const reportObstacleAfterMs = 10 * 60_000
-/** The maximum number of sources for the release: enough for all members. The upgrading machine tries them in turn. */
+/**
+ * The maximum number of machines that are offered as download sources for the binary: enough for all members. The
+ * upgrading machine tries them in turn.
+ */
 const sourcesMax = 16
 
 const failedEvent = {
@@ -60,7 +63,7 @@ interface Views {
 
 export interface UpgradeControllerOptions extends ImageStepsOptions {
   readonly quorum: () => QuorumReport
-  /** Tells a machine to get the release. Rejects when it does not answer. */
+  /** Tells a machine to download and install the new binary. Rejects when the machine does not answer. */
   readonly upgradeMachine: (machine: MachineId, request: UpgradeRequest) => Promise<UpgradeResponse>
 }
 
@@ -154,8 +157,8 @@ export class UpgradeController {
   }
 
   /**
-   * Records why the upgrade waits, and writes an event about a long wait. A wait with a time limit needs no event,
-   * because it raises an alarm when it times out.
+   * Records why the upgrade waits, and writes an event about a long wait. A wait with a timeout (`hasLimit`) needs no
+   * event, because it raises an alarm when it times out.
    */
   async #wait(upgrade: Stored<UpgradeRecord>, why: string, hasLimit = false): Promise<void> {
     const { context } = this.#options
@@ -200,8 +203,8 @@ export class UpgradeController {
 
   /**
    * Ends drains that the upgrade of an image no longer needs, for example during a rollback, or because a binary
-   * upgrade has superseded it. Forgets absent machines that have come back and need no reboot. Resolves to true if it
-   * has written something.
+   * upgrade has superseded the image upgrade. Also updates `absent`, the list of machines that are upgraded when they
+   * come back: it removes those that are back and need no reboot. Resolves to true if it has written something.
    */
   async #cleanUp(upgrade: Stored<UpgradeRecord>, all: readonly UpgradeMachine[]): Promise<boolean> {
     const { image, absent, machine: current, turn } = upgrade.value
@@ -309,7 +312,7 @@ export class UpgradeController {
       await this.#write(upgrade, { machine: id, reason: '' })
       return
     }
-    // Read before the request, because the machine may reboot after its response.
+    // Read the boot id before the request, because the machine may reboot after its response.
     const bootId = this.#views?.machines.get(id)?.value.bootId ?? ''
     const response = await this.#requestBinary(upgrade.value, machine, all)
     if (response.state === 'failed') await this.#fail(upgrade, id, response.reason)
@@ -345,7 +348,10 @@ export class UpgradeController {
     }
   }
 
-  /** Resolves to false if no machine can get the binary now. The image upgrade then continues. */
+  /**
+   * Sends the binary of an earlier upgrade to the machines that were absent during that upgrade. Resolves to false if
+   * no machine can get it now. The current image upgrade then continues.
+   */
   async #continueMissedBinary(
     upgrade: Stored<UpgradeRecord>,
     missed: MissedBinary,

@@ -1,4 +1,7 @@
-/** Carries out one step of `core/voters`, and says in an event what was done and why. */
+/**
+ * Carries out one step that `core/voters` has decided on, such as adding a learner or transferring leadership. Writes
+ * an event that says what was done and why.
+ */
 import { JangadaError } from '../../../base/errors.ts'
 import { type MachineId, machineId, type MemberId, memberId } from '../../../base/ids.ts'
 import { members } from '../../../core/records/keyspace.ts'
@@ -15,7 +18,10 @@ import type { PeerConnections } from '../../wire/peer-connections.ts'
 import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../context.ts'
 
 const prepareTimeoutMs = 5000
-/** A little longer than an election timeout. If the voter does not lead by then, the transfer is retried later. */
+/**
+ * A little longer than an election timeout. If the chosen voter is not the leader by then, the transfer is retried
+ * later.
+ */
 const transferWaitMs = 400
 const transferPollMs = 10
 

@@ -55,7 +55,10 @@ const backoffMs = 10_000
 const stalledBackoffMs = 120_000
 /** The backoff before a failed leadership transfer to a voter is retried. */
 const transferRetryMs = 10_000
-/** An obstacle that lasts for this long is reported in an event. A normal catch-up takes less time. */
+/**
+ * If a needed change of the voters is blocked for this long, an event reports it. A learner normally catches up in less
+ * time.
+ */
 const reportObstacleAfterMs = 30_000
 
 /** Whether the machine's admission, disk and release allow it to run a member. */
@@ -292,8 +295,8 @@ export class VotersController {
   }
 
   /**
-   * Raises the cluster's feature level to what all members support. Returns true if it tried: the next step
-   * is then decided with the new settings.
+   * Raises the cluster's feature level to what all members support. Returns true if it attempted the write. The caller
+   * then skips this check, so that the next step is decided with the new settings.
    */
   async #raiseLevel(): Promise<boolean> {
     const { context, leaderTerm, featureLevel } = this.#options

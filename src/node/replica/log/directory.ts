@@ -10,7 +10,10 @@ export const walDirectory = 'wal'
 export const asidePrefix = `${walDirectory}.aside-`
 /** The number of set-aside logs that are kept for inspection. The oldest are deleted. */
 const asideMax = 2
-/** Milliseconds, exactly as JavaScript writes a number. */
+/**
+ * The timestamp in the name of a set-aside log: milliseconds without leading zeros, so that the name can be rebuilt
+ * from the parsed number.
+ */
 const stampPattern = /^(0|[1-9]\d{0,14})$/
 
 /** The operator's next step after a log was set aside. */

@@ -1,7 +1,7 @@
 /** The interface between a member and its log. `node/wal` implements it. */
 import type { AppendEffect, SnapshotRef } from '../../../core/raft/types.ts'
 
-/** The part of an `append` effect that goes to disk, without the messages that wait for it. */
+/** The part of Raft's `AppendEffect` that is written to disk. It omits the messages that are sent after the write. */
 export type LogAppend = Pick<
   AppendEffect,
   'hardState' | 'truncateFrom' | 'entries' | 'snapshot' | 'mustSync'

@@ -11,8 +11,8 @@ import type { Member } from './member.ts'
 /** The time before another voter is asked. It is longer than a voter needs to take over. */
 const attemptMs = 200
 /**
- * The time for all attempts together. A node has one second from SIGTERM to its exit. Without a
- * successor, the voters elect a leader.
+ * The time for all attempts together. A node has one second from SIGTERM to its exit. If no voter takes over in time,
+ * the voters hold a normal election.
  */
 export const transferMs = 400
 const pollMs = 5

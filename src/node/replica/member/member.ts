@@ -78,9 +78,9 @@ export class Member {
   #passedToApplier: Index
   #lastTickMs: number
   #lastLeaderMessageMs: number
-  /** The terms in which this member has known a leader: their number, and the last one. */
+  /** The number of terms in which this member has known a leader, and the latest of those terms. */
   #termsWithLeader = { count: 0, last: 0 }
-  /** The arguments of `timers`. `#elections` is 0 while a leader is known. */
+  /** This field and `#elections` are the arguments of `timers`. `#elections` is 0 while a leader is known. */
   #delayMs = 0
   #elections = 0
 
@@ -152,7 +152,7 @@ export class Member {
     return this.#raft.status()
   }
 
-  /** Counted since this member started. The first leader that it knows counts as a change, as in etcd. */
+  /** Counters since this member started. As in etcd, `leaderChanges` includes the first leader that it learns of. */
   get statistics(): { readonly leaderChanges: number; readonly proposals: Proposals['counts'] } {
     return { leaderChanges: this.#termsWithLeader.count, proposals: this.#proposals.counts }
   }
@@ -302,8 +302,8 @@ export class Member {
   }
 
   /**
-   * Tells the followers the commit index after `commitNoticeMs`, unless more entries are committed
-   * meanwhile: then the appends carry it.
+   * Tells the followers the commit index after `commitNoticeMs`, unless more entries are committed meanwhile. In that
+   * case the appends carry the index, and the wait starts again.
    */
   #announceCommitSoon(): void {
     const upto = this.#passedToApplier
@@ -433,9 +433,9 @@ export class Member {
   }
 
   /**
-   * Syncs the commit index after a configuration change. It is usually written only with the next entry, which an idle
-   * cluster may never get. After a restart, the member would then use the previous configuration, and might wait for a
-   * voter that is gone.
+   * Syncs the commit index to disk after a configuration change. The index is usually written only with the next entry,
+   * which an idle cluster may never get. After a restart, the member would then use the previous configuration, and
+   * might wait for a voter that is gone.
    */
   #syncCommitIndex(): void {
     this.#options.log.append({ entries: [], mustSync: true }).catch((error: unknown) => {

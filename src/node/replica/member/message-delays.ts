@@ -1,8 +1,8 @@
 /**
  * Measures how late the messages of other members arrive. A leader sends heartbeats, and its followers
- * answer them. A message that arrives later than one heartbeat interval after the
- * previous one was delayed by the network, by the sender's event loop or by this process's event loop. A silence that
- * does not end is not measured here: election timeouts handle it.
+ * answer them. If the gap between two messages exceeds one heartbeat interval, the excess is a delay caused by the
+ * network, by the sender's event loop or by this process's event loop. A silence that does not end is not measured
+ * here: election timeouts handle it.
  */
 import { DelaySamples, DelayWindows } from '../../../base/delay-windows.ts'
 import type { MemberId } from '../../../base/ids.ts'

@@ -15,7 +15,7 @@ import { droppedProposalError, unknownOutcomeError } from '../errors.ts'
 /** After this time, a proposal that is not committed fails with JGD_OUTCOME_UNKNOWN. */
 export const proposalTimeoutMs = 5000
 
-/** Queued proposals wait at most this long for those in flight, which may never be committed. */
+/** Queued proposals wait at most this long for those in flight, because those might never be committed. */
 const batchDelayMsMax = 10
 
 export interface Committed {
@@ -83,9 +83,10 @@ export class Proposals {
   }
 
   /**
-   * A batch is submitted when it is as large as the number of proposals in flight. An append costs each member a write,
-   * a sync and two messages, however few entries it has. With this rule, the batches grow with the load, the next batch
-   * overlaps the previous one, and one or two writers never wait.
+   * Schedules a check whether the queue can be submitted as a batch. It can once it has at least as many proposals as
+   * are in flight. An append costs each member a write, a sync and two messages, however few entries it has. With this
+   * rule, the batches grow with the load, the next batch overlaps the previous one, and no proposal has to wait if
+   * there are only one or two writers.
    */
   #scheduleCheck(): void {
     if (this.#isCheckScheduled || this.#queued.length === 0) return

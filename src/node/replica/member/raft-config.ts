@@ -5,7 +5,7 @@ import type { RaftConfig } from '../../../core/raft/types.ts'
 /** A timeout is late by at most one tick, which is less than a tenth of the shortest election timeout. */
 export const tickMs = 10
 /**
- * The longest time between two ticks. An idle member skips the ticks in between, so an idle
+ * The longest time between two ticks. An idle member ticks at this interval instead of every `tickMs`, so that its
  * machine wakes up less often.
  */
 export const idleTickMs = 100
@@ -14,9 +14,8 @@ export const raftHeartbeatMs = 30
 const electionTimeoutMs = 150
 /**
  * The election timeout is at least this many times the measured delay (see `timers`), up to
- * `longestTimeoutMs`: when event loops are slow, silence is weaker evidence of a failure. The
- * interval of the heartbeats does not change, because the members that receive them may still have
- * the shortest timeout.
+ * `longestTimeoutMs`: when event loops are slow, silence is weaker evidence of a failure. The heartbeat interval does
+ * not grow with the delay, because the followers might still use the shortest election timeout.
  */
 const timeoutToDelayRatio = 10
 const longestTimeoutMs = 1200

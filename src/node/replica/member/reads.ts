@@ -1,7 +1,7 @@
 /**
- * Linearizable reads by ReadIndex. All reads that are waiting when a round begins share that round. No
- * read joins a round that began before the read was requested. A read is served when the state
- * machine has reached the index that its round confirmed.
+ * Linearizable reads by ReadIndex. A round is one ReadIndex request, which a quorum confirms. All reads that are
+ * waiting when a round begins share that round. No read joins a round that began before the read was requested. A read
+ * is served when the state machine has reached the index that its round confirmed.
  *
  * Invariant: at most one round is in progress.
  */
@@ -40,7 +40,10 @@ export class Reads {
   readonly #appliedIndex: () => Index
   readonly #hasLeader: () => boolean
   #queue: WaitingRead[] = []
-  /** The reads of one turn of the event loop share this promise. Invariant: it is in `#queue`, and has never been in a round. */
+  /**
+   * The reads of one turn of the event loop share this promise. Invariant: its `WaitingRead` is in `#queue`, and has
+   * never been in a round.
+   */
   #barrierOfThisTurn: Promise<void> | undefined
   #round: { readonly id: ReadId; readonly waiting: WaitingRead[] } | undefined
   #confirmed: ConfirmedRound[] = []
@@ -78,7 +81,10 @@ export class Reads {
     return promise
   }
 
-  /** Call this before each tick of the Raft core, so that a round replaces the heartbeats of that tick. */
+  /**
+   * Call this before each tick of the Raft core, so that the messages of a new round also serve as the heartbeats of
+   * that tick.
+   */
   onTick(): void {
     if (this.#queue.length > 0 && this.#hasLeader()) this.#startRound()
   }

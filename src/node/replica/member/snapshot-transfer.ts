@@ -68,8 +68,8 @@ export interface SnapshotSending {
   /** Reads the snapshot from the beginning. Called again after each disconnection. */
   readonly read: () => AsyncIterable<Uint8Array>
   /**
-   * False when this member no longer leads in the message's term. The sender then does not retry,
-   * so that it does not disturb the transfer of another leader.
+   * False when this member no longer leads in the message's term. The sender then stops retrying, to avoid disturbing
+   * the transfer of another leader.
    */
   readonly isWanted: () => boolean
   readonly clock: Clock
@@ -129,7 +129,7 @@ async function sendOnce(
 const addPiece = ({ bytes, crc }: ReceivedPart, piece: Uint8Array): ReceivedPart =>
   piece.length === 0 ? { bytes, crc } : { bytes: bytes + piece.length, crc: crc32(piece, crc) }
 
-/** `machineOf` returns the machine of a member, as far as this machine knows. */
+/** The receiver's handlers. `machineOf` returns the machine of a member, or undefined if the member is unknown here. */
 export function snapshotMethods(
   member: () => Member | undefined,
   machineOf: (id: MemberId) => string | undefined,
@@ -180,7 +180,8 @@ export function snapshotMethods(
             currentMember.receive([message])
             isAccepted = currentMember.status().isRestoring
           } finally {
-            // The member may have received these entries as appends meanwhile, or it may follow another leader now.
+            // Raft ignores the snapshot if the member has meanwhile received its entries as appends, or follows another
+            // leader.
             if (!isAccepted) await discard()
           }
           return {}

@@ -22,11 +22,13 @@ import { newerVersionHint, internalError, leavesLogIntact } from '../../wal/erro
 import { type FailureKind, failureOf } from '../errors.ts'
 import type { MemberLog, SnapshotReceiver } from '../log/member-log.ts'
 
-/** The minimum number of entries between snapshots, unless the log reaches `bytesBetweenSnapshots` of memory first. */
+/**
+ * The minimum number of entries between snapshots, unless their size in memory reaches `bytesBetweenSnapshots` first.
+ */
 export const entriesBetweenSnapshots = 10_000
 /**
- * The entries since the last snapshot must also add up to this multiple of the state's size. Writing the
- * state is then a small part of what the log writes anyway, and a large state is not written again and again.
+ * The entries since the last snapshot must also add up to this multiple of the state's size. Snapshots are then only a
+ * small part of all disk writes, and a large state is not written again and again.
  */
 const logToStateRatioMin = 4
 /** A snapshot is always due when the log since the last one takes this much memory. */
@@ -44,7 +46,7 @@ const bytesKeptBehind = 16 * 1024 * 1024
  * previous snapshot, the transfer would begin again.
  */
 const bytesKeptForOthers = 128 * 1024 * 1024
-/** The minimum memory used by an entry. */
+/** The memory that even an empty entry uses. */
 const entryBytesMin = 256
 
 export interface SnapshotDependencies {
@@ -180,9 +182,9 @@ export class Snapshots {
   }
 
   /**
-   * `at` is the number of bytes before the piece, if the sender gives it. Rejects with JGD_CONFLICT when another
-   * snapshot is being received, or the sender is not `machineId`, or when `at` is not the next
-   * position: a piece of an abandoned connection may arrive late.
+   * `at` is the number of bytes before the piece, if the sender gives it. Rejects with JGD_CONFLICT if another snapshot
+   * is being received, if the current transfer is not from `machineId`, or if `at` is not the next position. The last
+   * case occurs when a piece from an abandoned connection arrives late.
    */
   receivePiece(
     snapshotIndex: Index,
@@ -235,8 +237,9 @@ export class Snapshots {
   }
 
   /**
-   * Runs one step at a time. A sender whose call timed out begins again while its last piece is still being
-   * written. Closing a file during a write would look like a failed disk, and this member would lose its log.
+   * Runs one step at a time. After a timeout, a sender may restart the transfer while its last piece is still being
+   * written here. The restart can close the file. Closing it during a write would look like a failed disk, and this
+   * member would lose its log.
    */
   #runExclusive<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#lastStep.then(work)
@@ -244,7 +247,7 @@ export class Snapshots {
     return done
   }
 
-  /** Deletes a partial snapshot once the store has applied its index from the log. The sender will not finish it. */
+  /** Deletes a partial snapshot if the store has reached its index through the log. The sender will not finish it. */
   #discardOutdated({ appliedIndex }: Store): void {
     const receiving = this.#receiving
     if (receiving === undefined || receiving.snapshot.index > appliedIndex) return
@@ -340,7 +343,7 @@ export class Snapshots {
 
   /**
    * Handles a snapshot that could not be written. The log is not compacted this time, and keeps growing.
-   * The next snapshot is due as if this one had been written.
+   * The next attempt comes after the usual interval, as if this snapshot had been written.
    */
   #postpone(error: unknown): void {
     this.#lastSnapshotIndex = this.#options.store().appliedIndex

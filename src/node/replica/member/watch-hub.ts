@@ -1,11 +1,11 @@
 /**
  * Sends watchers the changes of each applied command. Most watches are of a prefix that ends in `/`
- * (a machine's placements, all units), so an event finds them by the slashes of its key. The few
- * other watches are tested one by one.
+ * (a machine's placements, all units), so they are found by looking up each prefix of the event's key that ends in `/`.
+ * The few other watches are tested one by one.
  *
  * A watcher that keeps up has a short queue. When a slow watcher's queue is full, nothing more is
  * queued for it. It reads from the store's history at its own pace, as far as the history goes
- * back, and uses the queue again once it has caught up. So a reader, however slow, costs no more
+ * back, and uses the queue again once it has caught up. However slow a watcher is, it therefore uses no more memory
  * than its queue.
  */
 import { assert } from '../../../base/assert.ts'
@@ -60,7 +60,9 @@ export class WatchHub {
   readonly #history: () => StoreHistory
   /** The last revision that was published here. */
   #published: Revision
-  /** Every watcher that keeps up has received this revision, or began after it. */
+  /**
+   * The revision of the last complete `ProgressRound`. Every watcher that keeps up has received it, or began after it.
+   */
   #progress: Revision
   /** The current round of progress notifications; undefined between rounds. */
   #round: ProgressRound | undefined
@@ -111,11 +113,12 @@ export class WatchHub {
 
   /**
    * Call this when the compact revision may have risen. Watchers of rarely changing keys get a progress notification
-   * before their last received revision is compacted. They can therefore always resume from that revision on another
-   * member.
+   * before their last received revision is compacted. They therefore always have an uncompacted revision from which to
+   * resume on another member.
    *
    * A large cluster has thousands of watchers. So they are notified in rounds, a few of them in each call. A
-   * round begins when half of the history is newer than `#progress`, and ends before the compact revision gets there.
+   * round begins when half of the history is newer than `#progress`, and ends before the compact revision reaches
+   * `#progress`.
    */
   onCompacted(): void {
     const { compactRevision } = this.#history()
@@ -298,8 +301,8 @@ interface BatchPart {
 }
 
 /**
- * Finds the events of a range by binary search. Watchers with the same events share one part, because thousands of
- * them may watch a deletion of thousands of keys.
+ * Finds the part of a batch that lies in a key range, by binary search. Watchers with the same events share one part,
+ * because thousands of them may watch a deletion of thousands of keys.
  */
 class BatchParts {
   readonly #batch: EventBatch

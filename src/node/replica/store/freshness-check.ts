@@ -3,8 +3,8 @@
  * other members.
  *
  * Heartbeats from the leader do not prove that a member's copy is current: the member receives them even
- * while it is waiting for a snapshot. So `isUpToDate` starts a linearizable read, at most once per
- * `upToDateMs`.
+ * while it is waiting for a snapshot. `isUpToDate` therefore verifies the copy with a linearizable read, at most once
+ * per `upToDateMs`.
  */
 import { type Clock, sleep } from '../../../ports/clock.ts'
 
@@ -16,8 +16,8 @@ export interface RecordSource {
   /** Milliseconds since the last message from a leader to this source. */
   readonly staleForMs: number
   /**
-   * Resolves when reads from this source are at least as new as the call. Rejects while no member can confirm
-   * that.
+   * Resolves when this source has every write that was acknowledged before the call. Rejects while no member can
+   * confirm that.
    */
   barrier(): Promise<unknown>
 }

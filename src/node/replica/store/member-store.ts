@@ -134,7 +134,7 @@ export class MemberStore extends StoreWrites {
 
   async #callLeader(method: string, body: unknown): Promise<unknown> {
     const { leader } = this.#member.leadership
-    // A leader whose controllers do not run yet would only call itself.
+    // If this member leads but has not started its controllers yet, it must not forward the call to itself.
     const isOtherMember = leader !== noMember && leader !== this.#member.id
     const machine = isOtherMember ? this.machineOf(leader) : undefined
     if (machine === undefined) throw noQuorumError()
@@ -202,8 +202,9 @@ export class MemberStore extends StoreWrites {
   }
 
   /**
-   * Waits for a leader. Only the leader's controllers send a command with a term guard (`term`), which is
-   * valid in their leader term only. Such a command does not wait, and is proposed only to this member's log.
+   * Proposes a command through the leader, and waits for a leader if there is none. The exception is a command with a
+   * term guard (`term`), which only the leader's controllers send and which is valid only in their term. It does not
+   * wait, and is proposed only to this member's log.
    */
   protected override async propose(command: Command, isContinuation = false): Promise<ApplyResult> {
     const hasTermGuard =

@@ -15,7 +15,10 @@ export class PendingRevocations {
   readonly #member: Member
   /** The unsettled proposals for each lease, the oldest first. Invariant: no list is empty. */
   readonly #proposals = new Map<LeaseId, readonly Promise<Committed>[]>()
-  /** The end of the log when a revocation last timed out. Its entry may still be applied, up to this index. */
+  /**
+   * The end of the log when a revocation last timed out. That revocation can still take effect until the store has
+   * applied this index.
+   */
   #timedOut: { readonly term: Term; readonly lastIndex: Index } | undefined
 
   constructor(member: Member) {
@@ -29,7 +32,8 @@ export class PendingRevocations {
   mayInclude(id: LeaseId): boolean {
     if (this.#proposals.has(id)) return true
     const { leadership, store } = this.#member
-    // A leader applies the entries of earlier terms before it starts its controllers.
+    // A timeout in an earlier term is irrelevant: a leader applies that term's entries before it starts its
+    // controllers.
     return this.#timedOut?.term === leadership.term && store.appliedIndex < this.#timedOut.lastIndex
   }
 
@@ -58,11 +62,11 @@ export class PendingRevocations {
    * `leaseUnknown` if the revocation is already complete. Rejects like `Member.propose` and `Member.barrier`.
    */
   async continue(id: LeaseId): Promise<ApplyResult | undefined> {
-    // A deposed leader might not have the command that began the revocation.
+    // Confirm leadership first: a deposed leader might not have the command that began the revocation.
     if (this.#member.leadership.role === 'leader') await this.#member.barrier()
     const { leadership, store } = this.#member
     const { role, term } = leadership
-    // The entries of earlier terms may contain revocations that this member has not proposed.
+    // The entries of earlier terms must be applied first: they may contain revocations that this class does not track.
     if (role !== 'leader' || store.appliedTerm !== term) throw droppedProposalError('notLeader')
     if (!store.isRevoking(id)) {
       return { kind: 'refused', reason: 'leaseUnknown', revision: store.revision }

@@ -30,8 +30,8 @@ export class QuotaGate {
   }
 
   /**
-   * Throws JGD_STORE_FULL or JGD_TOO_MANY before anything is proposed. Commands that are already in
-   * progress may exceed either limit.
+   * Throws JGD_STORE_FULL or JGD_TOO_MANY before anything is proposed. Commands that are already in progress are not
+   * counted, so the store can end up above either limit.
    */
   check(command: Command): void {
     const store = this.#store()

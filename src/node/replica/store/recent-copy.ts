@@ -26,8 +26,8 @@ export class RecentCopy {
   }
 
   /**
-   * Resolves when the copy has everything that was committed up to `maxAgeMs` ago, or when no quorum can
-   * confirm that. After a failure the next attempt is made `maxAgeMs` later. Never rejects.
+   * Resolves when the copy is at most `maxAgeMs` out of date, or when no quorum can confirm that. After a failure the
+   * next attempt is made `maxAgeMs` later. Never rejects.
    */
   async refresh(maxAgeMs: number): Promise<void> {
     const newestMs = Math.max(this.#currentAtMs, this.#failedAtMs)

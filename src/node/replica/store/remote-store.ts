@@ -1,6 +1,6 @@
 /**
  * `StoreAccess` on a worker. It sends requests to one member at a time, and fails over to the next if that
- * member does not respond. Reads are monotonic: a member rejects the request if it is behind the newest
+ * member does not respond. Reads are monotonic: a member rejects the request if its copy is behind the newest
  * revision that this machine has seen.
  */
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
@@ -31,8 +31,8 @@ import type {
 
 const callTimeoutMs = 6000
 /**
- * A call is tried on the members in turn for this long, or for `retryForMsWhenCutOff` if no member could
- * be reached in the last attempt.
+ * How long a call is retried, on one member after another. `retryForMsWhenCutOff` applies instead if the previous call
+ * could reach no member.
  */
 const retryForMs = 4000
 const retryForMsWhenCutOff = 300

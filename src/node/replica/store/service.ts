@@ -159,8 +159,8 @@ class WorkerWrites {
 
   /**
    * Throws JGD_NOT_LEADER, JGD_OVERLOADED or JGD_FORBIDDEN unless this member leads and the worker may write
-   * the command. If the command is disallowed but would fail anyway, because a record has changed since the worker
-   * read it, this returns a failed transaction result instead of throwing.
+   * the command. If the command is disallowed but would fail anyway, because a record has changed since the worker read
+   * it, this returns a failed transaction result instead of throwing. Returns undefined if the write may proceed.
    */
   check({ member }: MemberStore, machine: string, command: Command): ApplyResult | undefined {
     if (member.leadership.role !== 'leader') {

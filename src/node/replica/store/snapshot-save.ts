@@ -1,6 +1,7 @@
 /**
  * Saves the cluster's state to a backup file. The file has the format of a member's own snapshots
- * (`wal/snapshot-file.ts`). Its state is linearizable, and the cluster keeps working meanwhile.
+ * (`wal/snapshot-file.ts`). It contains every write acknowledged before the save began. The cluster keeps working
+ * during the save.
  */
 import { JangadaError } from '../../../base/errors.ts'
 import type { ClusterId } from '../../../base/ids.ts'
@@ -9,8 +10,8 @@ import { SnapshotFraming } from '../../wal/snapshot-file.ts'
 import type { MemberStore } from './member-store.ts'
 
 /**
- * The longest time for one save. The old values that a save needs stay in memory while the file is read, so
- * the time is bounded and only one save runs at a time.
+ * The longest time for one save. The old values that a save needs stay in memory while the client downloads the file,
+ * so the time is bounded and only one save runs at a time.
  */
 const saveMsMax = 600_000
 

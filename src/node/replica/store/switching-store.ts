@@ -57,7 +57,7 @@ export class SwitchingStore implements StoreAccess {
   }
 
   /**
-   * Forgets the member on this machine after it is gone. Later reads, through other members, never return a revision
+   * Drops the reference to a local member that is gone. Later reads, through other members, never return a revision
    * older than the local member's last revision.
    */
   #releaseLocal(): void {

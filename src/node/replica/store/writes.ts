@@ -35,8 +35,8 @@ export abstract class StoreWrites implements StoreAccess {
   }
 
   /**
-   * Commits and applies one command through the leader. Rejects like `StoreAccess.transact`. `isContinuation` marks the
-   * later commands of a revocation: see `PendingRevocations.continue`.
+   * Commits and applies one command through the leader. Rejects like `StoreAccess.transact`. Revoking a lease can take
+   * several commands, and `isContinuation` marks all but the first: see `PendingRevocations.continue`.
    */
   protected abstract propose(command: Command, isContinuation?: boolean): Promise<ApplyResult>
   abstract range(request: RangeRequest, consistency: Consistency): Promise<RangeResult>

@@ -9,8 +9,8 @@ import { resolveUnit } from '../units/unit-names.ts'
 
 const linesMax = 1000
 /**
- * The maximum number of printed entries that `--follow` remembers. Expiry by age is not enough, because entries from
- * a node whose clock is ahead stay recent for too long.
+ * The maximum number of printed entries that `--follow` remembers to avoid printing an entry twice. Expiry by age is
+ * not enough, because entries from a node whose clock is ahead stay recent for too long.
  */
 const printedMax = 10 * linesMax
 const pollMs = 1000

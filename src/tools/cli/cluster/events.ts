@@ -139,6 +139,6 @@ const lineOf = ({ atMs, severity, author, message }: PublicEvent) => [
   { text: author ? ` (by ${authorText(author)})` : '', colour: 'dim' as const },
 ]
 
-/** A machine may report any time, even one that `Date` cannot hold. */
+/** A machine may report any time, even one that `Date` cannot represent, so the time is capped. */
 const timeText = (atMs: number): string =>
   new Date(Math.min(atMs, 8e15)).toISOString().replace(/\.\d+Z$/, 'Z')

@@ -18,8 +18,8 @@ export const prompt = (environment: PromptEnvironment, ...question: Parameters<A
   dialogue(environment, (ask) => ask(...question))
 
 /**
- * Runs `talk`, which asks questions one after the other. The user may paste all answers at once: the input after one
- * answer belongs to the next, and the terminal does not show it in between.
+ * Runs `talk`, which asks questions one after the other. The user may paste all answers at once: input that follows one
+ * answer is kept for the next question, and echo stays off between the questions.
  */
 export async function dialogue<T>(
   environment: PromptEnvironment,

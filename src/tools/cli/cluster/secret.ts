@@ -61,7 +61,7 @@ const set = defineCommand({
 })
 
 function nextStep({ name, units }: SecretRow): string {
-  // A template does not run.
+  // Leave out templates such as `web@.service`, because they cannot be restarted.
   const runnableUnits = units.filter((unit) => !unit.includes('@.'))
   if (runnableUnits.length === 0)
     return `next: add "--secret ${name}" to the "docker run" line of a unit`

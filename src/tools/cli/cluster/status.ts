@@ -48,8 +48,8 @@ export const status = defineCommand({
 type Report = StatusReport<PublicUnitRow & Partial<UnitRow>>
 
 /**
- * On a restricted worker, even root needs a token for `/v1/status`. Without one, this function reads the
- * public status instead.
+ * On a restricted worker (a machine that is not allowed to become a voter), even root needs a token for `/v1/status`.
+ * Without one, this function reads the public status instead.
  */
 async function readStatus(node: NodeClient): Promise<Report> {
   try {
@@ -57,7 +57,8 @@ async function readStatus(node: NodeClient): Promise<Report> {
   } catch (error) {
     if (!isJangadaError(error, 'JGD_UNAUTHENTICATED')) throw error
     const report = await node.getPublicStatus()
-    // The cluster setting `status` may reduce the public status to counts.
+    // The cluster setting `status` can be set so that the public status has only counts, which is not enough for this
+    // report.
     if (!('units' in report)) throw error
     const own = await node.getNode()
     return { ...report, node: { ...own, role: 'worker' } }

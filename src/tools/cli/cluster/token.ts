@@ -94,7 +94,7 @@ const create = defineCommand({
   },
 })
 
-/** `disk=ssd` and `disk=nvme` allow both values, as in `MachineMetadata=`. */
+/** Groups the values by label. Giving both `disk=ssd` and `disk=nvme` allows either value, as in `MachineMetadata=`. */
 function valuesByLabel(labels: readonly string[]): Readonly<Record<string, readonly string[]>> {
   const values = new Map<string, readonly string[]>()
   for (const text of labels) {

@@ -2,7 +2,7 @@
  * The hidden command `jangada __complete LINE`, which the scripts of `scripts.ts` run at each Tab. LINE is the
  * command line up to the cursor. The command prints these lines:
  *
- * 1. `files`, `directories` or `none`: the paths that the shell adds to the candidates.
+ * 1. `files`, `directories` or `none`: which kind of paths the shell adds to the candidates.
  * 2. The word at the cursor, without quotes.
  * 3. The candidates for this whole word, one on each line. A description may follow after a space.
  *
@@ -51,8 +51,8 @@ export async function printCompletion(
   const sorted = [...new Map(matching.map((each) => [each.word, each])).values()].toSorted(
     (a, b) => (a.word < b.word ? -1 : 1),
   )
-  // The shell inserts the common prefix of all candidates. The first and the last candidate determine it, so truncating
-  // the list keeps both.
+  // The shell inserts the common prefix of all candidates. In a sorted list, the first and the last candidate determine
+  // that prefix, so the truncated list must keep both.
   const shown = sorted.filter((_, at) => at < candidatesMax - 1 || at === sorted.length - 1)
   const lines = shown.map(({ word, description }) => `${word} ${description ?? ''}`.trimEnd())
   environment.printLines([paths, typed.current, ...lines])
@@ -65,7 +65,8 @@ async function complete(
 ): Promise<Completion> {
   // bash also requests completions for the target of a redirection.
   if (/^[\d&]?[<>]+$/.test(previous.at(-1) ?? '')) return { ...nothing, paths: 'files' }
-  // The result has a `--` before the words that belong to the command of `compose exec` or `compose run`.
+  // `normalizeComposeArguments` inserts `--` before the container's command in `compose exec` and `compose run`. That
+  // command is not completed.
   const words = normalizeComposeArguments([...previous.slice(previous[0] === 'help' ? 1 : 0), ''])
   if (words.includes('--')) return nothing
   const globals = Object.entries(globalOptions).map(([name, option]) => ({ ...option, name }))

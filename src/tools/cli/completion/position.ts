@@ -3,11 +3,11 @@ import type { CommandModule } from 'yargs'
 import { type Definition, findSubcommand, type Parameter, readDefinition } from './definitions.ts'
 
 export interface Position {
-  /** The options of the command and of its parents. */
+  /** The options of the command and of its parent commands. */
   readonly options: readonly Parameter[]
   /** The subcommands that may follow. */
   readonly subcommands: readonly CommandModule[]
-  /** The option that waits for its value, if the last word is such an option. */
+  /** Set if the last word is an option that takes a value, so that the value comes next. */
   readonly openOption: Parameter | undefined
   /** The positional argument that may follow. */
   readonly positional: Parameter | undefined

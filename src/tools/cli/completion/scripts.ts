@@ -1,6 +1,6 @@
 /**
  * The scripts that connect a shell to `complete.ts`. They contain no list of commands, so a saved script works with
- * later releases. They never evaluate a candidate.
+ * later releases. They never evaluate a completion candidate as shell code.
  */
 
 /**

@@ -1,4 +1,4 @@
-/** Splits the command line before the cursor into words. The three shells agree on the quoting that matters here. */
+/** Splits the command line before the cursor into words. bash, zsh and fish agree on the quoting that matters here. */
 
 /** A word consists of these parts. The last quoted string may lack its closing quote. */
 const part = String.raw`'[^']*'?|"(?:\\.|[^"\\])*"?|\\.?|[^\s'"\\]+`
@@ -12,7 +12,7 @@ export interface TypedWords {
   readonly current: string
 }
 
-/** Runs nothing: a command substitution remains text. */
+/** Executes nothing: a command substitution such as `$(…)` is treated as plain text. */
 export function splitWords(
   line: string,
   readVariable: (name: string) => string | undefined,

@@ -1,4 +1,4 @@
-/** `up --canary N`: only the first N containers of each changed service get the new file. */
+/** `up --canary N`: only the first N containers of each changed service get the new unit file. */
 import { unitsOfService } from '../../../base/units/projects.ts'
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type { ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
@@ -6,8 +6,8 @@ import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { usageError } from '../command.ts'
 
 /**
- * Returns `services` with canaries. A service is updated as a whole if it is new, global, or has at most `count`
- * containers. Throws JGD_USAGE.
+ * Returns `services` with canaries. A service gets no canaries, and is updated completely, if it is new or global, or
+ * has at most `count` containers. Throws JGD_USAGE.
  */
 export function withCanaries(
   services: readonly ServiceRecord[],
@@ -35,8 +35,8 @@ export const runsEarlierVersion = ({ sub, containerId }: UnitRow): boolean =>
   containerId !== undefined && (sub === 'waiting' || sub === 'pulling')
 
 /**
- * Throws JGD_USAGE if new canaries follow an update that has not finished. The other containers would continue that
- * update, whose version may be broken. `rows` are the project's units.
+ * Throws JGD_USAGE if a service gets canaries while its previous update has not finished. The containers that are not
+ * canaries would continue that previous update, whose version may be broken. `rows` are the project's units.
  */
 export function requireFinishedUpdates(
   project: string,

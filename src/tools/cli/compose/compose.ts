@@ -44,7 +44,8 @@ const takesValue =
 
 /**
  * Rewrites the forms of Docker Compose's command lines that yargs cannot parse. `-f` means `--file` before the
- * subcommand, and `--follow` after `logs`. All words after the service of `exec` or `run` belong to the command.
+ * subcommand, and `--follow` after `logs`. In `exec` and `run`, all words after the service name are the command to run
+ * in the container.
  */
 export function normalizeComposeArguments(argv: readonly string[]): readonly string[] {
   const nextWord = (from: number): number => {
@@ -60,7 +61,8 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
       argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word)),
     )
   const command = nextWord(subcommand + 1) + 1
-  // After `run`, Docker Compose reads `-p` as `--publish`. Here it does so if the value looks like a port.
+  // After `run`, Docker Compose reads `-p` as `--publish`. Jangada does the same only if the value looks like a port.
+  // Otherwise `-p` means `--project-name`.
   const isPublish = (word: string, at: number): boolean =>
     argv[subcommand] === 'run' &&
     at > subcommand &&

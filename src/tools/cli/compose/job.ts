@@ -1,4 +1,7 @@
-/** `compose job`. The job's instances are separate units that belong to no revision of the project. */
+/**
+ * `compose job` runs a service as a job: to completion, once for each row of a table of parameters. The units that run
+ * the rows are not part of any revision (deployed version) of the project.
+ */
 import { assert } from '../../../base/assert.ts'
 import { isJangadaError } from '../../../base/errors.ts'
 import { jobExistsError } from '../../../base/units/jobs.ts'

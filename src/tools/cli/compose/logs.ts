@@ -52,7 +52,8 @@ export const logs = defineCommand({
     const names = [...serviceOf.keys()]
     const patterns = new Set(names.map((name) => name.replace(/@\d+\./, '@*.')))
     const query = { unit: names.length > namesMax ? [...patterns] : names, tail: args.tail, follow }
-    // Only a global service has several containers with the same unit.
+    // The containers of a global service share one unit name, which has no `@`. So their label also has the machine
+    // name.
     const labelOf = ({ unit, machineName }: Origin): string =>
       `${containerName(project, unit)}${unit.includes('@') ? '' : `@${machineName}`}`
     const toJson = (record: LogRecord): unknown =>

@@ -1,6 +1,8 @@
 /**
- * `up` asks for a plan first. It refuses a deployment after which no machine could run a container that runs now. It also
- * guards groups: they leave a machine immediately if a new file does not let them stay, without waiting for their turn.
+ * Before `compose up` deploys, it requests a dry-run placement plan from the cluster. It refuses the deployment if a
+ * running container would be left without a machine. It also checks groups (units that share a machine). If a new unit
+ * file rules out a group's machine, the group moves at once, outside the order of the rolling update. That causes a
+ * warning, or an error if several containers of a service move and none stays.
  */
 import { JangadaError } from '../../../base/errors.ts'
 import { filesOfService, unitsOfService } from '../../../base/units/projects.ts'
@@ -24,7 +26,8 @@ export async function checkPlacement(
   { before, after, running }: Change,
 ): Promise<readonly string[]> {
   const [oldFiles, newFiles] = [filesByUnit(project, before), filesByUnit(project, after)]
-  // A plan cannot remove units, so it would miss the ports and the memory that they leave to others.
+  // Skip the check if the deployment removes units. A dry-run plan cannot remove units, so it would not see the ports
+  // and memory that they free.
   if (!new Set(oldFiles.keys()).isSubsetOf(newFiles)) return []
   const units = [...newFiles]
     .filter(([name, file]) => oldFiles.has(name) && file !== oldFiles.get(name))
@@ -36,7 +39,8 @@ export async function checkPlacement(
     const own = unitsOfService(project, { name, replicas }).filter((unit) => running.has(unit))
     const rowsWith = (change: PlanRow['change']): readonly PlanRow[] =>
       rows.filter((row) => row.change === change && own.includes(row.unit))
-    // A unit that cannot leave a draining machine waits too, but it keeps running.
+    // Only a unit that both stops and waits has no machine. A unit that cannot leave a draining machine also waits, but
+    // it keeps running.
     const stopped = new Set(rowsWith('stop').map(({ unit }) => unit))
     const waiting = rowsWith('wait').find(({ unit }) => stopped.has(unit))
     if (waiting !== undefined) throw noMachineError(project, name, waiting)

@@ -21,8 +21,8 @@ import { jsonLines } from '../json-lines.ts'
 import { problemText } from './project.ts'
 
 /**
- * The size limit of a mounted path, unless `--upload` names it. A larger directory is usually the data of a database
- * that once ran on this computer.
+ * The size limit for uploading a mounted path. It does not apply to paths given with `--upload`. A larger directory is
+ * usually the data of a database that once ran on this computer.
  */
 const uploadBytesMax = 16 * 2 ** 20
 /** The cluster enforces the same limit. */
@@ -47,7 +47,9 @@ export function draftService(plan: ProjectPlan, service: ServicePlan): ServiceRe
   return { name, replicas, ports, file: unitFileOf(plan, service, placeholders) }
 }
 
-/** Resolves with the services as the cluster records them. No unit changes yet. */
+/**
+ * Uploads, builds and stores what the services need. Resolves with the service records to deploy. No unit changes yet.
+ */
 export async function prepareServices(
   plan: ProjectPlan,
   options: PrepareOptions,
@@ -168,8 +170,8 @@ async function storeSecret(
 }
 
 /**
- * The earlier builds that may be reused. A privileged service never reuses a build of an unprivileged user, because
- * that user could have recorded any image as its result.
+ * The earlier builds that may be reused. A privileged service never reuses a build that an unprivileged user has
+ * deployed, because that user could have recorded any image as the result of the build.
  */
 function reusableBuilds(
   plan: ProjectPlan,

@@ -61,7 +61,7 @@ const inputName = 'standard input'
 /** The size limit of standard input, which guards against an endless stream. Compose files are far smaller. */
 const inputBytesMax = 16 * 2 ** 20
 
-/** Reads the file of `--file -`. Rejects with JGD_USAGE. */
+/** Reads the Compose file from standard input, for `--file -`. Rejects with JGD_USAGE. */
 async function readInput(
   args: ProjectArguments & { readonly table?: string },
 ): Promise<Uint8Array> {
@@ -109,8 +109,9 @@ export async function readProject(args: ProjectArguments): Promise<LocalProject>
 }
 
 /**
- * The name of the project. With `--project-name`, no file is needed. Rejects with JGD_COMPOSE_INVALID if an error makes the
- * name uncertain, because the command would then act on another project. Other errors do not matter here.
+ * The name of the project. With `--project-name`, no file is needed. Rejects with JGD_COMPOSE_INVALID if an error in
+ * the Compose file makes the name uncertain, because the command might then act on the wrong project. Other errors do
+ * not matter here.
  */
 export async function projectNameOf(args: ProjectArguments): Promise<string> {
   if (args['project-name'] !== undefined) return args['project-name']

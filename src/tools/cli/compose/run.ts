@@ -1,4 +1,7 @@
-/** `compose run`. The container is a unit of the project, but belongs to no revision. */
+/**
+ * `compose run`. Its one-off container runs as a unit of the project, but is not part of any revision (deployed
+ * version) of the project.
+ */
 import { oneOffName, oneOffOf } from '../../../core/compose/one-off.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { splitWords } from '../../../core/compose/process.ts'
@@ -19,7 +22,7 @@ import { statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
 import { unplacedMsMax } from './wait.ts'
 
-/** How long to retry an unreachable node. The command keeps running while that node restarts. */
+/** How long to retry an unreachable node. The container keeps running while that node restarts. */
 const nodeRestartMsMax = 60_000
 
 /** Options of `docker compose run`. They are declared so that the error can say what to do instead. */
@@ -46,7 +49,7 @@ function withValue(variable: string, lookup: Lookup): readonly string[] {
 }
 
 function refuseUnsupportedOptions(args: Readonly<Record<string, unknown>>): void {
-  // Jangada's own `--volume` takes only a path.
+  // Jangada's own `--volume` takes only a path. A value with a colon is meant as Docker's `-v SOURCE:TARGET`.
   const mounts = String(args['volume']).includes(':')
   const option = mounts
     ? 'v'
@@ -125,12 +128,14 @@ export const run = defineCommand({
       await node.submitUnit(unit, { file: prepared?.file, desired: 'launched' })
       args.setExitCode(await runAttached(args, node, { project: plan.name, unit, hasTerminal }))
     } finally {
-      // Ctrl-C ends the other requests, but must not leave the container running.
+      // Ctrl-C aborts the command's signal, but must not leave the container running. So this request gets its own
+      // signal.
       const { signal } = new AbortController()
       await openNode({ ...args, environment: { ...environment, signal } })
         .destroyUnit(unit)
         .catch((error: unknown) => {
-          // If the cluster refused the unit, the unit does not exist. This error must not hide that refusal.
+          // If the cluster refused the unit, there is nothing to destroy. Ignore JGD_UNIT_UNKNOWN, so that it does not
+          // hide the refusal.
           if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
         })
     }

@@ -20,7 +20,7 @@ import {
 import { containerName } from './ps.ts'
 import { finishDeployment, type Rollout, type WaitArguments, waitOptions } from './wait.ts'
 
-/** The list of units may be stale. After this time, it is assumed to include this command's own changes. */
+/** The list of units may be stale. After this time, the list is assumed to include this command's own changes. */
 const listLagMsMax = 5000
 
 /**

@@ -131,7 +131,8 @@ export const up = defineCommand({
       mustKeepRunning: longRunning,
     }
     await finishDeployment(args, node, result)
-    // The machines set up their encryption only when the first project is spread, so the warning comes last.
+    // The machines set up encryption between them only when the first project is spread over several machines. So check
+    // for unencrypted traffic after the deployment.
     const warning = plan.isSpread ? await encryptionWarning(node) : undefined
     if (warning !== undefined) args.environment.stderr(warning)
   },
@@ -139,7 +140,7 @@ export const up = defineCommand({
 
 /**
  * With `--force-recreate`, marks each unit file with the new revision number, so that its containers are replaced.
- * Otherwise the file keeps its previous mark, so that the mark causes no change.
+ * Otherwise the file keeps its previous mark, because removing the mark would also replace the containers.
  */
 const withRecreations = (
   args: { readonly 'force-recreate': boolean | undefined },
@@ -155,8 +156,8 @@ const withRecreations = (
 
 /**
  * Refuses an update that would stop healthy containers outside the order of a rolling update, or leave them without a
- * machine, and prints warnings. Resolves with the running units that must keep running after it. Rejects with JGD_USAGE
- * and JGD_CONFLICT.
+ * machine. Prints warnings about lesser problems. Resolves with the running units that must keep running after the
+ * update. Rejects with JGD_USAGE and JGD_CONFLICT.
  */
 async function checkUpdate(
   { environment }: ProjectArguments,

@@ -17,9 +17,15 @@ import { containerName, printContainers, statusText } from './ps.ts'
 
 /** A container that has restarted this often during the wait is not going to stay up. */
 const restartsMax = 8
-/** The leader places a unit within milliseconds, if a machine may run it. */
+/**
+ * A unit without a machine is reported after this time. The leader places a unit within milliseconds if any machine can
+ * run it.
+ */
 export const unplacedMsMax = 2000
-/** A container that exits immediately is reported as running for a moment. */
+/**
+ * A state is trusted only after it has lasted this long, because a container that exits immediately is reported as
+ * running for a moment.
+ */
 const steadyMs = 1000
 /** The longest wait for the leader to complete an update or roll it back. The leader normally needs much less. */
 const verdictMsMax = 10_000
@@ -63,7 +69,7 @@ export interface Rollout {
   readonly mustKeepRunning?: ReadonlySet<string>
 }
 
-/** Waits as the options say, prints the containers, and sets the exit code. */
+/** Waits for the deployment unless `--no-wait` is given, prints the containers, and sets the exit code. */
 export async function finishDeployment(
   args: WaitArguments,
   node: NodeClient,
@@ -108,7 +114,8 @@ async function followRollback(
     cause,
     `The cluster goes back from revision ${failed.number} to the services of revision ${failed.number - 1}`,
   ])
-  // Deploying the same services again changes nothing, but returns the hashes to wait for.
+  // Deploying the same services again changes nothing, but returns the hashes of the unit files, which the wait needs
+  // to recognise the restored version.
   const response = await deploy(node, project, { services, start: [], basedOn: number })
   await finishDeployment(args, node, { project, response, services, start })
 }
@@ -161,7 +168,8 @@ class RolloutWait {
       const unchangedMs = environment.monotonicMs() - this.#changedMs
       const waiting = units.filter(({ outcome }) => outcome === 'waiting')
       const failed = units.find(({ outcome }) => outcome === 'failed')
-      // The leader decides whether an update with "failure_action: rollback" has failed.
+      // With "failure_action: rollback", the leader decides whether the update has failed. So keep waiting while the
+      // leader still watches some units.
       const isWatched = watchedUnits.length > 0 && unchangedMs < steadyAfterMs + verdictMsMax
       if (failed !== undefined && !isWatched && (unchangedMs >= steadyMs || !hasChanges))
         return this.#giveUp(failed.unit, 'has failed')

@@ -68,7 +68,7 @@ const add = defineCommand({
       })
     }
     const connection = await chooseConnection(args)
-    // This checks the form of the endpoint and the token, also with --no-check.
+    // `openConnection` checks the syntax of the endpoint and the token, even with --no-check.
     const client = openConnection(environment, connection)
     if (args.check) await new NodeClient(async () => client, environment).getVersion()
     const saved = { ...connection, name }
@@ -194,7 +194,7 @@ const rm = defineCommand({
     const { configFiles } = environment
     if (name === localContext.name) throw usageError('the context local cannot be removed')
     if (!(await contextNames(configFiles)).includes(name)) throw unknownContextError(name)
-    // Otherwise the next command would go to another cluster, which nobody has chosen.
+    // The current context cannot be removed, or the next command would go to a cluster that the user has not chosen.
     if (name === (await currentContextName(configFiles))) {
       throw new JangadaError('JGD_CONFLICT', `${name} is the current context`, {
         hint: 'choose another one first, for example: jangada context use local',

@@ -1,6 +1,6 @@
 /**
- * A context is a name for an endpoint and its credentials. Each context is one file, and another file names the
- * current context. So commands that run at the same time cannot undo each other's changes.
+ * A context is a name for an endpoint and its credentials. Each context is one file, and a separate file contains the
+ * name of the current context. So commands that run at the same time cannot undo each other's changes.
  */
 import { JangadaError } from '../../../base/errors.ts'
 import type { ConfigFiles } from '../../../ports/files/config-files.ts'

@@ -48,7 +48,9 @@ interface Upload {
   readonly name: string | undefined
 }
 
-/** If no node runs on this machine, the state directory keeps the image until the node starts. */
+/**
+ * If no node runs on this machine, the image is stored in the state directory, where the node finds it when it starts.
+ */
 async function upload(
   args: GlobalArguments,
   { file, sha256, stateDirectory, name }: Upload,

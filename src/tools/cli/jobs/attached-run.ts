@@ -1,6 +1,6 @@
 /**
- * Connects the standard streams to a job of one row, whose file has `WaitForAttach=true`. The container starts only when
- * this client attaches, so the client decides whether the command runs again.
+ * Connects the standard streams to a job that runs a single container, and whose unit file has `WaitForAttach=true`.
+ * The container starts only when this client attaches, so the client decides whether the command runs again.
  */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { instanceName, startFailurePrefix } from '../../../base/units/jobs.ts'
@@ -17,9 +17,12 @@ import { followJob, openNodeWithTimeout, isOutage, StallWatch } from './wait.ts'
 
 export interface AttachOptions {
   readonly hasTerminal: boolean
-  /** How many times the command may start. A start that loses its machine counts too, because its output was printed. */
+  /**
+   * How many times the command may start. A run that is cut short by the loss of its machine counts too, because its
+   * output was already printed.
+   */
   readonly attempts: number
-  /** The job has a deadline, so it may wait for a machine that can run it. */
+  /** True if the job has a deadline. The client then waits for a machine that can run the job, instead of giving up. */
   readonly waitsForMachine: boolean
 }
 
@@ -81,7 +84,7 @@ export class AttachedRun {
 
   /**
    * Whether the last start exited with 0 and the leader has begun no new attempt. Each attempt changes the instance's
-   * unit file, and thus its hash. Losing the machine does not.
+   * unit file, and thus its hash. Losing the machine does not change the hash.
    */
   #hasSucceeded({ hash }: UnitRow): boolean {
     return this.#exitCode === 0 && hash === this.#stateBeforeStart?.hash

@@ -1,4 +1,7 @@
-/** Turns a command line into the request for a new job. */
+/**
+ * Turns a command line into the request for a new job. A job runs a container once for each row of a table of
+ * parameters.
+ */
 import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError } from '../../../base/errors.ts'
 import { jobLimits } from '../../../base/units/jobs.ts'
@@ -43,7 +46,7 @@ function allowanceOf(value: string): (total: number) => number {
   throw new Error(`"${value}" is neither a number of rows nor a share such as 5%`)
 }
 
-/** The options that also apply to a job of one row. */
+/** The options that also apply to a job without a table, which has a single row. */
 export const limitOptions = {
   attempts: wholeNumber(
     'Attempts per row before it counts as failed (default 1)',

@@ -1,4 +1,7 @@
-/** Explains why a job makes no progress, and why its rows have failed. */
+/**
+ * Explains why a job makes no progress, and why its rows have failed. A job runs a container once for each row of its
+ * parameter table.
+ */
 import { isJangadaError } from '../../../base/errors.ts'
 import { jobNameOf } from '../../../base/units/jobs.ts'
 import { reasonsByMachine } from '../../../base/text/reasons.ts'
@@ -25,8 +28,8 @@ const emptyOnError = <T>(explanation: Promise<readonly T[]>): Promise<readonly T
   })
 
 /**
- * Explains why the job is blocked, or why none of its instances runs. Otherwise the result is empty. The requests
- * examine the whole cluster.
+ * Explains why the job is blocked, or why none of its instances runs. Otherwise the result is empty. This is expensive,
+ * because the requests examine the whole cluster.
  */
 export function explainStall(node: NodeClient, job: JobSummary): Promise<readonly string[]> {
   if (job.isBlocked) return Promise.resolve([`${job.name} starts no more rows: ${job.message}`])

@@ -1,4 +1,4 @@
-/** Shows the progress of a job on one line. */
+/** Shows the progress of a job on one line. A job runs its container once for each row of its parameter table. */
 import { escapeControlCharacters } from '../../../base/text/control-characters.ts'
 import type { Colour } from '../colour.ts'
 import { durationText } from '../format.ts'
@@ -15,7 +15,9 @@ export const stateText = ({ state, isBlocked, isStopping }: JobSummary): string 
 export const stateColour = ({ state, isBlocked }: JobSummary): Colour | undefined =>
   state === 'failed' || isBlocked ? 'red' : state === 'stopped' ? 'yellow' : undefined
 
-/** For example `12.5/s`, or `3.0/min` for slow rows. Empty while the rate is unknown, and for a single row. */
+/**
+ * For example `12.5/s`, or `3.0/min` for slow rows. Empty while the rate is unknown, and for a job with a single row.
+ */
 export function rateText({ rowsPerSecond: rate, total }: JobSummary): string {
   if (rate === null || total === 1) return ''
   const [count, unit] =
@@ -61,7 +63,8 @@ export class ProgressLine {
     const { stderr, unfiltered, monotonicMs, isOutputTty, terminal } = this.#environment
     if (text === this.#text) return
     if (this.#canOverwriteLine) {
-      // After a wrap, the carriage return would reach only the second half of the line.
+      // Truncate the text to the terminal's width. If it wrapped, the carriage return could overwrite only its last
+      // part.
       const width = ((isOutputTty && terminal.size().columns) || columnsDefault) - 1
       const shown = escapeControlCharacters(text).slice(0, width)
       if (shown !== this.#text) unfiltered.stderr(`\r${shown.padEnd(this.#text.length)}`)

@@ -1,11 +1,13 @@
-/** Reads the stream of a job's results. */
+/** Reads the stream of a job's results: one JSON line for each finished row of the job's parameter table. */
 import { JangadaError } from '../../../base/errors.ts'
 import { jobLimits } from '../../../base/units/jobs.ts'
 import { lineBatches } from '../../../base/text/lines.ts'
 import type { JobResult, JobResultLine } from '../../../node/api/jobs/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 
-/** JSON at most doubles the size of a row's files. The rest is room for their escaped names. */
+/**
+ * JSON encoding at most doubles the size of a row's result files. The rest of the factor 8 is for their escaped names.
+ */
 const lineLengthMax = 8 * jobLimits.resultBytes
 
 const tooLongError = (): JangadaError =>
@@ -16,7 +18,10 @@ const cutOffError = (): JangadaError =>
     hint: 'run the command again',
   })
 
-/** Yields the results in the order of the rows. Throws unless the node has confirmed that there are no more. */
+/**
+ * Yields the results in the order of the rows. Throws if the stream ends without the node's final `count` line, which
+ * confirms that the results are complete.
+ */
 export async function* readResults(
   node: NodeClient,
   job: string,

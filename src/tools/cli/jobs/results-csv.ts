@@ -1,7 +1,10 @@
 /** Converts the results of a job into the records of a CSV file. */
 import type { JobResult } from '../generated/api.ts'
 
-/** The header has a column for each result file. To find their names, this many results or characters are buffered. */
+/**
+ * The header has a column for each result file. To find the file names before writing the header, results are buffered
+ * until they reach this count or this length in characters.
+ */
 const sampleMax = { results: 1000, length: 32 * 2 ** 20 }
 const fileColumnsMax = 64
 /** A result file with more characters is not included in the CSV. */
@@ -33,7 +36,7 @@ const reservedColumnNames = new Set([
   'output',
 ])
 
-/** The files that fit into a cell, without their last newline. */
+/** The content of each text file that fits into a cell, without its trailing newline, by file name. */
 const smallTexts = ({ files }: JobResult): ReadonlyMap<string, string> =>
   new Map(
     Object.entries(files).flatMap(([name, file]) =>
@@ -44,7 +47,7 @@ const smallTexts = ({ files }: JobResult): ReadonlyMap<string, string> =>
   )
 
 export interface CsvOptions {
-  /** The columns of the job's table. */
+  /** The columns of the job's parameter table. */
   readonly columns: readonly string[]
   readonly hasOutput: boolean
   /** Called for each result with the number of its files whose content is not in the CSV. */

@@ -1,4 +1,4 @@
-/** `job results`. */
+/** `jangada job results` prints the result of each row of a job's parameter table. */
 import { fromBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import type { JobResult } from '../generated/api.ts'
@@ -89,7 +89,10 @@ async function* csvLines(
   for await (const record of csvRecords(all, options)) yield stringify([record])
 }
 
-/** Passes the results on. A file with an unusable name does not keep the other files from being saved. */
+/**
+ * Saves the files of each result in `directory/ROW`, then yields the result. A file with an invalid name is reported,
+ * and the other files are still saved.
+ */
 async function* savingFiles(
   { environment, setExitCode }: GlobalArguments,
   directory: string,

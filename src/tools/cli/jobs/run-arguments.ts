@@ -7,7 +7,7 @@ import { usageError } from '../command.ts'
 /** The hidden option that takes a flag of Docker, as `NAME` or `NAME=VALUE`. */
 export const dockerFlagOption = 'docker-flag'
 
-/** The options of `run` and the global options that are followed by a value. */
+/** Matches the options that take a value, both those of `run` and the global ones. */
 const takesValue =
   /^--(?:name|attempts|timeout|deadline|retention|machine-label|context|endpoint|token-file|cert-file|token)$/
 /** The boolean options of `run` itself, including their `--no-` forms. */
@@ -42,7 +42,10 @@ function takeDockerFlags(words: string[]): readonly string[] | undefined {
   )
 }
 
-/** yargs would take the image for the value of an unknown option, and report only that the image is missing. */
+/**
+ * Throws for an unknown option. Otherwise yargs would read the image as the value of that option, and report only that
+ * the image is missing.
+ */
 function requireOwnOption(word: string): void {
   const [name = ''] = word.split('=')
   if (takesValue.test(name) || ownSwitch.test(name)) return
@@ -70,7 +73,10 @@ export function normalizeRunArguments(argv: readonly string[]): readonly string[
   return [...result, image, ...(command[0] === '--' ? [] : ['--']), ...command]
 }
 
-/** Reads the values of `dockerFlagOption`. As in Docker, `-e NAME` passes a variable of this shell on, if it is set. */
+/**
+ * Reads the values of `dockerFlagOption`. As in Docker, `-e NAME` without a value copies the variable from the user's
+ * environment, if it is set there.
+ */
 export const dockerFlagsOf = (
   values: readonly string[],
   readVariable: (name: string) => string | undefined,
@@ -102,7 +108,7 @@ export function unitFileOf({ flags, words, machineLabels, isAttached }: Containe
   return [
     '[Service]',
     `ExecStart=/usr/bin/docker run ${[...flagWords, ...words].map(quoteWord).join(' ')}`,
-    // The longer of the two timeouts applies.
+    // The longer of `--stop-timeout` and `TimeoutStopSec=` applies, so 1ms lets `--stop-timeout` decide.
     `TimeoutStopSec=${hasStopTimeout ? '1ms' : stopTimeoutSeconds}`,
     '',
     '[X-Fleet]',

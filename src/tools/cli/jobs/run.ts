@@ -1,4 +1,7 @@
-/** `jangada run` takes the arguments of `docker run`, and runs the container once, as a job with a single row. */
+/**
+ * `jangada run` takes the arguments of `docker run`, and runs the container once, as a job whose parameter table has a
+ * single row.
+ */
 import { isJangadaError } from '../../../base/errors.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import type { CliEnvironment } from '../environment.ts'
@@ -9,7 +12,10 @@ import { limitOptions, readNewJob, startJob } from './new-job.ts'
 import { dockerFlagOption, dockerFlagsOf, unitFileOf } from './run-arguments.ts'
 import { detachOption, openNodeWithTimeout, waitUnlessDetached } from './wait.ts'
 
-/** Attached jobs are kept only briefly: the user has seen their output, and a script may run thousands of them. */
+/**
+ * Jobs that run without `--detach` are kept only briefly: the user has seen their output, and a script may run
+ * thousands of them.
+ */
 const attachedRetentionMs = 3_600_000
 
 export const run = defineCommand({

@@ -46,7 +46,10 @@ const create = defineCommand({
   },
 })
 
-/** For example `2027-03-28 03:00:00`, in the schedule's time zone. Swedish writes dates as ISO 8601 does. */
+/**
+ * For example `2027-03-28 03:00:00`, in the schedule's time zone. The Swedish locale is used because it formats dates
+ * as ISO 8601 does.
+ */
 const localText = (atMs: number, { timeZone }: Schedule): string =>
   new Date(atMs).toLocaleString('sv-SE', { timeZone })
 
@@ -57,7 +60,7 @@ function stateText(schedule: Schedule, nowMs: number): string {
   return `The schedule ${name} runs next at ${next}`
 }
 
-/** The state of the last run's job, or else what has happened to the run. */
+/** The state of the job that the last run started. If there is no such job, the outcome of the run itself. */
 const resultOf = ({ lastRun, lastJob }: Schedule): string =>
   (lastRun?.outcome === 'started' ? lastJob?.state : undefined) ?? lastRun?.outcome ?? ''
 

@@ -1,4 +1,7 @@
-/** `jangada job stop`. A job is `stopped` as soon as its units are deleted, so the command also waits for their containers. */
+/**
+ * `jangada job stop`. A job is `stopped` as soon as its units are deleted, while their containers may still run. The
+ * command therefore also waits until the containers have exited.
+ */
 import { defineCommand } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import type { JobSummary } from '../generated/api.ts'
@@ -78,8 +81,8 @@ class StopWait {
   }
 
   /**
-   * Resolves with false after Ctrl-C or the timeout. A lost machine may never answer, so its containers cause only a
-   * warning.
+   * Resolves with false after Ctrl-C or the timeout. Does not wait for containers on lost machines, which might never
+   * answer, but prints a warning about them.
    */
   async #waitForContainers(job: string): Promise<boolean> {
     const { environment, json } = this.#args
@@ -100,8 +103,8 @@ class StopWait {
   }
 
   /**
-   * The removed instances that are still on a machine. Excludes the new instances of a rerun. Undefined if the node
-   * does not answer.
+   * The job's units that were deleted but are still on a machine. If the job was started again meanwhile, its new units
+   * are not included. Undefined if the node does not answer.
    */
   async #readRemovedInstances(job: string) {
     try {

@@ -1,4 +1,4 @@
-/** Reads the table of a job from CSV or JSON lines, and converts it to the body of `uploadJobTable`. */
+/** Reads the parameter table of a job from CSV or JSON lines, and converts it to the body of `uploadJobTable`. */
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { describeError, type JangadaError } from '../../../base/errors.ts'
 import { jobLimits } from '../../../base/units/jobs.ts'
@@ -13,7 +13,7 @@ const lineLengthMax = 6 * jobLimits.rowBytes
  */
 const sampleLines = 1000
 const chunkLength = 64 * 1024
-/** A decoder puts this character in the place of bytes that are not UTF-8. */
+/** A decoder replaces bytes that are not valid UTF-8 with this character. */
 const replacementCharacter = '\ufffd'
 const notUtf8 = 'the line is not UTF-8: save the table with that encoding'
 
@@ -54,7 +54,10 @@ export async function* tableUpload(
   yield utf8(chunk)
 }
 
-/** Finds the first visible character. It identifies the format, because a CSV column name cannot begin with `{`. */
+/**
+ * Returns the first non-whitespace character, and all chunks including those already read. The character identifies the
+ * format, because a CSV column name cannot begin with `{`.
+ */
 async function peek(source: AsyncIterable<Uint8Array>) {
   const [iterator, decoder] = [source[Symbol.asyncIterator](), new TextDecoder()]
   const read: Uint8Array[] = []
@@ -86,7 +89,7 @@ async function* csvRecords(
   const parser = parse({
     bom: true,
     skip_empty_lines: true,
-    // `findRowProblem` has the clearer message.
+    // Leave the check of the column count to `findRowProblem`, whose message is clearer.
     relax_column_count: true,
     max_record_size: lineLengthMax,
     record_delimiter: ['\r\n', '\n', '\r'],
@@ -100,7 +103,7 @@ async function* csvRecords(
     }
     if (error) throw refuse(parser.info.lines, `the CSV is not valid: ${error.message}`)
   }
-  // The callbacks of `write` and `end` get the same errors.
+  // Ignore error events: the callbacks of `write` and `end` get the same errors.
   parser.on('error', () => undefined)
   for await (const chunk of chunks) yield* parsedAfter((done) => parser.write(chunk, done))
   yield* parsedAfter((done) => parser.end(done))
@@ -166,7 +169,10 @@ const exactJson = JSON as unknown as {
   rawJSON(text: string): unknown
 }
 
-/** A value that is not a string becomes its JSON. A number keeps its digits, because it may be a 64-bit id. */
+/**
+ * A value that is not a string becomes its JSON. A number is copied digit for digit, because it may be a 64-bit id that
+ * a JavaScript number would round.
+ */
 function parseObject(text: string, refuse: (reason: string) => JangadaError): JsonLine['object'] {
   if (!text.trimStart().startsWith('{')) throw refuse('the line is not a JSON object')
   try {

@@ -10,13 +10,13 @@ import { printJson } from '../output.ts'
 import { explainStall, failureLines, nextStep, readFailures } from './problems.ts'
 import { ProgressLine, progressText, stateColour } from './progress.ts'
 
-/** The short pause applies while a job may end at any moment. */
+/** The pause between polls. `short` applies while the job is expected to end within a few seconds. */
 const pollMs = { short: 100, usual: 500 }
 /** The request timeout. A machine that has lost power does not close its connections, so a request could hang. */
 const responseMsMax = 15_000
 /** The longest outage to wait for: enough for a reboot of the node's machine. */
 const outageMsMax = 300_000
-/** The first and the longest pause before a job without progress is examined. */
+/** The initial and the maximum delay before `StallWatch` checks why a job makes no progress. */
 const stallMs = { first: 2000, max: 60_000 }
 
 const outageCodes = new Set(['JGD_UNREACHABLE', 'JGD_NO_QUORUM', 'JGD_OVERLOADED'])
@@ -53,7 +53,8 @@ export async function* followJob(
   for (;;) {
     const yieldedMs = monotonicMs()
     yield update
-    // The caller may have been attached to the container for hours. That time must not count as an outage.
+    // Before resuming this generator, the caller may have been attached to the container for hours. That time must not
+    // count as an outage.
     if (monotonicMs() - yieldedMs > responseMsMax) answeredMs = busySinceMs = monotonicMs()
     if (update.job.state !== 'running') return
     const isNearEnd = (update.job.leftMs ?? monotonicMs() - busySinceMs) < 3000
@@ -62,7 +63,8 @@ export async function* followJob(
     try {
       const { job, stale } = await openNodeWithTimeout(args).getJob(first.name)
       if (job.createdMs !== first.createdMs) throw jobReplacedError(first.name)
-      // A worker may forward this request to a member that has not seen the rerun yet.
+      // If the job was just rerun, a worker may forward this request to a member that still has the previous run
+      // (`round`). Ignore such a response.
       update = { job: job.round < first.round ? first : job, outage: stale ? 'no quorum' : '' }
       if (!stale) answeredMs = monotonicMs()
     } catch (error) {
@@ -100,7 +102,7 @@ export class StallWatch {
     this.#args = args
   }
 
-  /** Resolves with the lines of a new explanation, or with none. */
+  /** Resolves with the lines that explain the stall. Empty if there is nothing new to report. */
   async check(job: JobSummary): Promise<readonly string[]> {
     const nowMs = this.#args.environment.monotonicMs()
     if (job.done + job.failed !== this.#finishedRows) {
@@ -145,7 +147,7 @@ async function waitForEnd(
   return undefined
 }
 
-/** Prints a job that has ended, or whose end the command does not wait for. */
+/** Prints the summary of a job: after it has ended, or immediately if the command does not wait. */
 export function printJob({ environment, json }: GlobalArguments, job: JobSummary): void {
   if (json) return printJson(environment, { job })
   const { name, state, message, startedMs, endedMs } = job

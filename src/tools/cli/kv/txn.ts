@@ -8,7 +8,7 @@ import { valueText } from './values.ts'
 import type { RunTransactionRequest } from '../generated/api.ts'
 import { readTextFile } from '../text-file.ts'
 
-/** This is far more than a node accepts. */
+/** Limits only how much input the command reads. The node's own limit for a transaction is far lower. */
 const inputBytesMax = 8 * 2 ** 20
 
 export const txn = defineCommand({

@@ -63,7 +63,7 @@ export const watch = defineCommand({
 const isTemporary = (error: unknown): boolean =>
   isJangadaError(error, 'JGD_NO_QUORUM') || isJangadaError(error, 'JGD_SHUTTING_DOWN')
 
-/** Prints the changes, and yields each revision up to which all changes were printed. */
+/** Prints the changes. After each event, yields the revision up to which all changes have been printed. */
 async function* printChanges(
   args: GlobalArguments,
   query: QueryOf<'watchKeys'>,

@@ -93,7 +93,7 @@ function printProblems({ environment }: GlobalArguments, rows: readonly BootRow[
   }
 }
 
-/** The argument that identifies the machine in the remedy's commands. */
+/** The short machine id or the MAC address, as it appears in the commands that `problem.remedy` suggests. */
 const argumentOf = (boot: BootRow | undefined): string =>
   boot?.machine?.slice(0, 8) ?? boot?.mac ?? ''
 
@@ -130,7 +130,8 @@ async function followBoots(
 ): Promise<void> {
   const lineOf = (boot: BootRow): string =>
     `${nameOf(boot)} ${boot.stage}${boot.problem === null ? '' : `: ${boot.problem.cause}`}`
-  // Prefer the machine id as the key, because a pending machine may report the MAC address of another machine.
+  // Prefer the machine id as the key, because a machine that is not admitted yet might report the MAC address of
+  // another machine.
   const keyOf = (boot: BootRow): string => boot.machine ?? boot.mac
   environment.whenOutputCloses('exit')
   let known = new Map(first.boots.map((boot) => [keyOf(boot), lineOf(boot)]))

@@ -22,8 +22,8 @@ interface DrainRequest {
   /** Undefined means no time limit. */
   readonly deadlineMs: number | undefined
   /**
-   * The machine leaves the cluster after the drain. If it may not leave, the request is refused before the
-   * drain begins.
+   * True if the machine is to leave the cluster after the drain. If it is not allowed to leave, the request is refused
+   * before the drain begins.
    */
   readonly leavesCluster?: boolean
 }
@@ -47,7 +47,7 @@ export async function findMachine(node: NodeClient, id: string): Promise<Machine
 
 /**
  * Waits until the machine has no units to move. False when the wait was interrupted, the drain was cancelled,
- * or the machine is lost at the deadline.
+ * or the deadline has passed and the machine is lost.
  */
 export async function waitForDrain(
   { environment, json = false }: GlobalArguments,

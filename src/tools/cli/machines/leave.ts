@@ -86,7 +86,7 @@ export const leave = defineCommand({
   },
 })
 
-/** Names the volumes on the machine that has left. Units that use these volumes cannot run anywhere else. */
+/** Lists the volumes on the machine that has left. Units that use these volumes cannot run anywhere else. */
 function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveResponse): string[] {
   const names = volumes.filter(({ machine }) => machine === id).map((volume) => volume.name)
   if (names.length === 0) return []
@@ -117,8 +117,8 @@ async function requireNotLost(node: NodeClient, machine: string): Promise<void> 
 }
 
 /**
- * The id of the machine whose node answers. Throws JGD_USAGE if a saved context is in use: the user may mean this
- * machine, but the node of another machine would answer.
+ * The id of the machine whose node answers. Throws JGD_USAGE if a saved context is in use: the user might mean the
+ * local machine, but the context's node would answer, and its machine would be removed.
  */
 async function localMachineId(args: GlobalArguments, node: NodeClient): Promise<string> {
   const { context, endpoint } = await chooseNode(args)

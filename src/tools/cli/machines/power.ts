@@ -84,7 +84,10 @@ async function waitForBoot(
   return false
 }
 
-/** A machine that boots from its own disk is detected only when it registers. */
+/**
+ * Whether the machine has begun to boot since the Wake-on-LAN packet was sent. A boot from the machine's own disk is
+ * detected only when the machine becomes `ready`.
+ */
 async function hasBegunToBoot(
   node: NodeClient,
   { machine, name, sentMs }: PowerOnResponse,

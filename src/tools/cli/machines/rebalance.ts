@@ -98,7 +98,7 @@ async function moveUnits(
 }
 
 /**
- * Moves a unit. If the unit may no longer move, or no longer exists, this is reported and the other units
+ * Moves a unit. If the unit is no longer allowed to move, or no longer exists, this is reported and the other units
  * still move.
  */
 async function tryToMove(

@@ -1,4 +1,4 @@
-/** Describes whether the traffic of the overlay is encrypted. */
+/** Describes whether the overlay, the network between containers on different machines, is encrypted. */
 import type { PlainReason } from '../../../base/network/overlay.ts'
 import type { MachineRow } from '../../../node/api/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'

@@ -13,7 +13,10 @@ import type { UnitArgument } from '../units/unit-arguments.ts'
 import { UnplacedUnitWatch } from './unplaced-units.ts'
 import { waitForUnits } from './wait-for-units.ts'
 
-/** The maximum number of global units to check. Each one costs a request that examines the whole cluster. */
+/**
+ * The maximum number of global units that `reportUnplacedGlobals` checks. Each one costs a request that examines the
+ * whole cluster.
+ */
 const globalUnitsMax = 20
 
 export interface ChangedUnits {
@@ -50,8 +53,8 @@ export const requestState = (
 ): Promise<UnitChangeResponse> => node.setUnitState(name, { desired })
 
 /**
- * Submits unit files and requests `desired` for each unit. A template that is submitted together with its
- * instances is only stored.
+ * Submits unit files and requests `desired` for each unit. A template that is submitted together with its instances is
+ * only stored, without a desired state.
  */
 export async function submitUnits(
   node: NodeClient,
@@ -123,7 +126,7 @@ export function printErrors({ stderr }: CommandEnvironment, { failed }: ChangedU
 export const errorBodies = ({ failed }: ChangedUnits) =>
   failed.map(({ name, error }) => ({ name, error: error.toBody() }))
 
-/** Waits for the changed units as the options say, prints the results, and sets the exit code. */
+/** Waits for the changed units unless `--no-block` is given, prints the results, and sets the exit code. */
 export async function finishChange(
   args: WaitArguments,
   node: NodeClient,

@@ -25,7 +25,7 @@ export const waitOptions = {
   ),
 } as const
 
-/** Options of the commands that give units a machine. */
+/** Options of the commands that place units on machines. */
 export const placementWaitOptions = {
   ...waitOptions,
   'wait-for-machine': {

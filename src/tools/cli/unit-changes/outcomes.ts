@@ -5,8 +5,8 @@ import type { NodeClient } from '../node-client.ts'
 import { hasEnded, machineOf } from '../units/unit-row.ts'
 
 /**
- * The result of waiting for a unit, or undefined while the wait continues. `rows` are all rows of the unit, and
- * `unchangedMs` is the time since they last changed.
+ * The result of waiting for a unit, or undefined while the wait continues. `rows` are the unit's entries in the unit
+ * list (several if it is on several machines), and `unchangedMs` is the time since they last changed.
  */
 export type CheckOutcome = (
   rows: readonly UnitRow[],
@@ -16,7 +16,10 @@ export type CheckOutcome = (
 
 /** If a launched unit is still "dead" this long after its placement, it counts as ended. */
 const endedAfterMs = 5000
-/** A service that is loaded together with its timer reaches the machine within this time. */
+/**
+ * A timer cannot start without its service. If both are loaded together, the service reaches the machine within this
+ * time, so "cannot start yet" is reported only afterwards.
+ */
 const serviceArrivesMs = 5000
 /** A machine that was unreachable for only a moment sends heartbeats again within this time. */
 const lostForMs = 10_000
@@ -64,8 +67,9 @@ export const stopOutcome: CheckOutcome = (rows, unchangedMs, name) => {
 }
 
 /**
- * Like `stopOutcome`, for a unit whose desired state was `loaded` before the stop. As under fleet, the agent stops only
- * the host units that it has started, so it is pointless to wait for a host unit that systemd has started.
+ * Like `stopOutcome`, for a unit whose desired state was `loaded` before the stop. A host unit runs under the machine's
+ * systemd, which can also start it, for example from a timer. As in fleet, the agent stops only runs that it has
+ * started itself, so the wait fails if the unit keeps running.
  */
 export const alreadyLoadedOutcome: CheckOutcome = (rows, unchangedMs, name) => {
   const row = rows.find(
@@ -112,7 +116,7 @@ function lostText(name: string, rows: readonly UnitRow[]): string {
 /**
  * The rows of the units `names` that are on lost machines, by unit. Call this before you unload or destroy
  * the units: their rows then disappear from the unit list at once, as if the units had stopped. Units with
- * `Fencing=stop` are not in the result, because their rows stay until the units have certainly stopped.
+ * `Fencing=stop` are not in the result, because their rows stay until the stop is certain.
  */
 export async function rowsOnLostMachines(
   node: NodeClient,

@@ -12,7 +12,7 @@ const ranks: Readonly<Record<UnitResponse['desired'], number>> = {
 }
 
 /**
- * Follows fleetctl: `submit` replaces only inactive units, and `load` only units that are not launched.
+ * As in fleetctl, `submit` replaces only inactive units, and `load` only units that are not launched.
  * Replacing any other unit would restart or stop it. A file with the same content replaces nothing and is
  * accepted. Throws JGD_CONFLICT.
  *

@@ -21,7 +21,7 @@ const needsManualStart = (row: UnitRow): boolean =>
   (row.machine !== null || row.ended === true) &&
   (row.active === 'failed' || hasEnded(row))
 
-/** The unit has stopped, and its machine no longer reports how it ended. */
+/** Like `stopOutcome`, but also waits until the machine no longer reports the unit as failed or ended. */
 const fullStopOutcome: CheckOutcome = (rows, unchangedMs, name) => {
   const isReported = rows.some(
     (row) => row.machine !== null && (row.active === 'failed' || hasEnded(row)),
@@ -63,7 +63,7 @@ export async function stopAndLaunch(
   name: string,
 ): Promise<{ readonly hasStopped: boolean; readonly output: readonly Line[] }> {
   const { environment } = args
-  // Ctrl-C ends the wait but must not leave a running unit stopped.
+  // Ctrl-C ends the wait, but must not leave the unit stopped. The requests therefore use a signal that never aborts.
   const { signal } = new AbortController()
   const uninterruptedNode = openNode({ ...args, environment: { ...environment, signal } })
   let hasStopped = false

@@ -13,7 +13,7 @@ const linesMax = 20
 
 export class SlowUnitReporter {
   readonly #environment: CommandEnvironment
-  /** The last state text of each unit. */
+  /** The state text that was last reported for each unit. */
   readonly #reported = new Map<string, string>()
   #linesLeft = linesMax
 
@@ -21,7 +21,7 @@ export class SlowUnitReporter {
     this.#environment = environment
   }
 
-  /** `rows` are all rows of one unit. `unchangedMs` is the time since they last changed. */
+  /** `rows` are the unit's entries in the unit list. `unchangedMs` is the time since they last changed. */
   update(name: string, rows: readonly UnitRow[], unchangedMs: number): void {
     // `UnplacedUnitWatch` reports units without a machine.
     const placed = rows.filter(({ machine }) => machine !== null)

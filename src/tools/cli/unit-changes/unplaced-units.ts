@@ -9,7 +9,7 @@ import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'
 import { remedyLines } from '../units/remedies.ts'
 
-/** A unit that can be placed normally has a machine within this time. */
+/** If a unit fits a machine, it is usually placed within this time. */
 const placedWithinMs = 1000
 /** The first machine of a new cluster registers within this time. */
 const registeredWithinMs = 10_000
@@ -22,12 +22,12 @@ const requestPauseMs = 500
 /** The maximum number of reasons to print during one wait. */
 const reasonsMax = 20
 
-/** Why no machine may run a unit now. */
+/** Why no machine can run a unit now. */
 interface Refusal {
   readonly reason: string
   /** Lines that say what would help. */
   readonly remedies: readonly string[]
-  /** At least one machine refuses the unit only temporarily. */
+  /** True if the obstacle may disappear without an operator, on at least one machine. */
   readonly isTemporary: boolean
 }
 
@@ -61,8 +61,8 @@ export class UnplacedUnitWatch {
   }
 
   /**
-   * Resolves with true if no machine may run the unit until an operator changes something. `rows` are all rows of the
-   * unit. `unchangedMs` is the time since they last changed.
+   * Resolves with true if no machine can run the unit until an operator changes something. `rows` are the unit's
+   * entries in the unit list. `unchangedMs` is the time since they last changed.
    */
   async needsOperator(
     name: string,
@@ -107,7 +107,10 @@ export class UnplacedUnitWatch {
     if (this.#reasonsLeft === 0) stderr('further reasons are not shown\n')
   }
 
-  /** Reports that no machine may run a global unit. Commands do not wait for global units. */
+  /**
+   * Prints the reason if no machine can run a global unit. `needsOperator` never sees global units, because commands do
+   * not wait for them.
+   */
   async reportGlobalUnit(name: string): Promise<void> {
     const refusal = await this.#requestRefusal(name, 0)
     if (refusal === undefined) return
@@ -115,7 +118,7 @@ export class UnplacedUnitWatch {
     this.#environment.stderr(refusal.remedies)
   }
 
-  /** Undefined when a machine may run the unit: it will be placed soon. */
+  /** Undefined when a machine can run the unit, which will then be placed soon. */
   async #requestRefusal(name: string, unchangedMs: number): Promise<Refusal | undefined> {
     try {
       const { machines } = await this.#node.explainUnit(name)
@@ -128,7 +131,7 @@ export class UnplacedUnitWatch {
         isTemporary: isNewCluster || machines.some((machine) => machine.isTemporary === true),
       }
     } catch (error) {
-      // The caller's wait loop reports errors of the unit or the node.
+      // Ignore API errors here, such as an unknown unit or an unreachable node. The caller's wait loop reports them.
       if (isJangadaError(error)) return undefined
       throw error
     }

@@ -17,7 +17,7 @@ export interface UnitWait {
 
 /**
  * - `failed`: a unit failed, the time was up, or the wait was interrupted.
- * - `noMachine`: no machine may run some of the units now. All others have succeeded.
+ * - `noMachine`: some of the units fit no machine now. All others have succeeded.
  */
 export type WaitResult = 'succeeded' | 'failed' | 'noMachine'
 

@@ -76,7 +76,7 @@ interface ExecRequest {
   readonly command: readonly string[] | undefined
   readonly hasTerminal: boolean
   readonly settings?: ExecSettings
-  /** Called when the command runs. No input is read before that. */
+  /** Called when the command has started. No input is read before that. */
   readonly onStart?: () => void
   /** Called for each chunk of standard input that is sent. */
   readonly onInput?: () => void
@@ -115,7 +115,7 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
       }
       if (frame.type === 'stdout' || frame.type === 'stderr') {
         await output.write(frame.type, frame.payload)
-        // The write may have failed. The exit code must then not report success.
+        // In `jangada run`, a write to a closed output aborts the signal. The exit code must then not report success.
         if (signal.aborted) return interruptedCode
       }
     }

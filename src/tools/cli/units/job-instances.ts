@@ -1,4 +1,7 @@
-/** The lists of units leave out the instances of jobs, which come and go by the thousand. */
+/**
+ * By default, unit listings leave out the units that run jobs (their instances), because a job can create and remove
+ * thousands of them.
+ */
 import type { TableArguments } from '../output.ts'
 
 export const allOption = {

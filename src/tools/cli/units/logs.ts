@@ -76,7 +76,10 @@ export const logs = defineCommand({
   },
 })
 
-/** The units of a job are removed when their rows end. Their output is then in the results. */
+/**
+ * If the unknown unit belongs to a job, adds a hint to use `job results`. A job's unit is removed when it has finished
+ * its rows of the parameter table, and its output is then in the job's results.
+ */
 async function withJobHint(node: NodeClient, words: readonly string[], error: unknown) {
   if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) return error
   const unknown = words.find((word) => error.message.split(' ').includes(word))
@@ -87,7 +90,10 @@ async function withJobHint(node: NodeClient, words: readonly string[], error: un
   })
 }
 
-/** The lines of a single unit on a single machine have no label, so that a program can read them. */
+/**
+ * Labels each line with its unit and machine. The lines of a single unit on a single machine get no label, so that a
+ * program can parse them.
+ */
 const labels =
   (words: readonly string[]): LogFormat['labelOf'] =>
   ({ unit, machineName }, placed) =>

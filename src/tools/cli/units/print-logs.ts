@@ -25,10 +25,13 @@ export async function* readLogs(
 export type Origin = Pick<LogLine, 'unit' | 'machineName'>
 
 export interface LogFormat {
-  /** Returns the text before the lines of an origin, or undefined for none. `placed`: where the units are now. */
+  /**
+   * Returns the prefix for each line from `origin`, or undefined for no prefix. `placed` lists the machines on which
+   * the requested units are now.
+   */
   readonly labelOf: (origin: Origin, placed: readonly Origin[]) => string | undefined
   readonly hasTimestamps?: boolean | undefined
-  /** With this, each record is printed as the JSON of the returned value, and nothing else is printed. */
+  /** If set, each record is printed as the JSON of the returned value, and nothing else is printed. */
   readonly toJson?: ((record: LogRecord) => unknown) | undefined
 }
 
@@ -69,7 +72,7 @@ class LogPrinter {
     this.#format = format
   }
 
-  /** Writes as many lines at once as it can. */
+  /** Combines consecutive lines into one write. */
   async print(records: readonly LogRecord[]): Promise<void> {
     const { stdoutBytes, stderr } = this.#environment
     const { toJson } = this.#format
@@ -98,8 +101,8 @@ class LogPrinter {
         : ''
     const label = this.#labelOf(line)
     if (label === undefined) return `${time}${line.text}\n`
-    // A colour that one unit leaves on must not hide the lines of the others. Painting an empty string emits the code
-    // that resets all colours.
+    // If a unit sets a colour and does not reset it, the lines of other units could become unreadable. Painting an
+    // empty string emits the code that resets all colours.
     const reset = isOutputTty && line.text.includes('\u001b') ? paint('dim', '') : ''
     const text = line.text.endsWith('\r') ? line.text.slice(0, -1) : line.text
     const prefix = paint(labelColour(label.index), `${label.text.padEnd(this.#width)} |`)

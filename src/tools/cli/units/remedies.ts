@@ -1,4 +1,4 @@
-/** Suggests remedies for a unit that no machine may run. */
+/** Suggests remedies for a unit that no machine can run. */
 import type { WhyResponse } from '../../../node/api/response-schemas.ts'
 
 /** The maximum number of remedies to show. The operator needs to apply only one of them. */

@@ -29,8 +29,8 @@ export interface UnitArgument {
   /** A file or directory that the user may have meant. */
   readonly similarFile?: string
   /**
-   * The file of the unit's template, if the word names a unit of the cluster and that file is in the current
-   * directory.
+   * The name of the unit's template file, if the word is not a file itself but the template file exists in the current
+   * directory. Used for error hints.
    */
   readonly localTemplate?: string
 }
@@ -44,8 +44,8 @@ const isFile = (environment: CommandEnvironment, path: string): Promise<boolean>
 
 /**
  * Resolves words to units. A word names a file if that file exists. Otherwise it names a unit of the cluster,
- * or an instance of a template in the cluster or in the same directory: `./hello@{1..3}.service` with
- * `./hello@.service`. Throws JGD_USAGE and JGD_UNIT_SYNTAX.
+ * or an instance of a template. If the word has a directory, the template is read from there: `./hello@{1..3}.service`
+ * uses `./hello@.service`. Throws JGD_USAGE and JGD_UNIT_SYNTAX.
  */
 export async function readUnitArguments(
   environment: CommandEnvironment,

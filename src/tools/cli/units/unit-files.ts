@@ -12,7 +12,7 @@ const columns: readonly Column<UnitFileRow>[] = [
   { name: 'dstate', cell: ({ desired }) => desired },
   { name: 'state', cell: ({ state, isGlobal }) => (isGlobal ? '-' : state) },
   { name: 'target', cell: targetText },
-  // The older name of `target` in fleetctl.
+  // fleetctl's older name for the column `target`.
   { name: 'tmachine', isExtra: true, cell: targetText },
   { name: 'global', isExtra: true, cell: ({ isGlobal }) => String(isGlobal) },
   { name: 'desc', isExtra: true, cell: ({ description }) => description },

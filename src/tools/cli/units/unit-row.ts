@@ -4,8 +4,8 @@ import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { Colour } from '../colour.ts'
 
 /**
- * The unit ran and ended without a failure. Its container is kept until the next start, unless a user removes
- * it.
+ * Whether the unit ran and ended without a failure. A container id shows that it ran, because the container is kept
+ * until the next start, unless a user removes it.
  */
 export const hasEnded = ({
   active,

@@ -28,7 +28,7 @@ const columns: readonly Column<UnitRow>[] = [
 const digestText = (digest: string | undefined, full: boolean): string =>
   full ? (digest ?? '') : (digest ?? '').replace('sha256:', '').slice(0, 12)
 
-/** The columns that show which unit file and which image run. Both can differ between machines. */
+/** The columns of `--versions`: the unit file and the image that each unit runs. Both can differ between machines. */
 const versionFields = 'unit,machine,active,hash,image,digest'
 
 const emptyMessage =

@@ -55,7 +55,7 @@ export const verify = defineCommand({
 })
 
 async function verifyFile(file: string, bytes: Uint8Array) {
-  // The parser of unit files is large, and only this command needs it.
+  // Imported on demand: the parser of unit files is large, and only this command needs it.
   const { parseUnit } = await import('../../../core/units/unit.ts')
   const { unitHash } = await import('../../../core/units/syntax/options.ts')
   const { privilegedSettings } = await import('../../../core/units/privileged-settings.ts')

@@ -14,7 +14,10 @@ import { type Column, printJson, printTable, type TableArguments } from '../outp
 type MachineRow = UpgradeResponse['machines'][number]
 
 const pollMs = 500
-/** Longer than the node on this machine needs to restart, even if it rolls back to the previous binary. */
+/**
+ * How long `follow` retries a node that does not answer. This is longer than the node needs to restart, even if it
+ * rolls back to the previous binary.
+ */
 const silentMsMax = 90_000
 
 const columnsFor = ({ upgrade }: UpgradeResponse): readonly Column<MachineRow>[] => [
@@ -97,7 +100,10 @@ const start = defineCommand({
   },
 })
 
-/** Warns if the last image upgrade still waits for machines, and an upgrade of `image` (or the binary) would end this wait. */
+/**
+ * Returns a warning if the last image upgrade missed machines that were down. They would be upgraded when they come
+ * back, but upgrading another `image` or the binary (`image` undefined) cancels that.
+ */
 function describeMissedMachines(
   { upgrade, machines }: UpgradeResponse,
   image: string | undefined,
@@ -130,7 +136,10 @@ function toNewImage(manifest: ImageManifest, name = manifest.name): NewImage {
   )
 }
 
-/** Compares the file with `expected`, or with SHA256SUMS of its release. Resolves with its digest. */
+/**
+ * Checks the file's SHA-256 against `expected`, or else against the checksum file next to it. Resolves with the
+ * SHA-256.
+ */
 async function checkDigest(
   { environment }: Pick<GlobalArguments, 'environment'>,
   file: string,
@@ -156,7 +165,7 @@ async function checkDigest(
   })
 }
 
-/** A line of SHA256SUMS has the digest, two characters, and the name. */
+/** A line of SHA256SUMS has 64 hex digits, two separator characters, and the file name. */
 const findDigest = (sums = '', file: string, slash: number): string | undefined =>
   sums
     .split('\n')

@@ -1,4 +1,7 @@
-/** The steps in which a blank machine boots over the network, joins the cluster and runs a unit. */
+/**
+ * The demo steps in which a blank machine (a virtual machine without an operating system) boots over the network, joins
+ * the cluster and runs a unit.
+ */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
@@ -21,7 +24,7 @@ export async function importImage(rack: Rack, host: string): Promise<void> {
   await retryJangada(rack, host, 'image', 'import', imageFile, '--sha256', sha256)
 }
 
-/** Switches the blank machine on. Resolves with its row in the cluster status once it is ready. */
+/** Switches on the machine named `blank`. Resolves with its entry in the cluster status when it is ready. */
 export async function bootBlank(steps: Steps, rack: Rack, blank: string): Promise<MachineRow> {
   const [bootHost = ''] = hostNames(rack)
   const known = new Set(readyMachines(await waitForResponse(rack, bootHost)))
@@ -67,8 +70,8 @@ class BootLog {
   async read(status: StatusReport): Promise<readonly string[]> {
     const boot = status.boots.find(({ mac }) => mac === this.#mac)
     const serial = await readFile(this.#serialFile, 'utf8').catch(() => '')
-    // The last line might not be complete yet, so it is left out. So are the lines in which systemd repeats how
-    // long it has waited for a job.
+    // Skip the last line, which might not be complete yet. Also skip the lines in which systemd repeats how long it has
+    // waited for a job.
     const lines = stripVTControlCharacters(serial)
       .split(/[\r\n]+/)
       .slice(0, -1)

@@ -1,4 +1,4 @@
-/** The steps that build the cluster, check the placement rules, cut the power of a host and clean up. */
+/** The demo steps that build the cluster, check the placement rules, cut the power of a host and clean up. */
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import path from 'node:path'
@@ -44,8 +44,8 @@ const helloNames = [1, 2, 3, 4, 5, 6].map((number) => `hello@${number}.service`)
  */
 const metadata = { n1: { disk: 'hdd' }, n2: { disk: 'ssd' }, n3: { disk: 'ssd' } }
 export const kernelArguments = [
-  // The rack's registry has no certificate, because no public CA signs one for a private address. The engine
-  // of the booted machine may use registries without TLS on this network.
+  // The rack's registry has no certificate, because no public CA signs one for a private address. This setting allows
+  // the engine of the booted machine to use registries without TLS on this network.
   `systemd.setenv=DOCKER_OPTS=--insecure-registry=${lanPrefix}.0/${lanPrefixBits}`,
   // Each started service appears on the serial line, so that a slow boot shows progress.
   'systemd.show_status=true',
@@ -110,7 +110,7 @@ export function waitForSameStatus(rack: Rack, names: readonly string[]): Promise
   })
 }
 
-/** Starts the units of `examples/`, and a unit that may run on only one machine. */
+/** Starts the units of `examples/`, and a unit that is pinned to one machine. */
 export async function startUnits(expected: ExpectedUnits): Promise<string> {
   const { rack, units } = expected
   const names = hostNames(rack)

@@ -1,6 +1,6 @@
 /**
  * The demo that `npm start` runs. It builds Jangada, forms a cluster on this computer, runs units on it, cuts
- * the power of a host and boots a blank machine.
+ * the power of a host and boots a blank machine (a virtual machine without an operating system).
  *
  *     npm start -- [--keep] [--no-blank] [--json FILE] [--rack NAME]
  */
@@ -43,7 +43,9 @@ const print = (text: string): void => {
 const startImageBuild = (): RunningScript =>
   startScript('build-image.mjs', { logFile, args: ['--quick'] })
 
-/** `image` builds the system image for the blank machine. Without it, no blank machine is booted. */
+/**
+ * `image` is the background build of the system image for the blank machine. If undefined, no blank machine is booted.
+ */
 async function runDemo(
   steps: Steps,
   deps: RackDependencies,

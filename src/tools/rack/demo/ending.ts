@@ -1,5 +1,5 @@
 /**
- * Decides whether the rack is removed after the last step, and chooses the last lines of the
+ * Decides whether the demo's cluster (the rack) is removed after the last step, and chooses the last lines of the
  * output.
  */
 import { defaultRackName } from '../names.ts'
@@ -11,8 +11,8 @@ const blankSteps: readonly string[] = ['blank', 'logs']
 
 export interface Ending {
   /**
-   * True if a step failed and the rack is not kept. The cleanup step has not finished then, so the caller must remove
-   * the rack. False if the rack is kept.
+   * True if a step failed and the rack is not kept. The demo's own cleanup step has not completed in that case, so the
+   * caller must remove the rack.
    */
   readonly mustRemoveRack: boolean
   readonly lines: readonly string[]

@@ -46,7 +46,7 @@ export async function exampleFiles(): Promise<Map<string, string>> {
   return new Map(names.toSorted().map((name) => [name, path.join(examplesDirectory, name)]))
 }
 
-/** Adds the rules of `file` under each of `names`. */
+/** Adds each of `names` to `units`, with the placement rules of `file`. */
 export async function addExpectedUnits(
   units: Map<string, FileRules>,
   file: string,
@@ -113,8 +113,9 @@ export function waitForStatus(
 }
 
 /**
- * The state of each member, machine and unit. A state that appears for the first time counts as progress (see
- * `Wait.progress`). `conditions` may be missing: benchmarks also run earlier builds, which do not report them.
+ * The state of each member, machine and unit. Waits use this list to detect progress: each new entry restarts their
+ * time limit (see `Wait.progress`). `conditions` may be missing: benchmarks also run earlier builds, which do not
+ * report them.
  */
 export const statesIn = ({ members, machines, units }: StatusReport): string[] => [
   ...members.map(({ name, role }) => `${name}: ${role}`),

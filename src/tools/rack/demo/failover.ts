@@ -1,6 +1,6 @@
 /**
- * Cuts the power of a host, and measures how long its units take to run elsewhere. It asks the engines of the
- * other hosts, not the cluster.
+ * Cuts the power of a host, and measures how long its units take to run elsewhere. It queries the Docker engines of the
+ * other hosts directly, not the cluster's API.
  */
 import { sleep } from '../../../ports/clock.ts'
 import type { PowerCut, Rack } from '../rack.ts'
@@ -10,7 +10,7 @@ import type { FileRules } from './unit-rules.ts'
 import { onUnitStart } from '../host/engine.ts'
 import { containersOn, isRunning } from './view.ts'
 
-/** The engines are asked for their containers when one of them reports a start, and also at this interval. */
+/** The containers of all engines are listed whenever an engine reports a container start, and also at this interval. */
 const checkIntervalMs = 500
 
 export interface Replacement {

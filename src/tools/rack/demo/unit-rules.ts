@@ -54,9 +54,9 @@ export function rulesOf(file: string): FileRules {
 }
 
 /**
- * Checks that `units` run on `machines`, which are all machines that can be observed. A unit whose only
- * possible machine is not among them does not count as missing. With `isHostOff`, a unit with a volume is not reported
- * as missing either, because the volume may be on the host that is off.
+ * Compares the `running` containers with the rules of `units`. `machines` are all machines that can be observed. A unit
+ * that fits none of them is not reported as missing. With `isHostOff`, a unit with a volume is not reported as missing
+ * either, because the volume may be on the host that is off.
  */
 export function checkRules(
   units: ReadonlyMap<string, FileRules>,

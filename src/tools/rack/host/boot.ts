@@ -1,6 +1,7 @@
 /**
- * The script that boots a host. Like an initramfs, it mounts the root file system and then executes systemd
- * as PID 1. It is text in a module, so that the single binary contains it.
+ * The script that boots a host, a machine that the test cluster simulates with namespaces. "The computer" is the real
+ * machine that runs all hosts. Like an initramfs, the script mounts the root file system and then executes systemd as
+ * PID 1. It is text in a module, so that the single binary contains it.
  *
  * Its working directory is the host's directory on the computer, which `disk.ts` fills. Paths without a
  * leading `/` are in that directory.

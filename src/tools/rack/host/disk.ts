@@ -1,6 +1,6 @@
 /**
  * The directory that acts as a host's disk and survives power cuts. `boot.ts` mounts its parts.
- * A host is a machine of the rack. "The computer" is the real machine that runs the rack.
+ * A host is a simulated machine of the rack, a test cluster. "The computer" is the real machine that runs the rack.
  *
  * | in the directory | in the host |
  * |---|---|
@@ -27,8 +27,8 @@ type Files = Readonly<Record<string, string | Uint8Array>>
 
 export const bootScriptFile = 'boot.sh'
 /**
- * A file in a host's directory with extra settings of its engine, in the format of `daemon.json`. They are
- * added to the settings that all engines have.
+ * A file in a host's directory with extra settings for the host's Docker engine, in the format of `daemon.json`. They
+ * are added to the settings that all engines have.
  */
 export const extraDaemonSettingsFile = 'own-daemon.json'
 
@@ -171,11 +171,11 @@ BindReadOnlyPaths=/run/rack/boot_id:/proc/sys/kernel/random/boot_id /sys/class
     '[Unit]\nWants=systemd-journald.service systemd-journal-flush.service\n',
   'sockets.target.d/rack.conf': '[Unit]\nWants=systemd-journald-dev-log.socket dbus.socket\n',
   'multi-user.target.d/rack.conf': '[Unit]\nWants=dbus.service containerd.service docker.service\n',
-  // The watchdog would kill journald when a host thaws.
+  // The watchdog would kill journald when a frozen host resumes.
   'systemd-journald.service.d/rack.conf': '[Service]\nWatchdogSec=0\n',
   // The packaged unit loads a kernel module first. On a busy computer, the start could time out.
   'containerd.service.d/rack.conf': `${restartAlways}ExecStartPre=\nTimeoutStartSec=infinity\n`,
-  // A killed dockerd leaves its pid file. If another process gets the same pid, a new dockerd takes it for a
-  // running dockerd.
+  // A killed dockerd leaves its pid file. If another process gets the same pid, a new dockerd concludes that dockerd is
+  // already running, and refuses to start.
   'docker.service.d/rack.conf': `${restartAlways}ExecStartPre=rm -f /run/docker.pid\n`,
 })

@@ -1,11 +1,11 @@
 /**
- * Talks to the Docker engine of a host from outside, through /proc/PID/root. It starts no client program and
- * enters no namespace.
+ * Talks to the Docker engine of a simulated host from outside the host's namespaces, through /proc/PID/root. It starts
+ * no client program and enters no namespace.
  */
 import { requestSocket, requestStream, requestTimeoutMs } from './socket.ts'
 import { rackError } from '../until.ts'
 
-/** Loading copies hundreds of megabytes on a slow disk. */
+/** Loading an image can write hundreds of megabytes to a slow disk. */
 const loadTimeoutMs = 300_000
 /** The label of every container that an agent started. */
 const unitLabel = 'jangada.unit'
@@ -66,7 +66,7 @@ export async function onUnitStart(
   const filters = encodeURIComponent(JSON.stringify(wanted))
   const path = `/events?filters=${filters}`
   const events = await requestStream(engineSocket(initPid), { method: 'GET', path }, signal)
-  // An event may arrive in two chunks, which only causes an extra check.
+  // An event may arrive in two chunks, which only causes an extra call of `onStart`.
   events.on('data', onStart)
   // A stopped engine reports no more events, so the error does not matter.
   events.on('error', () => undefined)

@@ -1,6 +1,6 @@
 /**
- * A host of the rack: a set of namespaces with its own systemd and engine. A host consists only of processes, so
- * killing its PID 1 works like a power cut and leaves nothing behind.
+ * A host of the rack (a test cluster on one computer): a set of namespaces with its own systemd and Docker engine. A
+ * host consists only of processes, so killing its PID 1 works like a power cut and leaves nothing behind.
  */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -41,7 +41,7 @@ const hostDirectory = (rack: RackSpec, host: HostSpec): string =>
   rackPaths(rack.stateDir).host(host.name)
 
 /**
- * Switches the host on and connects it to the switch, even if its cable was cut before the power cut.
+ * Switches the host on and connects it to the switch, even if it was disconnected before it was switched off.
  * Resolves with its PID 1, without waiting for its engine.
  */
 export async function startHost(
@@ -115,7 +115,7 @@ export async function waitForEngine(
 /**
  * Runs `argv` on the host, in all its namespaces and in its cgroups. nsenter alone does not join the cgroups. The outer
  * nsenter forks to enter the pid namespace, and only its child joins the cgroups: systemd cannot list a cgroup that
- * contains a process from outside.
+ * contains a process from outside its pid namespace.
  */
 export function execIn(
   layout: CgroupLayout,

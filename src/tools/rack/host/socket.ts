@@ -1,4 +1,4 @@
-/** HTTP over a Unix socket in a host's file system, which is reachable through /proc/PID/root. */
+/** HTTP over a Unix socket in the file system of a simulated host, which is reachable through /proc/PID/root. */
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { type IncomingMessage, request } from 'node:http'
@@ -41,8 +41,8 @@ export async function requestSocket(socketPath: string, options: SocketRequest):
   }
   const text = Buffer.concat(parts).toString()
   const status = response.statusCode ?? 0
-  // `until` tries again after a plain `Error`, but not after a `rackError`. A server may refuse requests
-  // while it starts.
+  // A server may refuse requests while it starts. Throw a plain `Error`, because `until` retries after it, but not
+  // after a `rackError`.
   if (status >= 300) throw new Error(`${what}: ${status} ${text.trim().slice(0, 500)}`)
   return text
 }
@@ -69,7 +69,7 @@ export async function requestStream(
         ...(method === 'GET' ? {} : { 'content-length': length }),
       },
       signal,
-      // A pool would keep connections to hosts that have been switched off since.
+      // A connection pool would reuse connections to hosts that have been switched off in the meantime.
       agent: false,
     })
     outgoing.once('response', resolve)

@@ -1,4 +1,4 @@
-/** Controls the services of a host with `systemctl`, and reads their logs with `journalctl`. */
+/** Controls the services of a simulated host with `systemctl`, and reads their logs with `journalctl`. */
 import { existsSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -18,7 +18,10 @@ export type ServiceSignal = 'TERM' | 'KILL' | 'INT' | 'HUP' | 'STOP' | 'CONT' | 
 
 const servicePattern = /^[a-z][a-z0-9-]{0,31}$/
 
-/** Settings that restart a service however often a test ends it. The text ends in the section `[Service]`. */
+/**
+ * Settings that restart a service however often a test ends it. The last section is `[Service]`, so callers can append
+ * more service settings.
+ */
 export const restartAlways = `[Unit]
 StartLimitIntervalSec=0
 [Service]
@@ -44,7 +47,7 @@ function unitOf(service: string): string {
 export const execQuote = (word: string): string =>
   `"${word.replaceAll(/["\\]/g, '\\$&').replaceAll('\n', '\\n').replaceAll(/[$%]/g, '$&$&')}"`
 
-/** The variable keeps `enable` and `disable` from running the slow tools for /etc/init.d. */
+/** `SYSTEMCTL_SKIP_SYSV` prevents `enable` and `disable` from running the slow tools for /etc/init.d. */
 const systemctl = (host: RunningHost, ...words: string[]): Promise<string> =>
   host.sh(['env', 'SYSTEMCTL_SKIP_SYSV=1', 'systemctl', ...words])
 
@@ -117,7 +120,7 @@ export async function servicePid(host: RunningHost, service: string): Promise<nu
   return pid > 0 ? pid : undefined
 }
 
-/** Reads the journal from outside, so the host may be frozen or off. */
+/** Reads the journal files from outside the host, which works even if the host is frozen or off. */
 async function journalctl(directory: string, ...words: string[]): Promise<string> {
   const journal = `--directory=${path.join(directory, 'journal')}`
   return (await runOrThrow(['journalctl', journal, '--quiet', '--all', ...words])).trimEnd()
@@ -129,7 +132,8 @@ export const readJournal = (directory: string, lines: number): Promise<string> =
 
 /**
  * The last `lines` messages of a unit, and of systemd about it, from all boots. `lines` may be `Infinity`. A name
- * without a suffix means a service. Throws `JGD_RACK` if the unit has no messages and is not packaged.
+ * without a suffix means a service. Throws `JGD_RACK` if the unit has no messages and is not one of the host's
+ * preinstalled units.
  */
 export async function readUnitLog(directory: string, name: string, lines: number): Promise<string> {
   const count = Number.isFinite(lines) ? lines : 'all'

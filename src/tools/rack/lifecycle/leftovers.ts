@@ -1,6 +1,6 @@
 /**
- * Finds what a rack has left behind on this computer: the difference between a snapshot from before the rack
- * and one from after it.
+ * Finds what a rack (a test cluster) has left behind on this computer, by comparing a snapshot from before its start
+ * with one from after its removal.
  */
 import { readFile, readdir, readlink } from 'node:fs/promises'
 import path from 'node:path'
@@ -23,8 +23,8 @@ export interface SystemResource {
 export type SystemSnapshot = readonly SystemResource[]
 
 /**
- * Records everything that a rack could leave behind: the namespaces that this process is not in, with their
- * processes; the mounts and interfaces that it sees; and all cgroups. It only reads /proc and /sys.
+ * Records everything that a rack could leave behind: the namespaces that this process is not in, with their processes;
+ * the mounts and interfaces that this process sees; and all cgroups. It only reads /proc and /sys.
  */
 export async function snapshotSystem(options: RackLocation = {}): Promise<SystemSnapshot> {
   const name = checkRackName(options.name ?? defaultRackName)
@@ -103,8 +103,8 @@ async function namespacesOf(pid: string): Promise<string[]> {
 }
 
 /**
- * Whether a path has a component `RACK-MACHINE`. The component may be anywhere, because a rack may itself run
- * in a cgroup.
+ * Whether a cgroup path has a component of the form `RACK-MACHINE`, such as `jgd-n1`. The component may be anywhere,
+ * because a rack may itself run in a cgroup.
  */
 export const inRackCgroup = (cgroup: string, rack: string): boolean =>
   cgroup.split(/[/\n]/).some((component) => component.startsWith(`${rack}-`))

@@ -1,4 +1,7 @@
-/** Builds a rack, opens an existing one, or takes one down, even if another process built it. */
+/**
+ * Builds a rack (a test cluster on one computer), opens an existing one, or takes one down, even if another process
+ * built it.
+ */
 import { randomUUID } from 'node:crypto'
 import { mkdir, rm, rmdir } from 'node:fs/promises'
 import path from 'node:path'
@@ -33,7 +36,10 @@ import type { BlankSpec, HostSpec, RackSpec } from '../spec.ts'
 import { readJson, readSpec, writeJson } from '../spec.ts'
 import { type RackDependencies, orUndefined } from '../until.ts'
 
-/** Enough memory for the system image's root, and the smallest size that booted quickly. */
+/**
+ * The default memory of a blank machine (a virtual machine without an operating system). It fits the root file system
+ * of the system image, and is the smallest size with which machines booted quickly.
+ */
 const blankMemoryMbDefault = 1024
 const blankCpusDefault = 1
 
@@ -53,7 +59,8 @@ export interface RackOptions {
   /** How many hosts (`n1`, `n2`, …), or their names. */
   readonly hosts: number | readonly string[]
   /**
-   * The number of blank machines (`b1`, …), or the options of each. `blankUp` switches them on, not `rackUp`.
+   * The number of blank machines (`b1`, …), or the options of each. `rackUp` leaves them off. Call `blankUp` to switch
+   * them on.
    */
   readonly blanks?: number | readonly BlankOptions[]
   /** The path of the `jangada` binary. */
@@ -62,7 +69,10 @@ export interface RackOptions {
    * Image files in the format of `docker load`. Every engine loads them, in addition to `busybox:jangada`.
    */
   readonly imageTars?: readonly string[]
-  /** See `SlowClock`. It needs Debian's package `libfaketime`. */
+  /**
+   * The factor by which the rack's clocks run slower than real time (see `SlowClock`). It needs Debian's package
+   * `libfaketime`.
+   */
   readonly slowdown?: number
 }
 
@@ -99,7 +109,8 @@ export async function rackUp(deps: RackDependencies, options: RackOptions): Prom
     await mkdir(stateDir, { recursive: true })
     const paths = rackPaths(stateDir)
     const marker = { version: 1, name, stateDir, hosts, blanks, binary: options.binary }
-    // Write the marker first: `rackDown` removes only a directory that the marker identifies.
+    // Write a preliminary spec first: `rackDown` removes the directory only if it contains a spec with this rack's
+    // name.
     await writeJson(paths.spec, marker)
     const switchProcess = await switchUp(deps, layout, name, paths.switch)
     const { slowdown } = options

@@ -1,4 +1,4 @@
-/** Checks what a machine must have before a rack can be built on it. */
+/** Checks that this computer has everything needed to run a rack (a test cluster). */
 import { constants, existsSync } from 'node:fs'
 import { access } from 'node:fs/promises'
 import path from 'node:path'

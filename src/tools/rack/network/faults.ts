@@ -1,4 +1,6 @@
-/** Simulates packet loss and partitions with one nftables table on the switch's bridge. */
+/**
+ * Simulates packet loss and partitions with one nftables table on the bridge that acts as the test cluster's switch.
+ */
 import { inNetwork } from './network.ts'
 import { portName } from '../names.ts'
 import { runOrThrow } from '../processes/processes.ts'
@@ -60,7 +62,7 @@ export function faultRules({ loss, partitions }: Faults): string {
     ),
     ...Object.entries(loss).flatMap(([machine, percent]) => {
       const threshold = Math.round((percent / 100) * lossScale)
-      // A loss of 100 % has no comparison, because nftables refuses one that is always true.
+      // For a loss of 100 %, omit the condition: nftables refuses a comparison that is always true.
       const condition =
         threshold < lossScale ? `numgen random mod ${lossScale} < ${threshold} ` : ''
       const port = `"${portName(machine)}"`

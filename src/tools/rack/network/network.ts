@@ -1,7 +1,7 @@
 /**
- * The rack's LAN: a bridge (the switch) in its own network namespace. The namespace exists only while a
- * process runs in it: `sleep infinity`, and radvd if the rack has virtual machines. It disappears when they
- * are killed.
+ * The LAN of a rack (a test cluster on one computer): a bridge (the switch) in its own network namespace. The namespace
+ * exists only while a process runs in it: `sleep infinity`, and radvd if the rack has virtual machines. It disappears
+ * when they are killed.
  */
 import { mkdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -63,7 +63,7 @@ export async function switchUp(
   return switchProcess
 }
 
-/** With the module br_netfilter, the bridge would pass each frame through the IP firewall. A real switch does not. */
+/** Disables the IP firewall for bridged frames, as in a real switch. The module br_netfilter would enable it. */
 async function passFramesUnfiltered(switchPid: number): Promise<void> {
   const script = 'f=/proc/sys/net/bridge/bridge-nf-call-iptables; test ! -e $f || echo 0 >$f'
   await runOrThrow(['nsenter', `--net=/proc/${switchPid}/ns/net`, 'sh', '-c', script], {
@@ -72,8 +72,8 @@ async function passFramesUnfiltered(switchPid: number): Promise<void> {
 }
 
 /**
- * Starts radvd(8), which sends IPv6 router advertisements without routes or prefixes. The iPXE in the network cards of
- * virtual machines waits 13 s for such an advertisement before it boots over IPv4.
+ * Starts radvd(8), which sends IPv6 router advertisements without routes or prefixes. Without an advertisement, the
+ * iPXE in the network cards of virtual machines would wait 13 s before it boots over IPv4.
  */
 export async function announceRouter(
   layout: CgroupLayout,

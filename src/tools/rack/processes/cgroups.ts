@@ -1,7 +1,7 @@
 /**
- * The cgroups of one machine of the rack: a directory of the same name in every cgroup v1 hierarchy, or a single
- * cgroup v2 directory. The rack uses them to find, freeze and kill all processes of a machine,
- * even after the rack's own process has crashed.
+ * The cgroups of one machine of the rack (a test cluster on one computer): a directory of the same name in every cgroup
+ * v1 hierarchy, or a single cgroup v2 directory. The rack uses them to find, freeze and kill all processes of a
+ * machine, even after the rack's own process has crashed.
  */
 import { mkdir, readFile, readdir, rmdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'

@@ -28,11 +28,12 @@ const timeoutMsDefault = 30_000
 const outputBytesMax = 64 * 1024 * 1024
 const killedCode = 137
 
-/** The environment of every program in the rack. It inherits none of the caller's variables. */
+/** The environment of every program in the rack (the test cluster). Programs inherit none of the caller's variables. */
 const environment = {
   PATH: '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
   HOME: '/root',
-  // Hosts see the files in /root. A saved `jangada context` there would send their commands to a real cluster.
+  // The simulated hosts see this computer's /root. A saved `jangada context` there would send their commands to a real
+  // cluster.
   XDG_CONFIG_HOME: '/run/config',
   TERM: 'xterm',
   LANG: 'C.UTF-8',

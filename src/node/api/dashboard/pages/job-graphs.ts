@@ -17,7 +17,7 @@ export function progressGraphs(
 ): Graph[] {
   if (history?.round !== status.round) return []
   const { endedMs, running, done, failed, ...others } = status
-  // The clock of this node may be behind that of the leader.
+  // The clock of this node may be behind the leader's, so never place this point before the last sample.
   const latest = { atMs: Math.max(nowMs, history.samples.at(-1)?.atMs ?? 0), running, done, failed }
   const samples = ascending([...history.samples, ...(endedMs === undefined ? [latest] : [])])
   // Each point is the rate as `speedOf` would have reported it at that time.

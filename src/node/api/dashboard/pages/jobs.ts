@@ -132,7 +132,8 @@ export function jobPage(source: PageSource): JobPage {
   const template = templateOfJob(name)
   const { jobInstances } = live.units
   const rows = jobInstances.oldestOf(name, listedMax).flatMap((unit) => unit.rows)
-  // Explain why an instance is unplaced only while no instance runs. Otherwise the waiting instances change too fast.
+  // Explain why an instance is unplaced only while no instance runs. While instances run, the set of waiting instances
+  // changes too fast for an explanation to be useful.
   const waiting =
     stateOf(found) === 'waiting' ? rows.find(({ sub }) => sub === 'unplaced') : undefined
   return {

@@ -17,7 +17,7 @@ export interface PageSource {
   readonly scope: Frame['scope']
   /** Contains only the units and machines that the viewer may see. */
   readonly overview: Overview
-  /** Contains all records, including those that the viewer may not see. */
+  /** Contains all records, including those that the viewer is not allowed to see. */
   readonly live: LiveCluster
   readonly member: MemberView
   /** On the wall clock, in whole seconds, so that the time alone changes a view only once a second. */
@@ -32,12 +32,15 @@ const latestEventsMax = 8
 /** Smaller than `itemsPerPage`, because the page of a unit or machine has more content below its instances. */
 const instancesPerPage = 20
 
-/** Whether the viewer may see messages, unit files and logs. They can quote a command line with a password. */
+/**
+ * Whether the viewer may see messages, unit files and logs. These are restricted because they can contain a command
+ * line with a password.
+ */
 export const mayRead = ({ scope }: PageSource): boolean => scope !== 'public' && scope !== 'monitor'
 
 /**
- * How much detail the viewer gets. For anonymous viewers, the setting `status` decides. It is read directly, so a
- * change applies before the rows of units are rebuilt.
+ * How much detail the viewer gets. For anonymous viewers, the setting `status` decides. The setting is read directly
+ * from its record, so a change applies immediately, without waiting for the units' table rows to be rebuilt.
  */
 export const detailFor = ({
   scope,
@@ -97,7 +100,7 @@ export function matches(
 ): boolean {
   if (show === 'problems' && !needsAttention(health)) return false
   const wanted = filter?.toLowerCase()
-  // `rack=1` must not find `rack=10`.
+  // A label filter must match exactly: `rack=1` must not find `rack=10`.
   if (wanted?.includes('=')) return texts().some((text) => text.toLowerCase() === wanted)
   return wanted === undefined || texts().some((text) => text.toLowerCase().includes(wanted))
 }
@@ -126,7 +129,7 @@ export const machineLink = ({ overview }: PageSource, id: string): MachineLink =
   name: overview.records.machines.get(id)?.name ?? id.slice(0, 8),
 })
 
-/** The event as this viewer may read it. */
+/** The event without the details that this viewer is not allowed to read. */
 export const readableEvent = (source: PageSource, event: PublicEvent): PublicEvent =>
   mayRead(source) ? event : publicEventRow(event)
 

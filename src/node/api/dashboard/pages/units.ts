@@ -16,7 +16,10 @@ import type { UnitPage, UnitsPage } from '../views.ts'
 import { graphsOf } from './graphs.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 
-/** The maximum number of units that one action may change. The browser sends a request for each of them. */
+/**
+ * The maximum number of units that one dashboard action, such as stop, may change. The browser sends a request for each
+ * of them.
+ */
 const targetsMax = 500
 const refusalsMax = 3
 const machinesPerReasonMax = 4

@@ -1,6 +1,7 @@
 /**
- * Decides what a PUT, POST or DELETE changes, by etcd's rules. A change has guards (transaction comparisons) for
- * everything that the decision has read, so it is committed only if the decision is still right.
+ * Decides what a PUT, POST or DELETE changes, by etcd's rules. As in etcd v2, a node is a file or directory of the
+ * tree. A change has guards (transaction comparisons) for everything that the decision has read, so it is committed
+ * only if the decision is still right.
  */
 import { utf8 } from '../../../../base/encoding/bytes.ts'
 import {
@@ -32,7 +33,10 @@ export interface Write extends Guarded {
   readonly key: string
   readonly value: Uint8Array
   readonly previous: StoredNode | undefined
-  /** The topmost node that the write creates. A guard ensures that no contents of a deleted directory remain there. */
+  /**
+   * The topmost node that the write creates, if any. A guard ensures that the store no longer has the contents of a
+   * deleted directory at that path.
+   */
   readonly created: Path | undefined
 }
 
@@ -68,8 +72,8 @@ export async function decideWrite(tree: Tree, request: KeysRequest, nowMs: numbe
   const created = previous === undefined ? firstMissing(lookup) : undefined
   if (created !== undefined) {
     compare.push(unchanged(sweepKey(created), undefined))
-    // POSTed keys must appear in ascending order. If a slower machine added a lower number later, two clients would
-    // hold the same lock.
+    // POSTed keys must appear in ascending order. If a slower machine added a lower number later, two clients that use
+    // these keys as a lock queue would both hold the lock.
     if (isPost) compare.push(hasNoNewChild(tree, parentOf(created)))
     then.push(touch(creationKey(parentOf(created))), ...parentsFrom(created, path))
   }
@@ -113,7 +117,7 @@ function actionOf(request: KeysRequest): WriteAction {
   return request.prevExist === true ? 'update' : 'set'
 }
 
-/** Throws `V2Error` if the node does not allow the action. */
+/** Returns the node's contents after the write. Throws `V2Error` if the action is not possible on this node. */
 function contentsAfter(
   tree: Tree,
   lookup: Lookup,
@@ -153,8 +157,8 @@ function requireCondition(
 }
 
 /**
- * Guards that the parents are still the same directories (their TTLs may change), and that the node is unchanged or
- * still missing.
+ * Returns the guards which check that the parents are still the same directories (their TTLs may change), and that the
+ * node is unchanged or still missing.
  */
 const guardsOf = (lookup: Lookup): Compare[] => [
   ...lookup.directories.map(

@@ -1,4 +1,7 @@
-/** The errors of the v2 keys API, with etcd's codes, texts and HTTP statuses. Clients match codes and texts. */
+/**
+ * The errors of the v2 keys API, with etcd's codes, texts and HTTP statuses. Clients recognise errors by their codes
+ * and texts, so these must stay exact.
+ */
 
 const errors = {
   keyNotFound: [100, 404, 'Key not found'],

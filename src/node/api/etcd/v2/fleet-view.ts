@@ -29,8 +29,8 @@ type Entry = readonly [path: Path, value?: string]
 export const isInFleetView = (path: Path): boolean => isWithin(path, viewRoot)
 
 /**
- * Any process on any machine can be an anonymous caller. It sees no more than the public status shows. Unit files
- * may hold secrets, so only callers with a credential see them. Rejects with `V2Error`.
+ * An anonymous caller sees no more than the public status shows, because it can be any process on any machine. Unit
+ * files may hold secrets, so only callers with a credential see them. Rejects with `V2Error`.
  */
 export async function readFleetView(
   context: StoreContext,
@@ -111,7 +111,7 @@ function* entriesOf(records: ClusterRecords, isPublic: boolean): Generator<Entry
   }
 }
 
-/** In the state of a unit, fleet fills in only the id. */
+/** A machine in fleet's JSON. Inside the state of a unit, fleet sets only the machine's id. */
 const machineState = (
   id: string,
   address = '',

@@ -37,7 +37,7 @@ export interface NodeJson {
 export type WriteAction = NonNullable<EtcdV2NodeRecord['action']>
 export type DeleteAction = 'delete' | 'compareAndDelete'
 
-/** The response to a request, and the message to a waiting client. */
+/** The body of a response. A client that waits for a change (`wait=true`) receives the same format. */
 export interface V2Event {
   readonly action: 'get' | 'expire' | WriteAction | DeleteAction
   readonly node?: NodeJson
@@ -58,7 +58,7 @@ export const isDirectory = ({ value }: TreeNode): boolean => value === undefined
 /** Lists and waits skip a hidden node, unless the request's path is that node or below it. */
 export const isHidden = (name: string): boolean => name.startsWith('_')
 
-/** Throws JGD_FEATURE_LEVEL for the record of a newer release. */
+/** Throws JGD_FEATURE_LEVEL if a newer release wrote the record, and this release cannot read it. */
 export function readNode(item: KeyValue): StoredNode {
   const path = pathOfNodeKey(item.key)
   const record = etcdV2Nodes.read(item)?.value
@@ -92,7 +92,8 @@ function expiryJson({ seconds, writtenMs }: NonNullable<TreeNode['ttl']>, nowMs:
 }
 
 /**
- * Renders the body of a GET: `top` and its descendants in `contents`, sorted by name, without hidden or orphaned ones.
+ * Renders the body of a GET: `top` and its descendants in `contents`, sorted by name. Leaves out hidden nodes, and
+ * nodes whose parent no longer exists.
  */
 export function* listYielding(
   { top, contents }: Listing,

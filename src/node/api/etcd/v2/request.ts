@@ -26,19 +26,19 @@ export interface KeysRequest {
   readonly path: Path
   readonly value: string
   readonly dir: boolean
-  /** Seconds; undefined: the node does not expire. */
+  /** In seconds. Undefined if the file or directory does not expire. */
   readonly ttl: number | undefined
   readonly refresh: boolean
   readonly prevExist: boolean | undefined
   /** Empty means no condition. */
   readonly prevValue: string
-  /** 0: no condition. */
+  /** 0 means no condition. */
   readonly prevIndex: number
   readonly noValueOnSuccess: boolean
   readonly recursive: boolean
   readonly quorum: boolean
   readonly wait: boolean
-  /** 0: the next change. */
+  /** The first index to report. 0 means that the client waits for the next change. */
   readonly waitIndex: number
   readonly stream: boolean
 }
@@ -89,7 +89,7 @@ function formOf({ method, contentType, body, query }: HttpRequest): URLSearchPar
   return new URLSearchParams(form)
 }
 
-/** Accepts the words of Go's `strconv.ParseBool`. `label` is the field's name in etcd's message. */
+/** Accepts the same spellings as Go's `strconv.ParseBool`. `label` is the field's name in etcd's message. */
 function readBoolean(form: URLSearchParams, name: string, label = name): boolean | undefined {
   const text = form.get(name)
   if (text === null) return undefined

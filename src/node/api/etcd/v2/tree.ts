@@ -1,4 +1,4 @@
-/** Reads the v2 tree as of one revision. All methods reject as `StoreAccess.range`. */
+/** Reads the v2 tree as of one revision. All methods can reject with the errors of `StoreAccess.range`. */
 import type { Revision } from '../../../../base/ids.ts'
 import {
   childrenRange,
@@ -89,8 +89,8 @@ export class Tree {
   }
 
   /**
-   * Lists the children or all descendants, including hidden nodes and the contents of removed directories. Throws
-   * `V2Error` if they exceed the limits of one response.
+   * Lists the children or all descendants, including hidden nodes and the leftover contents of removed directories.
+   * Throws `V2Error` if they exceed the limits of one response.
    */
   async contentsOf(directory: Path, isRecursive: boolean): Promise<StoredNode[]> {
     const range = isRecursive ? descendantsRange(directory) : childrenRange(directory)

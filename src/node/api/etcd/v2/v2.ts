@@ -19,7 +19,7 @@ const unsupported = [
   ['/v2/stats/leader', 'Jangada has no statistics of etcd: use /metrics on port 7380'],
   ['/v2/stats/store', 'Jangada has no statistics of etcd: use /metrics on port 7380'],
 ] as const
-/** It is sent with 409, the only status whose message `etcdctl member add` prints. */
+/** This message is sent with status 409, because `etcdctl member add` prints the message of no other status. */
 const membersReason = 'Jangada manages its members itself: use "jangada members"'
 
 export function createV2(
@@ -69,7 +69,7 @@ async function leader(context: EtcdContext, client: EtcdClient): Promise<HttpRes
   const id = etcdId(leaderMachine)
   const listed = (await listMembers(context, client)).find((member) => member.id === id)
   const name = await nameOf(context, leaderMachine)
-  // With `etcd=local`, a client reaches the leader only through its own node.
+  // With `etcd=local`, a client can reach only its local node, so report that node's URL for the leader.
   return json(200, memberJson(listed ?? { id, name, peerUrls: [], clientUrls: [client.url] }))
 }
 

@@ -37,10 +37,11 @@ export async function startOfWait(
 ): Promise<Revision> {
   const next = revision(latest.revision + 1)
   if (waitIndex === 0 || waitIndex >= next) return revision(waitIndex || next)
-  // Unlike etcd's v2 history, ours is compacted by age. So do not require history for a file that has not changed.
+  // Unlike etcd's v2 history, ours is compacted by age. A file that has not changed since `waitIndex` has no past
+  // events, so its wait starts at the next revision and needs no history.
   const { node } = await latest.lookUp(path)
   if (node !== undefined && !isDirectory(node) && node.modifiedIndex < waitIndex) return next
-  // The watch may read the whole history at once, so many new waits must not begin in the same turn.
+  // The watch may read the whole history at once, so many new waits must not begin in the same turn of the event loop.
   await new TimeSlices(clock).yieldToEventLoop()
   try {
     // The `prevNode` of an event is read at the revision before it. Probe that revision with a watch, which is the only
@@ -58,9 +59,12 @@ export async function startOfWait(
 
 export class Waits {
   readonly #context: StoreContext
-  /** All waits take turns in these slices, so that a change that many clients wait for does not delay heartbeats. */
+  /**
+   * All waits build their events one at a time, and share these time slices. Otherwise a change that many clients wait
+   * for would delay heartbeats.
+   */
   readonly #slices: TimeSlices
-  /** Settles when the latest turn has ended. Never rejects. */
+  /** Resolves when the work that was last queued with `#inTurn` has ended. Never rejects. */
   #lastTurn: Promise<unknown> = Promise.resolve()
 
   constructor(context: StoreContext) {
@@ -69,8 +73,9 @@ export class Waits {
   }
 
   /**
-   * Yields the first event as a line of JSON, or with `stream` every event. It ends early if the client falls behind
-   * the history or the store fails. Clients then ask again, as they do when etcd drops a slow watcher.
+   * Yields the first event as a line of JSON, or with `stream` every event. It ends early if the store fails, or if the
+   * client reads so slowly that its next revision is compacted. Clients then repeat the request, as they do when etcd
+   * drops a slow watcher.
    */
   async *lines(
     request: KeysRequest,
@@ -121,7 +126,10 @@ async function eventOf(
   return removalEvent(deleteActionOf(batch) ?? 'expire', previous, batch.revision, clock.wallMs())
 }
 
-/** A write also creates the missing parents of its node, and their keys are shorter. */
+/**
+ * Returns the change of the node that the request addressed. It has the longest key, because the other changes of a
+ * write only create missing parents.
+ */
 function deepestChange({ events }: EventBatch): StoreEvent | undefined {
   const changes = events.filter((event) => isNodeKey(keyOfEvent(event)))
   return changes.toSorted((a, b) => keyOfEvent(b).length - keyOfEvent(a).length)[0]

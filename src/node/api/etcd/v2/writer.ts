@@ -24,9 +24,12 @@ import {
 import type { KeysRequest } from './request.ts'
 import { Tree } from './tree.ts'
 
-/** No attempt begins later than this. etcd gives up after the same time. */
+/** No new attempt begins once the request is this old. etcd gives up after the same time. */
 const requestTimeoutMs = 7000
-/** The lease of `ttl=0` must last until its key is written. etcd looks for expired keys at this interval. */
+/**
+ * The lease of `ttl=0` must last until its key is written. The value is the interval at which etcd looks for expired
+ * keys.
+ */
 const leaseTtlMsMin = 500
 
 export interface Outcome {
@@ -44,8 +47,8 @@ export class Writer {
   }
 
   /**
-   * Resolves when this node's own copy has the change, so that the client's next GET finds it. Rejects with `V2Error`,
-   * or as `StoreAccess.transact`.
+   * Resolves when this machine's copy of the store has the change, so that the client's next GET finds it. Rejects with
+   * `V2Error`, or with the errors of `StoreAccess.transact`.
    */
   async change(request: KeysRequest, signal: AbortSignal): Promise<Outcome> {
     const { store, clock } = this.#context
@@ -61,7 +64,7 @@ export class Writer {
     return outcome
   }
 
-  /** Undefined if nothing was changed, and the request must be decided again. */
+  /** Returns undefined if the change was not committed. The caller must then try again. */
   async #attempt(request: KeysRequest): Promise<Outcome | undefined> {
     try {
       // Read linearizably: a refused request commits no transaction, so no guard would detect a stale read.
@@ -120,12 +123,14 @@ export class Writer {
   }
 
   /**
-   * A client that repeats its TTL, as fleet's sidekick units and locks do, keeps its lease. This saves two log entries.
+   * Reuses the key's lease if the client writes the same TTL again, as fleet's sidekick units and locks do. This saves
+   * two Raft log entries.
    */
   async #leaseFor(ttlSeconds: number, previous: StoredNode | undefined): Promise<LeaseId> {
     const { store } = this.#context
     const lease = previous?.ttl?.seconds === ttlSeconds ? previous.item.lease : undefined
-    // A keep-alive fails during a leader change, while a grant waits for the next leader.
+    // A keep-alive fails during a leader change. Then grant a new lease instead, because a grant waits for the next
+    // leader.
     if (lease !== undefined && (await store.leaseKeepAlive(lease).catch(ignoreStoreError)))
       return lease
     return store.leaseGrant(Math.max(leaseTtlMsMin, 1000 * ttlSeconds))

@@ -17,22 +17,22 @@ import { etcdError } from './errors.ts'
 import type { ResponseHeader } from './messages.ts'
 import type { Decoded } from './schema.ts'
 
-/** The term in the headers may be this old. Reading it for each request would cost more than a small read. */
+/** The Raft term in response headers may be this old. Reading it for each request would cost more than a small read. */
 const termAgeMsMax = 1000
-/** The approximate memory of a row of a response, without its key and value. */
+/** The approximate memory that one key-value pair takes in a response, in addition to its key and value. */
 const rowOverheadBytes = 256
 /** The memory limit for all responses that a node is building at the same time. */
 const buildingBytesMax = 4 * responseBytesMax
 /**
- * The rate limit for compactions by clients. They also remove the history of Jangada's own keys, so constant compaction
- * would make every long, paginated list fail.
+ * The rate limit for compactions by clients without TLS. A compaction also removes the history of Jangada's own keys,
+ * so constant compaction would make every long, paginated list fail.
  */
 const compactions = { perSecond: 0.1, burst: 10 }
 
 export class V3Node {
   readonly context: EtcdContext
   readonly access: EtcdAccess
-  /** All streams share these slices, so that one change with many watchers does not block the event loop. */
+  /** All streams share these time slices, so that one change with many watchers does not block the event loop. */
   readonly slices: TimeSlices
   readonly compactions: TokenBucket
   readonly #largeResponses = new KeyedQueues()
@@ -41,7 +41,10 @@ export class V3Node {
   /** The sum of all `ResponseBudget`s. */
   buildingBytes = 0
   readonly #clusterId: bigint
-  /** The machine of the latest client, which is this machine unless a worker has forwarded the call. */
+  /**
+   * Caches the etcd member id of the machine to which the latest client connected. That is this machine, unless a
+   * worker has forwarded the call.
+   */
   #member = { machineId: '', id: 0n }
   #term = 0n
   #termReadAtMs = -Infinity
@@ -92,9 +95,9 @@ export class V3Node {
   }
 
   /**
-   * Resolves with the revision of this node's copy, once it has the writes of the node's own clients. etcd waits for
-   * its local copy in every write. Here only the reads that need it wait, which keeps writes fast. Without a quorum,
-   * the copy is used as it is.
+   * Waits until this node's copy of the store has the writes of the node's own clients, and resolves with its revision.
+   * etcd waits for its local copy in every write. Jangada waits only in the reads that depend on those writes, which
+   * keeps writes fast. Without a quorum, this does not wait.
    */
   async waitForOwnWrites(): Promise<Revision> {
     const local = await this.revision('local')
@@ -153,7 +156,7 @@ export interface StreamCall<Response> extends Omit<Call, 'responseBudget'> {
   readonly send: (response: Response) => Promise<void>
   /**
    * Like `send`, but calls `build` only when the client is ready for the response. Nothing is sent if it resolves with
-   * undefined. `isLarge`: the response waits for `V3Node.inTurn`.
+   * undefined. With `isLarge`, the response is built only while no other large response is (`V3Node.inTurn`).
    */
   readonly sendLazily: (
     build: (responseBudget: ResponseBudget) => Promise<Response | undefined>,

@@ -7,7 +7,8 @@ import * as messages from './messages.ts'
 import type { Decoded, Init } from './schema.ts'
 
 /**
- * Patroni lists the members before it authenticates. An anonymous TLS client gets only the URL that it already uses.
+ * Needs no credentials, because Patroni lists the members before it authenticates. An anonymous TLS client gets only
+ * the URL that it already uses.
  */
 export async function memberList({
   node,
@@ -48,7 +49,10 @@ export async function status({
   }
 }
 
-/** The list is always empty: an alarm of etcd blocks all writes until it is disarmed, and the store has no such state. */
+/**
+ * The list of alarms is always empty: an etcd alarm blocks all writes until it is disarmed, and the store has no such
+ * state.
+ */
 export async function alarm(
   call: Call,
   { action }: Decoded<typeof messages.AlarmRequest>,

@@ -33,14 +33,17 @@ export interface Codec<Output> {
 }
 
 /**
- * More than the fields of the largest valid transaction. A request of 2 MiB could have a million empty fields, and
- * decoding them would block the event loop.
+ * The limit on the fields of a request. It is higher than the largest valid transaction needs. A request of 2 MiB could
+ * have a million empty fields, and decoding them would block the event loop.
  */
 const fieldsMax = 16_384
-/** A longer list is encoded in time slices. */
+/** A list with more items than this is encoded in time slices. */
 const itemsAtOnceMax = 4
 const reasonLengthMax = 200
-/** Longer than any valid number or enum name. Parsing a million digits would block the event loop. */
+/**
+ * The length limit for a number or an enum name in JSON. No valid value is this long. Parsing a million digits would
+ * block the event loop.
+ */
 const wordLengthMax = 64
 
 export const binaryCodec: Codec<Uint8Array> = {
@@ -73,7 +76,9 @@ function countFields(message: DescMessage, input: Uint8Array, max: number): numb
   return count
 }
 
-/** All other scalars in the requests of unary methods are single varints. */
+/**
+ * Whether the field is length-delimited. All other scalar fields in the requests of unary methods are single varints.
+ */
 const hasLength = ({ scalar }: DescField): boolean =>
   scalar === ScalarType.BYTES || scalar === ScalarType.STRING
 
@@ -90,7 +95,7 @@ export const jsonCodec: Codec<string> = {
 
 function parseJson(text: string): JsonValue {
   if (text.trim() === '') return {}
-  // Keys and values are base64, which has none of these characters.
+  // Count the fields by their delimiters. Keys and values are base64, so they contain none of these characters.
   if (text.split(/[,[{]/, fieldsMax + 1).length > fieldsMax) throw etcdError('tooManyOperations')
   // Some clients send the 64 bits of a lease id as a bare number, which a double would round.
   return JSON.parse(text, (_name, value: unknown, context?: { readonly source?: string }) =>

@@ -1,4 +1,7 @@
-/** Runs a method for gRPC or for the gateway: checks the permissions, decodes, records writes, and encodes. */
+/**
+ * Runs a method for gRPC or for the gateway: checks the permissions, decodes the request, records writes in the audit
+ * log, and encodes the response.
+ */
 import type { ApiScope } from '../../../../core/trust/token-check.ts'
 import { sleep } from '../../../../ports/clock.ts'
 import type { Caller } from '../../route.ts'
@@ -12,8 +15,8 @@ import { auditUrl, type Method, type StreamMethod, type UnaryMethod } from './me
 const openRequestBytesMax = 4096
 const leaderCheckMs = 500
 /**
- * Longer than an election. A stream that requires a leader (gRPC metadata `hasleader`) ends after this time without
- * one.
+ * A stream that requires a leader (gRPC metadata `hasleader`) ends when there has been no leader for this time. It is
+ * longer than an election takes.
  */
 const leaderSilentMs = 2000
 
@@ -42,7 +45,7 @@ export async function runUnary<Output>(
     if (node.isTermOld) await node.readTerm()
     const handle = (): Promise<object> =>
       method.handle({ node, client, caller, responseBudget }, request)
-    // The audit log only counts the writes of local clients, so it does not need their keys.
+    // For local clients, the audit log records only the number of writes, so it does not need the keys.
     const url = auditUrl(method, client.mode === 'local' ? undefined : write)
     const response = await (write === undefined
       ? handle()
@@ -59,7 +62,7 @@ function identify(node: V3Node, client: EtcdClient, method: Method): Promise<Cal
   if (method.scope !== 'open') return authorize(node, client, method, method.scope)
   const anonymous = { kind: 'anonymous' } as const
   if ((client.bearer ?? client.user) === undefined) return anonymous
-  // A client whose token has expired sends it along when it authenticates again.
+  // Treat an invalid token as no token: a client still sends its expired token when it authenticates again.
   return authorize(node, client, method, 'read').catch(() => anonymous)
 }
 
@@ -141,7 +144,7 @@ interface Unsent {
 /** Passes the responses of a stream's handler to its reader. Each sender waits until its response is taken. */
 class Outbox {
   readonly #ended = new AbortController()
-  /** Invariant: at most one for each sender, and none after the end. */
+  /** Invariant: at most one response for each sender, and none after the stream has ended. */
   readonly #waiting: { readonly response: Unsent; readonly onTaken: () => void }[] = []
   #failure: { readonly error: unknown } | undefined
   #wake: (() => void) | undefined
@@ -164,7 +167,7 @@ class Outbox {
       this.#wake?.()
     })
 
-  /** Has no effect after the end. */
+  /** Has no effect after the stream has ended. */
   readonly fail = (error: unknown): void => {
     if (!this.signal.aborted) this.#failure = { error }
     this.end()

@@ -76,8 +76,8 @@ export function toGrpcError(error: unknown, log: Log): GrpcError {
 }
 
 /**
- * The failure of a read after its transaction has been applied. With etcd's own errors, such as `no leader`, a
- * client would conclude that nothing was written, and write again.
+ * The error for a read that fails after its transaction has been applied. With etcd's own errors, such as `no leader`,
+ * a client would conclude that nothing was written, and write again.
  */
 export function errorAfterCommit(revision: number, cause: unknown, log: Log): GrpcError {
   const reason = toGrpcError(cause, log).message.replace(/^\w+: /, '')

@@ -39,8 +39,8 @@ export function selectionOf(request: {
 }
 
 /**
- * The first text whose UTF-8 does not sort before `bytes`. Clients compute the end of a prefix by incrementing its
- * last byte, or by appending 0xff, and the result need not be UTF-8.
+ * The smallest string whose UTF-8 encoding sorts at or after `bytes`. Clients compute the end of a prefix by
+ * incrementing its last byte, or by appending 0xff, so the end is not always valid UTF-8.
  */
 function textAtOrAfter(bytes: Uint8Array): string {
   const decoded = lenientDecoder.decode(bytes)
@@ -61,7 +61,7 @@ function textAtOrAfter(bytes: Uint8Array): string {
 
 const isContinuation = (byte: number): boolean => (byte & 0xc0) === 0x80
 
-/** Surrogates are not characters. */
+/** Skips the surrogate code points, which are not characters. */
 const characterAtOrAfter = (codePoint: number): string =>
   String.fromCodePoint(codePoint >= 0xd800 && codePoint < 0xe000 ? 0xe000 : codePoint)
 

@@ -1,4 +1,4 @@
-/** The service `Lease`. Its leases are leases of the store whose ids are decimal numbers. */
+/** The service `Lease`. An etcd lease is an ordinary lease of the store, with a decimal number as its id. */
 import { toHex, utf8 } from '../../../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
 import { type LeaseListing, maxLeaseTtlMs } from '../../../../core/store/types.ts'
@@ -15,7 +15,9 @@ type LeaseResponse = Init<Decoded<typeof messages.LeaseResponse>>
 
 /** The same as in etcd with its default timeouts. A shorter TTL is raised to it. */
 const ttlSecondsMin = 2n
-/** Only the leader knows the time that a lease has left. A request waits this long for an election. */
+/**
+ * Only the leader knows the time that a lease has left. While there is no leader, a request waits this long for one.
+ */
 const leaderWaitMs = 3000
 const retryMs = 50
 
@@ -39,7 +41,7 @@ export async function leaseRevoke(
   { ID }: LeaseRequest,
 ): Promise<Init<Decoded<typeof messages.HeaderResponse>>> {
   await node.context.store.leaseRevoke(String(ID))
-  // The header, and the next local read, must include the deletion of the lease's keys.
+  // Read linearizably, so that the header's revision and the next local read include the deletion of the lease's keys.
   const at = await node.revision('linearizable').catch(() => node.revision('local'))
   return { header: node.header(client, at) }
 }

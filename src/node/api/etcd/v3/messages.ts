@@ -150,7 +150,7 @@ export const LeaseGrantRequest = file.message('LeaseGrantRequest', {
   TTL: [1, int64],
   ID: [2, int64],
 })
-/** Also the requests of `LeaseRevoke` and `LeaseKeepAlive`. */
+/** The requests of `LeaseRevoke` and `LeaseKeepAlive` have the same fields, so they use this message too. */
 export const LeaseStatus = file.message('LeaseStatus', { ID: [1, int64] })
 /** The responses of `LeaseGrant` and `LeaseKeepAlive`. */
 export const LeaseResponse = file.message('LeaseResponse', {

@@ -29,7 +29,7 @@ export interface UnaryMethod<Request = unknown, Response = unknown> extends Meth
   Response
 > {
   readonly kind: 'unary'
-  /** Describes a write for the audit log, as the query of a URL. Undefined for a request that only reads. */
+  /** Describes a write for the audit log, as the query parameters of a URL. Undefined for a request that only reads. */
   describeWrite?(request: Request): Readonly<Record<string, Uint8Array | bigint>> | undefined
   handle(call: Call, request: Request): Promise<Init<Response> & object>
 }
@@ -87,7 +87,8 @@ export const methods: readonly Method[] = [
     paths: ['kv/txn'],
     request: messages.TxnRequest,
     response: messages.TxnResponse,
-    // A write needs `deploy` as well. Clients such as confd read with a transaction.
+    // `read` is enough, because clients such as confd read with a transaction. A transaction that writes also needs
+    // `deploy`.
     scope: 'read',
     describeWrite: (request) => (isReadOnly(request) ? undefined : {}),
     handle: txn,

@@ -49,7 +49,7 @@ export const revisionOf = (number: bigint): Revision | undefined =>
   number <= 0n ? undefined : revision(Math.min(Number(number), Number.MAX_SAFE_INTEGER))
 
 export interface RowSink {
-  /** When false, the following rows may come without their values. */
+  /** While this is false, `add` may receive rows (key-value pairs) without their values. */
   readonly needsValues: boolean
   add(item: KeyValue): void
 }
@@ -66,7 +66,7 @@ export async function scan(
 ): Promise<Revision> {
   let { revision: at, consistency } = options
   let latest = revision(0)
-  // An empty range still checks the revision.
+  // Without ranges, read an empty one, so that the store still validates the revision and reports its latest one.
   for (const each of ranges.length > 0 ? ranges : [{ key: '\0', rangeEnd: '\0' }]) {
     for (let key: string | undefined = each.key; key !== undefined;) {
       const page = await store.range(
@@ -113,7 +113,10 @@ export class RangeRows implements RowSink {
   /** Undefined for the order in which the keys are added. */
   readonly #order: Order | undefined
   readonly #sortsByValue: boolean
-  /** Invariant: with a limit, it holds the first `#limit` rows of the final order, and at most as many more. */
+  /**
+   * Invariant: with a limit, this contains the first `#limit` rows (in the requested order) of the keys added so far,
+   * and at most `#limit` other rows.
+   */
   #rows: KeyValue[] = []
   /** The number of keys in the range. As in etcd, filters and the limit do not change it. */
   #count = 0

@@ -1,6 +1,7 @@
 /**
- * Translates the operations of etcd's transactions into those of the store, and their results back. One step may
- * need several operations: a range that spans the system keys has two parts, and `prev_kv` is a read before the write.
+ * Translates the operations of etcd's transactions into those of the store, and their results back. A step is one etcd
+ * operation, and may need several operations of the store: a range that spans the system keys has two parts, and
+ * `prev_kv` is a read before the write.
  */
 import { type Revision, revision } from '../../../../base/ids.ts'
 import type { KeyValue, Operation, OperationResult } from '../../../../core/store/types.ts'
@@ -19,7 +20,7 @@ type Header = Init<Decoded<typeof messages.ResponseHeader>>
 export interface Step {
   /** The keys that the step reads before it writes. */
   readonly reads: readonly Selection[]
-  /** The revision of these reads; undefined for the transaction's own. */
+  /** The revision of these reads; undefined if they read the current state, inside the transaction. */
   readonly readRevision: Revision | undefined
   readonly sink: RowSink
   /** The keys that the step puts or deletes. */
@@ -167,7 +168,8 @@ async function readAgain(
     scan(call.node, ranges, { revision: readAt, consistency: 'linearizable' }, into)
   if (readRevision !== undefined) return void (await read(readRevision, reads, sink))
   const written = steps.slice(0, position).flatMap(({ writes }) => writes)
-  // A written key still exists only after a put, and a put always writes a single key.
+  // Of the keys that earlier steps wrote, only those that were put still exist. A put always writes a single key, so
+  // ranges can be skipped.
   const singleKeys = written.filter(
     ({ key, rangeEnd }) => rangeEnd === undefined && reads.some((range) => covers(range, key)),
   )

@@ -34,7 +34,7 @@ import {
 type TxnRequest = Decoded<typeof messages.TxnRequest>
 type DeleteResponse = Init<Decoded<typeof messages.DeleteRangeResponse>>
 
-/** etcd's default for `--max-txn-ops`: the compares of a transaction, and the operations of each branch. */
+/** etcd's default for `--max-txn-ops`. It limits the compares of a transaction, and the operations of each branch. */
 const operationsMax = 128
 /** The maximum number of attempts when other clients keep changing the transaction's keys. */
 const attemptsMax = 32
@@ -86,7 +86,7 @@ export async function put(
   request: PutRequest,
 ): Promise<Init<Decoded<typeof messages.PutResponse>>> {
   const step = putStep(call, request)
-  // Most puts have nothing to read or to return.
+  // Fast path: most puts have nothing to read or to return.
   if (step.reads.length === 0 && step.keyToPrefetch === undefined) {
     const { revision } = await transact(call, [], step.operations(), [])
     return { header: call.node.header(call.client, revision) }
@@ -246,7 +246,7 @@ async function transact(
 ): Promise<TransactionResult> {
   const transaction = { compare, then, otherwise }
   const fault = faultOfTransaction(transaction)
-  // The keys were validated earlier, so the message can only be about the size or the number of operations.
+  // The keys were validated earlier, so `fault` can only be about the size or the number of operations.
   if (fault !== undefined)
     throw etcdError(fault.endsWith('bytes') ? 'tooLarge' : 'tooManyOperations')
   const result = await node.context.store.transact(transaction)

@@ -64,7 +64,8 @@ async function answerGateway(node: V3Node, request: HttpRequest): Promise<HttpRe
     return { status: 200, headers: jsonHeaders, body: await runUnary(exchange, method, body) }
   }
   const results = runStream(exchange, method, splitObjects(body), { signal, requiresLeader: false })
-  // An error before the first result gets an HTTP status. Patroni would otherwise conclude that its lease has expired.
+  // An error before the first result gets an HTTP status. With status 200, Patroni would conclude from a failed
+  // keep-alive that its lease has expired.
   const first = await results.next()
   return { status: 200, headers: jsonHeaders, body: linesOf(node, first, results) }
 }
@@ -74,7 +75,10 @@ const closingBrace = 0x7d
 /** All white space of JSON is at or below this byte. */
 const space = 0x20
 
-/** The body of a stream has its requests one after the other. Inside a request, no `{` follows a `}`. */
+/**
+ * Splits the body of a stream into its requests, which are concatenated JSON objects. Inside one request, a `{` never
+ * directly follows a `}`, so that pair marks a boundary.
+ */
 function* splitObjects(body: Uint8Array): Generator<Uint8Array> {
   let start = 0
   for (let at = body.indexOf(closingBrace); at >= 0; at = body.indexOf(closingBrace, at + 1)) {

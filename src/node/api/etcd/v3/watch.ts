@@ -23,7 +23,10 @@ type WatchResponse = Init<Decoded<typeof messages.WatchResponse>>
 type Event = Init<Decoded<typeof messages.Event>>
 type WatchCall = StreamCall<WatchResponse>
 
-/** Limits the cost of a change, which is tested against every watch except those of a prefix that ends in a slash. */
+/**
+ * Limits the cost of a change. The store tests each change against every watch, except for watches of a prefix that
+ * ends in a slash.
+ */
 const watchesPerNodeMax = 16_384
 /** This limit keeps a single client from taking all watches of a node. */
 const watchesPerStreamMax = 4096
@@ -63,7 +66,7 @@ export class WatchStream {
 
   async #create(request: CreateRequest): Promise<void> {
     const { node, client, signal } = this.#call
-    // An empty key means the smallest key here.
+    // In a watch, an empty key is valid and means the smallest key.
     const key = request.key.length === 0 ? utf8('\0') : request.key
     const selection = selectionOf({ ...request, key })
     const now = await node.waitForOwnWrites()
@@ -124,7 +127,10 @@ export class WatchStream {
     }
   }
 
-  /** Clients resume after the revision of this response. So it is sent only after all events up to it. */
+  /**
+   * Clients resume after the revision of this response. So the response is sent only after all events up to that
+   * revision.
+   */
   async #sendProgress(watches: readonly Watch[], isForAll: boolean): Promise<void> {
     const { node, client } = this.#call
     const now = await node.waitForOwnWrites()
@@ -252,7 +258,7 @@ class Watch {
     return { header: node.header(client, batch.revision), watchId: this.#id, events }
   }
 
-  /** As in etcd, an event has no previous item if that has been compacted. */
+  /** As in etcd, an event has no previous item if the previous revision has been compacted. */
   async #itemBefore(key: string, at: Revision): Promise<KeyValue | undefined> {
     const { store } = this.#call.node.context
     try {
