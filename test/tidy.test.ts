@@ -90,7 +90,7 @@ t.test('every function fits on a screen', (t) => {
 const impureCalls =
   /\bDate\.now\b|\bnew Date\(\)|\bMath\.random\b|\bset(?:Timeout|Interval|Immediate)\b|\bprocess\.(?:env|hrtime)\b|\bperformance\.now\b/
 
-t.test('only the platform reads time, randomness and environment variables', (t) => {
+t.test('only src/platform reads time, randomness and environment variables', (t) => {
   const found = sources
     .filter(({ path: file }) => folderOf(file) !== 'platform' && file !== 'src/main.ts')
     .filter(({ path: file }) => !file.startsWith('src/dashboard/browser/'))
@@ -131,7 +131,7 @@ t.test('the core is synchronous', (t) => {
   t.end()
 })
 
-t.test('every error code that is written anywhere is registered', (t) => {
+t.test('every error code in the sources and tests is listed in errorCodes', (t) => {
   const found = [...sources, ...tests].flatMap(({ path: file, text }) =>
     [...text.matchAll(/\bJGD_[A-Z_]*[A-Z]\b/g)]
       .filter(([code]) => !(code in errorCodes))
@@ -154,7 +154,7 @@ t.test('every dependency has a documented reason', (t) => {
   t.same(
     all.filter(([name]) => !rows.has(name)).map(([name]) => name),
     [],
-    'each has a row in docs/decisions/dependencies.md',
+    'each dependency has a row in docs/decisions/dependencies.md',
   )
   t.same(
     [...rows].filter((name) => !all.some(([known]) => known === name)),
@@ -169,7 +169,7 @@ t.test('every dependency has a documented reason', (t) => {
   t.end()
 })
 
-t.test('the checks find violations', (t) => {
+t.test('the helpers behind these checks find imports, calls, long functions and cycles', (t) => {
   t.same(importsOf("import type { A } from './a.ts'\nimport {\n  b,\n} from 'b'\nimport 'c'"), [
     { from: './a.ts', typeOnly: true },
     { from: 'b', typeOnly: false },

@@ -10,7 +10,7 @@ t.test('the table has each error code once, and no other code', async (t) => {
   t.same(
     rows.map(([, code]) => code),
     Object.keys(errorCodes),
-    'in the order of the registry',
+    'the codes are in the order of the registry',
   )
 })
 

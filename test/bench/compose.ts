@@ -79,7 +79,7 @@ async function withDockerRun(rack: Rack, parallelism: number): Promise<number> {
 async function withSwarm(rack: Rack): Promise<number> {
   await writeComposeFile(rack, swarmImage)
   for (const host of hostNames(rack)) await rack.sh(host, ['docker', 'pull', swarmImage])
-  // The network of the previous stack may still exist.
+  // Use a new stack name, because the network of the previous stack may still exist.
   const name = `bench${Math.round(rack.clock.monotonicMs())}`
   const stack = (...words: string[]): Promise<string> =>
     rack.sh('n1', ['docker', 'stack', ...words, name], { timeoutMs })
@@ -103,7 +103,7 @@ async function writeComposeFile(rack: Rack, image: string): Promise<void> {
   await rack.sh('n1', ['sh', '-c', `cat > ${file}`], { input })
 }
 
-/** Asks the engines, so that the same code observes all three systems. */
+/** Polls the Docker engines directly, so that the same code observes all three systems. */
 async function secondsUntilHealthy(rack: Rack, start: () => Promise<unknown>): Promise<number> {
   const startMs = rack.clock.monotonicMs()
   await start()

@@ -1,4 +1,4 @@
-/** Unpacks Debian packages without installing them, because many would start as a service. */
+/** Unpacks Debian packages without installing them, because installing many of them would start a service. */
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
@@ -38,7 +38,7 @@ export async function debianPrograms(
   return directory
 }
 
-/** The directory with `etcd` and `etcdctl` 3.4 of Debian 12. Jangada answers as this version does. */
+/** The directory with `etcd` and `etcdctl` 3.4 of Debian 12. Jangada's etcd API imitates this version. */
 export const etcdPrograms = async (): Promise<string> =>
   path.join(await debianPrograms(['etcd-server', 'etcd-client'], 'bookworm'), 'usr/bin')
 

@@ -1,5 +1,5 @@
 /**
- * Measures how long an engine takes to start containers without a cluster: the part of every
+ * Measures how long Docker takes to start containers without a cluster: the part of every
  * failover that Jangada cannot reduce. It depends mostly on the machine.
  */
 import type { Rack } from '../../src/tools/rack/rack.ts'

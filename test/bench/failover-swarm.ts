@@ -1,5 +1,5 @@
 /**
- * Measures power cuts with Docker Swarm mode, to compare it with Jangada: the same hosts and
+ * Measures failover after a power cut in Docker Swarm mode, to compare it with Jangada: the same hosts and
  * engines, three managers, and twelve services of one container each. The image comes from a
  * registry on each host.
  */
@@ -23,7 +23,7 @@ export interface SwarmCut {
 const serviceCount = 12
 /** After the first cut, two hosts run six containers each. Each later cut hits one of these hosts. */
 const lostCount = 6
-/** Longer than Swarm takes when the leader is cut, which was 44 to 54 s. */
+/** Longer than Swarm's failover after a power cut of its leader, which was measured at 44 to 54 s. */
 const replacedTimeoutMs = 180_000
 const readyTimeoutMs = 180_000
 /**
@@ -44,7 +44,7 @@ export async function swarmCuts(
   for (let at = 1; at <= serviceCount; at += 1) await createService(rack, first, serviceName(at))
   await untilContainersRun(rack, hosts, serviceCount)
   const outcomes: SwarmCut[] = []
-  // The first cut is not counted. It changes the even distribution into six, six and none.
+  // The first cut is not counted. It only changes the containers per host from an even split to 6, 6 and 0.
   for (let cut = 0; cut <= cuts; cut += 1) {
     const outcome = await cutOnce(rack, hosts, cut)
     const { victim, role, lost, lastStartedMs } = outcome
@@ -79,7 +79,7 @@ export async function startSwarm(rack: Rack): Promise<void> {
 }
 
 /**
- * The container gets the label by which the rack identifies units, so that the same code observes
+ * The container gets the label by which the test cluster (the rack) identifies units, so that the same code observes
  * both systems.
  */
 const createService = (rack: Rack, host: string, service: string): Promise<string> =>

@@ -56,8 +56,8 @@ ExecStart=/usr/bin/docker run busybox:jangada true
 `
 
 /**
- * Measures `cuts` power cuts, and then `swarmCutCount` power cuts with Docker Swarm on the same hosts; 0 skips Docker
- * Swarm.
+ * Measures `cuts` power cuts with Jangada, and then `swarmCutCount` power cuts with Docker Swarm on the same hosts. If
+ * `swarmCutCount` is 0, Docker Swarm is skipped.
  */
 export function benchFailover(
   { cuts, swarmCutCount }: { readonly cuts: number; readonly swarmCutCount: number },
@@ -76,7 +76,7 @@ export function benchFailover(
     const deployment = await prepare(rack)
     const failoverSeconds: number[] = []
     const writeRecoveryMs: number[] = []
-    // The first cut is not counted. It changes the even distribution into six, six and none.
+    // The first cut is not counted. It only changes the containers per host from 4, 4 and 4 to 6, 6 and 0.
     for (let cut = 0; cut <= cuts; cut += 1) {
       const outcome = await cutOnce(deployment, cut)
       const writeText =
@@ -113,8 +113,8 @@ export function benchFailover(
 }
 
 /**
- * Compares two builds, each on its own rack, in alternating rounds. The time that Docker needs to start six
- * containers without Jangada is subtracted from both medians, so that the ratio compares only Jangada's overhead.
+ * Compares two builds, each on its own test cluster (rack), in alternating rounds. The time that Docker needs to start
+ * six containers without Jangada is subtracted from both medians, so that the ratio compares only Jangada's overhead.
  */
 export function benchFailoverAgainst(
   { cuts, baseline }: { readonly cuts: number; readonly baseline: string },
@@ -147,7 +147,7 @@ export function benchFailoverAgainst(
             `cut ${cut} of ${cuts}, ${name}: ${victim} (${role}), the first container created after ` +
               `${first.toFixed(2)} s, the last started after ${last.toFixed(2)} s`,
           )
-          // The first cut changes the even distribution into six, six and none.
+          // The first cut is not counted. It only changes the containers per host to 6, 6 and 0.
           if (cut === 0) continue
           firstCreatedSeconds.push(first)
           lastStartedSeconds.push(last)

@@ -1,7 +1,8 @@
 /**
- * Measures how many simulated users ("people") of `examples/load-test` fit into a gigabyte. The example's drivers run
- * on this computer, as they would in their containers. Each starts its browser through a script that first joins the
- * browsers' cgroup, so this cgroup has every process of the browsers and none of a driver.
+ * Measures how many simulated users ("people") of `examples/load-test` fit into a gigabyte of memory. The example's
+ * drivers (the programs that control the browsers) run directly on this computer instead of in containers. Each driver
+ * starts its browser through a script that first joins the browsers' cgroup, so this cgroup contains all browser
+ * processes and no driver process.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -80,8 +81,9 @@ export async function benchPeople(options: PeopleOptions): Promise<Figure[]> {
 async function measure(stage: Stage, options: PeopleOptions): Promise<Figure[]> {
   const { people = 100, batch = 25, onProgress } = options
   const rows = (await readRows()).slice(0, people)
-  // The page cache of a file is charged to the cgroup that read it first. In a cluster, that is the engine, which has
-  // unpacked the image.
+  // The page cache of a file is charged to the cgroup that read it first. In a cluster, that is the cgroup of Docker,
+  // which has unpacked the image. So load Chromium's files from another cgroup first, to keep them out of the browsers'
+  // memory figure.
   onProgress('one person loads the files of Chromium into the page cache')
   await drive(stage, [{ row: 0, values: { ...rows[0]?.values, staySeconds: '0' } }], 'others')
 
@@ -121,7 +123,7 @@ function figure(name: string, unit: Figure['unit'], value: number, goal = Infini
   return { name, unit, value, goal, samples: [value] }
 }
 
-/** No cell of `people.csv` has quotes. */
+/** Splitting at commas is enough, because no cell of `people.csv` is quoted. */
 async function readRows(): Promise<JobRow[]> {
   const text = await readFile(path.join(example, 'people.csv'), 'utf8')
   const [columns = [], ...lines] = text

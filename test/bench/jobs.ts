@@ -1,6 +1,6 @@
 /**
- * Measures the time for 1,000 rows of `true` on three engines: as a job, with GNU parallel and `docker run --rm`, and as
- * a `replicated-job` of Docker Swarm. No image has to be pulled.
+ * Measures the time to run `true` in 1,000 containers ("rows") on three Docker engines: as a Jangada job, with GNU
+ * parallel and `docker run --rm`, and as a `replicated-job` of Docker Swarm. No image has to be pulled.
  */
 import path from 'node:path'
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
@@ -51,7 +51,7 @@ export function benchJobRows(rows: number, progress: (line: string) => void): Pr
   })
 }
 
-/** The command ends when every result is on two machines. */
+/** `jangada job start` returns when the result of every row is stored on two machines. */
 function jangadaJobs(rack: Rack): Runner {
   const input = `[Container]\nImage=${busyboxImage}\nExec=true\n`
   return async (rows, parallel) => {
@@ -85,7 +85,7 @@ async function swarmJobs(rack: Rack): Promise<Runner> {
     const name = `rows${rows}by${parallel}`
     const job = ['--mode=replicated-job', `--replicas=${rows}`, `--max-concurrent=${parallel}`]
     await service('create', '--detach', '--name', name, ...job, swarmImage, 'true')
-    // The client's own progress display would list all tasks several times a second.
+    // Poll instead of letting the Docker client wait: its progress display would list all tasks several times a second.
     await until(rack.clock, { what: `${name} has completed`, timeoutMs, pollMs: 500 }, async () => {
       const counts = await service('ls', '--filter', `name=${name}`, '--format', '{{.Replicas}}')
       return counts.includes(`(${rows}/${rows} completed)`) ? true : undefined

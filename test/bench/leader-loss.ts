@@ -1,5 +1,5 @@
 /**
- * Disconnects the leader from the network, so that no peer receives a FIN, and measures the time
+ * Cuts the leader's network link (no peer receives a FIN), and measures the time
  * until a write on another machine is committed. No container moves; the bench `failover` measures
  * that.
  */

@@ -1,6 +1,6 @@
 /**
- * Measures service ports: the requests per second compared with `docker run -p`, and the failed requests after a
- * power cut. n4 is the client, and belongs to no cluster.
+ * Measures service ports (the equivalent of Kubernetes NodePorts): the requests per second compared with
+ * `docker run -p`, and the failed requests after a power cut. n4 is the client, and belongs to no cluster.
  */
 import path from 'node:path'
 import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
@@ -20,7 +20,10 @@ import { debianPrograms } from './debian-programs.ts'
 import { type Figure, median, worst } from './figures.ts'
 import { withRack } from './rack.ts'
 
-/** The speed of a shared computer changes within seconds. So the rounds are short, and each one gives a ratio. */
+/**
+ * The speed of a shared computer changes within seconds. So the rounds are short, and each target is compared with
+ * `docker run -p` within the same round.
+ */
 const roundsPerRun = 5
 const nginxConfig = `daemon off; user root; pid /tmp/pid; error_log stderr; events {}
 http { access_log off; keepalive_requests 1000000; server { listen 80; return 200 "ok"; }

@@ -1,4 +1,4 @@
-/** Starts a cluster on a rack for one bench, and removes it afterwards. */
+/** Starts a cluster on a rack (machines simulated on one computer) for one benchmark, and removes it afterwards. */
 import path from 'node:path'
 import { bringUpCluster, type ClusterOptions } from '../../src/tools/rack/cluster.ts'
 import { binaryFile } from '../../src/tools/rack/demo/scripts.ts'
@@ -14,7 +14,7 @@ let rackCount = 0
 
 export interface BenchRackOptions extends ClusterOptions {
   readonly hosts: number
-  /** The number of blank machines. They are switched off at first. */
+  /** The number of blank machines (virtual machines without an operating system). They are switched off at first. */
   readonly blanks?: number
   /** The path of a binary to use instead of the one that was just built. */
   readonly binary?: string

@@ -19,7 +19,7 @@ import { withRack } from './rack.ts'
 const busyProcesses = [2, 1, 1]
 const checkEveryMs = 1000
 const writeEveryMs = 100
-/** The pause after all three are voters, so that joining does not affect the figures. */
+/** The pause after all three nodes have become voters, so that joining does not affect the figures. */
 const settleMs = 5000
 
 interface LoadFigures {

@@ -1,6 +1,6 @@
 /**
- * Tests the code that runs the conformance scripts, which are the test scripts of etcd's Raft library. It
- * must know all their commands, and report every difference from the expected output.
+ * Tests the code that runs the conformance scripts, which are the test scripts of etcd's Raft library. That code must
+ * support all their commands, and report every difference from the expected output.
  */
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
@@ -70,7 +70,7 @@ async function etcdScripts(): Promise<readonly { path: string; text: string }[]>
   return Promise.all(paths.map(async (path) => ({ path, text: await readFile(path, 'utf8') })))
 }
 
-t.test('all 21 commands are known, and an unknown command fails', async (t) => {
+t.test('all 21 commands are supported, and an unknown command fails', async (t) => {
   const names = new Set(parseScript(scriptOf(everyCommand)).map(({ name }) => name))
   t.equal(names.size, 21)
   const text = scriptOf(everyCommand)

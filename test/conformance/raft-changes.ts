@@ -3,7 +3,7 @@ import type { MemberChange, MemberStep } from '../../src/core/raft/types.ts'
 
 /**
  * Converts a change. In etcd's second format, `ConfChangeV2`, a change is joint if it has several steps
- * or if the script requires it.
+ * or if its `transition` is not `auto`.
  */
 export function changeOf(
   steps: readonly MemberStep[],

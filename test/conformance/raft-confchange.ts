@@ -1,5 +1,5 @@
 /**
- * Runs the scripts in `confchange/`: they check the configuration and the progress of the members
+ * Runs the test scripts in `confchange/` of etcd-io/raft: they check the configuration and the progress of the members
  * after membership changes.
  */
 import type { Index, MemberId, Term } from '../../src/base/ids.ts'

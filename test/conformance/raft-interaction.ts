@@ -36,7 +36,10 @@ export class InteractionSuite {
   readonly #output = new ScriptOutput()
   /** The append and apply threads of each node that has etcd's option `AsyncStorageWrites`. */
   readonly #threads = new Map<ScriptNode, Threads>()
-  /** Changes that were proposed in etcd's first format, `ConfChange`. Only their printed name differs. */
+  /**
+   * Changes that were proposed in etcd's first format, `ConfChange`. They differ from `ConfChangeV2` only in the
+   * printed name.
+   */
   readonly #v1Changes = new WeakSet<MemberChange>()
   /**
    * The member change that was proposed last, as etcd prints it. etcd includes this text in its log line when it
@@ -273,7 +276,7 @@ export class InteractionSuite {
   }
 
   /**
-   * Processes one batch of the node, and prints `title` before it. Returns false when there is no
+   * Processes one `Ready` batch of the node, and prints `title` before it. Returns false when there is no
    * batch.
    */
   #processOne(node: ScriptNode, title?: string): boolean {

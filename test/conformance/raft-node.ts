@@ -109,7 +109,7 @@ export class ScriptNode {
   nowMs = 0
   /** The hard state on the node's disk. */
   hardState: HardState
-  /** The last hard state of the core. In asynchronous mode it might not be on the disk yet. */
+  /** The last hard state that the Raft core asked to write. In asynchronous mode it might not be on the disk yet. */
   lastHardState: HardState
   entries: Entry[]
   firstIndex: Index

@@ -1,5 +1,5 @@
 /**
- * Runs the scripts in `quorum/`: they count votes and committed indexes, in simple and joint
+ * Runs the test scripts in `quorum/` of etcd-io/raft: they count votes and committed indexes, in simple and joint
  * configurations.
  */
 import type { MemberId } from '../../src/base/ids.ts'

@@ -54,7 +54,7 @@ export class Threads {
   #reportedIndex: Index
   #last: { readonly index: Index; readonly term: Term }
   /**
-   * The term of each entry that was sent to the append thread. Terms after `#last` are not valid.
+   * The term of each entry that was sent to the append thread. The values for indexes after `#last` are outdated.
    */
   readonly #terms = new Map<Index, Term>()
 
@@ -103,7 +103,7 @@ export class Threads {
       responses,
       perform: () => {
         this.#node.write(append)
-        // No response will report this write, so report it here.
+        // If no response will tell the Raft core that this write is done, tell it here.
         if (selfAddressed.length === 0 && !isUnwritten) this.#report(append.token)
       },
     }

@@ -1,6 +1,6 @@
 /**
  * Runs the scripts of etcd-io/raft. They are not part of this repository. Without them the tests
- * are skipped, except in CI.
+ * are skipped; in CI, their absence is a failure.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

@@ -91,7 +91,7 @@ export const argOf = (command: Command, key: string): readonly string[] | undefi
 export const valueOf = (command: Command, key: string): string | undefined =>
   argOf(command, key)?.[0]
 
-/** `key=true`, or `key` alone. */
+/** True if the command has `key=true`, or `key` without a value. */
 export function flagOf(command: Command, key: string): boolean {
   const values = argOf(command, key)
   return values !== undefined && (values.length === 0 || values[0] === 'true')

@@ -55,12 +55,12 @@ export function clockContract(t: Test, makeFixture: () => ClockFixture): void {
     t.notOk(fired)
   })
 
-  t.test('monotonic time never goes back, and wall time is a date', async (t) => {
+  t.test('monotonic time never goes back, and wall time is a plausible date', async (t) => {
     const { clock, run } = makeFixture()
     const startMs = clock.monotonicMs()
     await run(sleep(clock, 2))
     t.ok(clock.monotonicMs() > startMs)
-    t.ok(clock.wallMs() > Date.UTC(2024, 0), 'milliseconds since 1970')
+    t.ok(clock.wallMs() > Date.UTC(2024, 0), 'wall time is in milliseconds since 1970')
   })
 
   runsAtEndOfTurn(t, makeFixture)
@@ -70,28 +70,31 @@ export function clockContract(t: Test, makeFixture: () => ClockFixture): void {
 }
 
 function runsAtEndOfTurn(t: Test, makeFixture: () => ClockFixture): void {
-  t.test('callbacks for the end of an event-loop turn run after it, once, in order', async (t) => {
-    const { clock, run } = makeFixture()
-    const order: string[] = []
-    await run(
-      new Promise<void>((resolve) => {
-        clock.after(1, () => {
-          clock.atEndOfLoopTurn(() => {
-            order.push('first')
-            // A callback that is added here needs no further turn.
+  t.test(
+    '`atEndOfLoopTurn` callbacks run after the current turn, once each and in order',
+    async (t) => {
+      const { clock, run } = makeFixture()
+      const order: string[] = []
+      await run(
+        new Promise<void>((resolve) => {
+          clock.after(1, () => {
             clock.atEndOfLoopTurn(() => {
-              order.push('third')
-              resolve()
+              order.push('first')
+              // A callback that another callback adds runs at the end of the same turn.
+              clock.atEndOfLoopTurn(() => {
+                order.push('third')
+                resolve()
+              })
             })
+            clock.atEndOfLoopTurn(() => order.push('second'))
+            order.push('turn')
           })
-          clock.atEndOfLoopTurn(() => order.push('second'))
-          order.push('turn')
-        })
-      }),
-    )
-    await run(sleep(clock, 2))
-    t.same(order, ['turn', 'first', 'second', 'third'])
-  })
+        }),
+      )
+      await run(sleep(clock, 2))
+      t.same(order, ['turn', 'first', 'second', 'third'])
+    },
+  )
 }
 
 function endsAbortedSleep(t: Test, makeFixture: () => ClockFixture): void {

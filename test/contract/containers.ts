@@ -223,7 +223,7 @@ function stops(t: Test, tester: EngineTester): void {
   t.test('a signal is sent without waiting for its effect', async (t) => {
     const id = await tester.startContainer('signal', ['sleep', '1000'])
     await tester.run(tester.engine.sendSignal(id, 'SIGHUP'))
-    t.match(await tester.facts('signal', id), { state: 'running' }, 'process 1 ignores it')
+    t.match(await tester.facts('signal', id), { state: 'running' }, 'PID 1 ignores SIGHUP')
     const listener = tester.listen('signal')
     await tester.run(listener.next())
     await tester.run(tester.engine.sendSignal(id, 'SIGKILL'))
@@ -271,7 +271,7 @@ function readsLogs(t: Test, tester: EngineTester): void {
     t.equal(
       await tester.run(read(100, true)),
       'one\ntwo\nthree\n',
-      'followed until the container ends',
+      'the log is followed until the container ends',
     )
     t.equal(await tester.run(read(1, false)), 'three\n')
     const readSince = async (sinceUs: number) => {
@@ -283,13 +283,17 @@ function readsLogs(t: Test, tester: EngineTester): void {
       return tester.run(allLines(output))
     }
     const [, , third] = await readSince(0)
-    t.same(await readSince((third?.timeUs ?? 0) - 1), [third], 'a line keeps its time and serial')
+    t.same(
+      await readSince((third?.timeUs ?? 0) - 1),
+      [third],
+      'a line has the same time and serial number in each read',
+    )
     await tester.run(tester.engine.remove(id))
   })
 }
 
 function watchesLogs(t: Test, tester: EngineTester): void {
-  t.test('a watch reports that a container has printed', async (t) => {
+  t.test('a log watch reports new output of a container', async (t) => {
     const lines = Array.from({ length: 100 }, () => 'sleep 0.2; echo line').join('; ')
     const id = await tester.startContainer('watched', ['sh', '-c', lines])
     const printed = Promise.withResolvers<void>()
@@ -301,7 +305,7 @@ function watchesLogs(t: Test, tester: EngineTester): void {
     clearInterval(keepAlive)
     await tester.run(tester.engine.remove(id))
     const late = tester.engine.logs(id, { follow: false }, watch.signal)
-    await t.rejects(tester.run(allLines(late)), { code: 'JGD_NOT_FOUND' }, 'after the removal')
+    await t.rejects(tester.run(allLines(late)), { code: 'JGD_NOT_FOUND' }, 'the log is gone')
   })
 }
 
@@ -332,7 +336,7 @@ function removesImages(t: Test, tester: EngineTester): void {
     t.ok(((await find(imageId))?.sizeBytes ?? 0) > 0)
     const spec = { ...tester.specOf('image', ['sh', '-c', 'sleep 1000']), Image: 'contract:1' }
     const id = await run(engine.create('contract-image', spec))
-    t.match(await find(imageId), { isInUse: true }, 'a container that was never started uses it')
+    t.match(await find(imageId), { isInUse: true }, 'even an unstarted container uses it')
     const refused = { code: 'JGD_CONFLICT' }
     await t.rejects(run(engine.removeImage(imageId, ['contract:1'])), refused)
     await run(engine.start(id))
@@ -341,7 +345,7 @@ function removesImages(t: Test, tester: EngineTester): void {
     await t.rejects(
       run(engine.removeImage(imageId, ['another:1'])),
       refused,
-      'the image has another name',
+      'removal is refused if the image has a name that was not passed',
     )
     t.match(await find(imageId), { names: ['contract:1'], isInUse: false }, 'nothing has changed')
     await run(engine.removeImage(imageId, ['contract:1']))

@@ -39,7 +39,7 @@ export function cryptoContract(t: Test, makeFixture: () => Crypto): void {
   t.test('a certificate request contains its key, and an altered request is refused', (t) =>
     readsRequests(t, makeFixture()),
   )
-  t.test('everyone who has the CA certificate can verify a certificate and read its owner', (t) =>
+  t.test('the CA certificate is enough to verify a certificate and read its owner', (t) =>
     readsCertificates(t, makeFixture()),
   )
   t.test('a certificate of another CA with the same name is refused', (t) =>
@@ -140,8 +140,8 @@ async function tellsUsersFromMachines(t: Test, crypto: Crypto): Promise<void> {
 }
 
 /**
- * Three successive CAs of one cluster. Each CA signed a link certificate for its successor. `chain` is the issuer
- * chain that a machine sends after a certificate from the last CA.
+ * Three successive CAs of one cluster. Each CA signed a link certificate for its successor. `chain` is the issuer chain
+ * that a machine sends along with a certificate that the last CA has issued.
  */
 async function rotatedTwice(crypto: Crypto) {
   const first = await createCa(crypto)
@@ -199,9 +199,13 @@ async function seals(t: Test, crypto: Crypto): Promise<void> {
   for (let at = 0; at < sealed.length; at += 7) {
     const altered = sealed.slice()
     altered[at] = (altered[at] as number) ^ 1
-    t.equal(await crypto.unseal(key, altered), undefined, `byte ${at} altered`)
+    t.equal(await crypto.unseal(key, altered), undefined, `a change of byte ${at} is detected`)
   }
-  t.equal(await crypto.unseal(key, sealed.subarray(0, 20)), undefined, 'truncated')
-  t.equal(await crypto.unseal(key, sealed.subarray(0, -1)), undefined, 'one byte short')
+  t.equal(await crypto.unseal(key, sealed.subarray(0, 20)), undefined, 'truncated data is refused')
+  t.equal(
+    await crypto.unseal(key, sealed.subarray(0, -1)),
+    undefined,
+    'data that lacks its last byte is refused',
+  )
   t.equal((await crypto.unseal(key, await crypto.seal(key.publicKeySpki, utf8(''))))?.length, 0)
 }

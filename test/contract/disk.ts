@@ -7,7 +7,9 @@ import type { Disk } from '../../src/ports/files/disk.ts'
 /** `makeDisk` returns a new, empty disk. */
 export function diskContract(t: Test, makeDisk: () => Promise<Disk>): void {
   t.test('written data can be read, across writes and holes', (t) => writesAreRead(t, makeDisk))
-  t.test('a file is created once and then opened', (t) => testCreatedOnce(t, makeDisk))
+  t.test('a file can be created only once, and opened only if it exists', (t) =>
+    testCreatedOnce(t, makeDisk),
+  )
   t.test('reserved bytes read as zero, and written bytes are kept', (t) => reserves(t, makeDisk))
   t.test('a directory lists its entries sorted by name', (t) => lists(t, makeDisk))
   t.test('renaming replaces an existing file, and removing a directory removes its content', (t) =>
@@ -25,8 +27,8 @@ async function writesAreRead(t: Test, makeDisk: () => Promise<Disk>): Promise<vo
   await file.write(6, utf8('there'))
   await file.sync()
   t.equal(fromUtf8(await file.read(0, 11)), 'hello there')
-  t.equal(fromUtf8(await file.read(6, 100)), 'there', 'fewer bytes at the end of the file')
-  t.equal((await file.read(50, 10)).length, 0, 'no bytes after the end')
+  t.equal(fromUtf8(await file.read(6, 100)), 'there', 'a read stops at the end of the file')
+  t.equal((await file.read(50, 10)).length, 0, 'a read beyond the end returns nothing')
   await file.write(14, utf8('!'))
   t.same(await file.read(11, 4), Uint8Array.of(0, 0, 0, 33), 'a hole reads as zero')
   t.equal(await file.size(), 15)

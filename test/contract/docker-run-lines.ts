@@ -1,4 +1,4 @@
-/** Lines on which Jangada's parser of `docker run` is compared with the real command of Docker 20.10. */
+/** Command lines for comparing Jangada's `docker run` parser with the real Docker 20.10 CLI. */
 
 const image = 'busybox'
 /** Puts the flags before the image. */

@@ -1,7 +1,6 @@
 /**
- * Compares the parser of `docker run` lines with Docker 20.10's own command. The command talks to a
- * socket of this test, which records what the command asks the engine to create. The parser
- * in `core/units` must give the same result.
+ * Compares the parser of `docker run` lines with the Docker 20.10 CLI. The CLI talks to a fake engine in this test,
+ * which records its requests to create containers. The parser in `core/units` must give the same result.
  */
 import { execFile } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -55,7 +54,7 @@ const meaningWhenEmpty = new Set(['Init', 'StopTimeout', 'MaskedPaths', 'Readonl
 /** Fields that are kept even if they are null. */
 const alwaysKept = new Set(['HostPort', 'Count', 'Options', 'Driver', 'Hard', 'Soft', 'Rate'])
 
-/** Removes the values that equal the engine's defaults, which the command sends explicitly. */
+/** Removes the values that equal the engine's defaults, which the CLI sends explicitly. */
 function withoutDefaults(value: Json, isUserMap = false): Json {
   const result: Record<string, unknown> = {}
   for (const [key, field] of Object.entries(value)) {
@@ -106,7 +105,7 @@ function sorted(key: string, list: readonly unknown[]): readonly unknown[] {
 }
 
 /**
- * Later versions of Docker's command send these flags differently: 25 sends the MAC address for each network, and
+ * Later versions of the Docker CLI send these flags differently: 25 sends the MAC address for each network, and
  * 25.0 to 27.1 drop the device limits (findings/docker-26-ignores-device-limits.sh).
  */
 const flagsChangedLater = [

@@ -34,8 +34,8 @@ export function entropyContract(t: Test, entropy: Entropy): void {
     const max = 2 ** 40
     const drawn = Array.from({ length: 200 }, () => entropy.integer(0, max))
     t.ok(drawn.every((value) => Number.isSafeInteger(value) && value >= 0 && value <= max))
-    t.ok(Math.max(...drawn) > max / 2, 'the upper half')
-    t.ok(Math.min(...drawn) < max / 2, 'the lower half')
+    t.ok(Math.max(...drawn) > max / 2, 'a value is in the upper half')
+    t.ok(Math.min(...drawn) < max / 2, 'a value is in the lower half')
     t.end()
   })
 

@@ -42,7 +42,7 @@ function makeDirectory(t: Test): string {
   return directory
 }
 
-t.test('the simulated memory', (t) => contract(t, new SimulatedSecretFiles()))
+t.test('the simulated secret files', (t) => contract(t, new SimulatedSecretFiles()))
 
 t.test('a directory in memory', (t) =>
   contract(t, directorySecretFiles(path.join(makeDirectory(t), 'secrets'))),
@@ -53,7 +53,7 @@ t.test('only root can enter the directory, and each file has its owner and mode'
   const directory = await directorySecretFiles('/secrets', root).write('web.service', [
     secretFile('key', 'x', { uid: 1001, gid: 1002, mode: 0o444 }),
   ])
-  t.equal(directory, '/secrets/web.d', 'the path as the engine sees it')
+  t.equal(directory, '/secrets/web.d', 'the returned path is the one that the engine sees')
   const modeOf = (name: string): number => statSync(path.join(root, name)).mode & 0o777
   t.same([modeOf('secrets'), modeOf(directory), modeOf(`${directory}/key`)], [0o700, 0o700, 0o444])
   t.match(statSync(path.join(root, directory, 'key')), { uid: 1001, gid: 1002 })

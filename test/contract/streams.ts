@@ -116,9 +116,8 @@ export function streamsContract(t: Test, makeFixture: (t: Test) => StreamsFixtur
   t.test('both ends learn the identity of the other, and bytes keep their order', (t) =>
     testBothDirections(t, makeFixture(t)),
   )
-  t.test(
-    'bytes that the listener sends immediately reach a caller that still awaits `connect`',
-    (t) => losesNoFirstBytes(t, makeFixture(t)),
+  t.test('bytes that the listener sends before `connect` has resolved are not lost', (t) =>
+    losesNoFirstBytes(t, makeFixture(t)),
   )
   t.test('`bufferedBytes` counts unsent bytes, and `onDrain` is called when they are sent', (t) =>
     reportsBufferedBytes(t, makeFixture(t)),
@@ -210,7 +209,7 @@ async function closesOnce(t: Test, fixture: StreamsFixture): Promise<void> {
   t.same(
     [clientStream.endedByPeer, serverStream.endedByPeer],
     [false, true],
-    'which end closed the stream',
+    'only the server sees the stream as closed by its peer',
   )
   t.equal(clientHandlers.text, '')
 }
@@ -306,7 +305,7 @@ async function testUnreachable(t: Test, fixture: StreamsFixture): Promise<void> 
     { timeoutMs, handlers: ignoringHandlers },
   )
   await t.rejects(fixture.run(unreachable), { name: 'StreamError', reason: 'unreachable' })
-  // The reason is `slow` only if the process has seen the TCP connection before this limit.
+  // The timeout must be long enough to establish the TCP connection. Otherwise the reason is `timeout`, not `slow`.
   const silent = first.streams.connect(await fixture.silentAddress(), {
     timeoutMs: 2000,
     handlers: ignoringHandlers,

@@ -1,11 +1,13 @@
 /**
- * Runs public Compose files on a real engine, and checks that they behave as Docker Compose reads them: names resolve
- * only on shared networks, ports answer, services start in order, and volumes survive `down` and `up`.
+ * Runs public Compose files on a real engine, and checks their behaviour against Docker Compose's interpretation of
+ * each file: names resolve only on shared networks, ports answer, services start in order, and volumes survive `down`
+ * and `up`.
  *
  * The images of the files are not available. So an override file gives each service a stub, which answers with the
  * name of its service on each of its ports. The override also removes settings that depend on the author's images and
  * machines: health commands, names of users and groups, placement constraints, and volume drivers with their options.
- * Host paths are moved below `/run`, because a host of the rack shares most other directories with this computer.
+ * Host paths are moved below `/run`, because a host of the test cluster (the rack) shares most other directories with
+ * this computer.
  */
 import { cp, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -27,7 +29,7 @@ const copyDirectory = '/run/corpus'
 /** Each stub also answers on this port plus the position of its service, even if the service publishes none. */
 const firstStubPort = 61_000
 
-/** Resolves with one line for each file that misbehaves, and a summary. `program` is Docker Compose. */
+/** Resolves with one line for each file that misbehaves, and a summary. `program` is the path of Docker Compose. */
 export function startComposeFiles(
   directory: string,
   files: readonly string[],

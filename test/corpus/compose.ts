@@ -1,6 +1,6 @@
 /**
  * Plans public Compose files as `jangada compose up` would, and counts the reasons for refusals. `DIR/files.txt` lists
- * the files, and the first part of each path is its repository. All repositories have equal weight.
+ * the files, and the first part of each path is its repository. In the percentages, all repositories have equal weight.
  *
  * With `JANGADA_COMPOSE` set to the binary of Docker Compose, files that Compose itself refuses are skipped. For the
  * remaining files, the image, command, variables, labels and health check of each container are compared with
@@ -26,7 +26,7 @@ import { project, referenceOf, type ReferenceService, variables } from './compos
 interface Outcome {
   readonly file: string
   readonly errors: readonly string[]
-  /** The file asks for several machines or for start-first, and does not get them. */
+  /** True if the file asks for several machines or for start-first updates, but the plan does not provide that. */
   readonly isConfined: boolean
   readonly differences: readonly string[]
 }
@@ -111,7 +111,7 @@ function outcomeOf(
   const plan =
     loaded && report.errors.length === 0 ? planProject(loaded, options, report) : undefined
   const errors = report.errors.map(({ reason }) => reason)
-  // `docker compose config` accepts such a name, but no engine does.
+  // Skip a file with an invalid image name: `docker compose config` accepts it, but no engine does.
   if (
     reference !== undefined &&
     errors.some((reason) => reason.includes('not the name of an image'))

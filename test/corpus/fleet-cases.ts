@@ -1,11 +1,14 @@
-/** Works out what a unit of the corpus needs to run: other units, programs, files and labels. */
+/**
+ * Works out what a unit from the corpus (a collection of fleet unit files) needs in order to run: other units,
+ * programs, files and labels.
+ */
 import { parseUnitName } from '../../src/core/units/names.ts'
 import { coreosServices, servicesOnEveryMachine } from '../../src/core/units/sections/service.ts'
 import { type CorpusFile, type Unit, unitOf } from './fleet.ts'
 
 export interface Case {
   readonly file: CorpusFile
-  /** The units in the order of their start. The last stage has `file`. Units in a cycle share a stage. */
+  /** The units in the order of their start. The last stage contains `file`. Units in a cycle share a stage. */
   readonly stages: readonly (readonly Unit[])[]
   readonly units: readonly Unit[]
   /** The services of CoreOS and the mounts that the units expect of their machine. */

@@ -1,5 +1,6 @@
 /**
- * A host of the rack with stub programs and stub images, and what a user can observe on it.
+ * Prepares a simulated machine (a host of the rack) with stub programs and stub images, and collects what a user can
+ * observe on it.
  *
  * A host is no sandbox. The units lose the capabilities that reach the computer's disks and kernel, the programs that
  * could do harm are stubs, and containers run only the stub image. Still, read the units before you run them.
@@ -140,7 +141,9 @@ export async function prepareCase(rack: Rack, given: Case, environment: string):
 }
 
 export interface HostView {
-  /** Each distinct call of a stub by the unit, its stubs that still run, and the settings of each running container. */
+  /**
+   * The unit's distinct calls of stubs, its stub processes that still run, and the settings of each running container.
+   */
   readonly facts: readonly string[]
   /** A command of the case has not finished yet, or its container has not started. */
   readonly isBusy: boolean
@@ -168,7 +171,7 @@ export async function viewHost(rack: Rack, given: Case, unit: string): Promise<H
     .flatMap(([owner, ...words]) => (owner === unit ? `process ${words.join(' ')}` : []))
     .filter((fact) => /^process (busybox )?sleep /.test(fact))
   return {
-    // The engine lists mounts in a random order.
+    // Sort the facts, because the engine lists mounts in a random order.
     facts: [...new Set(calls), ...daemons, ...containers.flatMap(factsOf)].toSorted(),
     isBusy: commands.some(isStep) || clients.length > attached.length,
   }
@@ -206,7 +209,10 @@ async function runningContainers(rack: Rack): Promise<readonly Container[]> {
 const configKeys = ['Cmd', 'Entrypoint', 'User', 'WorkingDir', 'Tty', 'OpenStdin']
 const hostConfigKeys = ['Privileged', 'PublishAllPorts', 'CapAdd', 'Dns', 'Memory', 'PidMode']
 
-/** The name and the labels are left out, because the agent chooses them. So are the variables that it adds. */
+/**
+ * The name and the labels are left out, because the agent chooses them. The variables that the agent adds are left out
+ * too.
+ */
 function factsOf({ Id, Config, HostConfig, Mounts }: Container): readonly string[] {
   const settings = [
     ...configKeys.map((key) => [key, Config[key]] as const),

@@ -1,7 +1,7 @@
 /**
- * Runs units of the corpus twice, on two equal hosts. The reference gives the files to systemd, as fleet did. The
- * subject submits them to a cluster. Both start and then stop the unit, and a user must observe the same behaviour on
- * both.
+ * Runs collected fleet units on two identical hosts. On the *reference* host, systemd runs the files, as under fleet.
+ * On the *subject* host, they are submitted to a Jangada cluster. Both hosts start and then stop the unit, and a user
+ * must observe the same behaviour on both.
  */
 import path from 'node:path'
 import { servicesOnEveryMachine } from '../../src/core/units/sections/service.ts'
@@ -59,7 +59,7 @@ export async function compareStarts(
 ): Promise<void> {
   const cases = sample.map((file) => caseOf(file, corpus))
   const names = [`ref${process.pid}`, `sub${process.pid}`] as const
-  // Hosts can write to the working directory, unless it is one like /tmp.
+  // Change to /tmp, so that the units on the hosts cannot write to the real working directory.
   process.chdir('/tmp')
   const results: Result[] = []
   try {
@@ -171,7 +171,8 @@ async function observe(
 ): Promise<HostView> {
   const state = await side.stateOf(unit)
   const { facts, isBusy } = await viewHost(side.rack, given, unit)
-  // systemd keeps `failed` for a unit whose stop has a non-zero exit code. The cluster shows that it was stopped.
+  // systemd reports `failed` for a unit that exits with a non-zero code when it is stopped, but Jangada reports it as
+  // stopped. Treat both as `stopped`.
   const shown = phase === 'stop' ? state.replace(/^(failed|inactive)\/.*/, 'stopped') : state
   return {
     facts: [`state ${shown}`, ...facts].map((fact) =>
@@ -252,7 +253,7 @@ async function clusterSide(rack: Rack): Promise<Side> {
     machineId,
     async install(given) {
       await prepareCase(rack, given, '')
-      // A machine cannot take the id that a file names, so the file gets the id of the machine.
+      // The id of the test machine cannot be changed, so `MachineID=` in the files is rewritten to that id.
       const files = given.units.map(({ name, text }) =>
         writeFileCommands(fileOf(name), text.replaceAll(/(?<=MachineID=)\w+/g, machineId)),
       )
@@ -263,7 +264,7 @@ async function clusterSide(rack: Rack): Promise<Side> {
     stop: (name) => run('stop', '--no-block', name),
     async stateOf(name) {
       const row = (await listUnits()).find((unit) => unit.name === name)
-      // The agent does the `sleep` of a container unit itself, so no stub records it.
+      // The agent does the `sleep` of a container unit itself, so no stub records it. Record the call here instead.
       const seconds = /^sleeps for (\d+) s$/.exec(row?.message ?? '')?.[1]
       if (seconds !== undefined)
         await rack.sh(host, ['sh', '-c', `echo '${name} sleep ${seconds}' >>/run/corpus/calls`])

@@ -121,7 +121,7 @@ t.test('the container of a container unit is found by its --name', async (t) => 
   )
 })
 
-t.test('a process outside of host units creates no container', async (t) => {
+t.test('a process that belongs to no host unit cannot create a container', async (t) => {
   const post = await startProxy(t, undefined)
   t.match(await post('/containers/create', '{}'), /^502 .*belongs to no host unit/)
 })

@@ -12,7 +12,8 @@ const binaryDirectory = path.join(import.meta.dirname, '../../dist')
 t.setTimeout(300_000)
 
 /**
- * `$node` is the process of the node. The directory has a short path, because the length of a socket path is limited.
+ * `$node` is the process id of the node. The directory has a short path, because the length of a socket path is
+ * limited.
  */
 const startCluster = `
 mount -t tmpfs tmpfs /var/log

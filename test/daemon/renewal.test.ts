@@ -176,7 +176,7 @@ t.test(
   async (t) => {
     const { time, state, crypto, changes, startRenewal, ca, files } = await machine()
     const first = ca.current
-    // The simulated certificate has three lines. The certificate of its CA follows.
+    // Keep only the three lines of the simulated certificate, and cut off the CA certificate that follows.
     const certificatePem = files.certificatePem.split('\n').slice(0, 3).join('\n')
     t.same(crypto.issuerKeyHashes(certificatePem), [])
     state.hasQuorum = false
@@ -203,7 +203,7 @@ t.test(
   },
 )
 
-t.test('after a recovery forgets a rotation, a machine still accepts the next CA', async (t) => {
+t.test('after a recovery loses a CA rotation, a machine still accepts the next CA', async (t) => {
   const { time, changes, startRenewal, ca } = await machine()
   await ca.rotate()
   startRenewal()

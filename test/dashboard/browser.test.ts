@@ -1,6 +1,6 @@
 /**
- * People use the dashboard in Chromium: every page and every action. The node has its real listeners, API and store,
- * and the test plays the leader and the agents. The screenshots are in `.cache/screenshots`.
+ * Tests every page and every action of the dashboard in Chromium. The node has its real listeners, API and store, and
+ * the test simulates the leader and the agents. The screenshots are in `.cache/screenshots`.
  */
 import { execFileSync } from 'node:child_process'
 import { createServer } from 'node:http'
@@ -69,7 +69,7 @@ const pages = {
   settings: ['/settings', 'admission'],
 } as const
 
-/** Opens a tab that is closed after the test, and fails the test if the tab has had a problem. */
+/** Opens a tab that is closed after the test. With `token`, it signs in; without, it uses the public port. */
 async function tabFor(t: Test, token?: string): Promise<Tab> {
   const tab = await openTab(browser, token === undefined ? publicOrigin : origin)
   t.teardown(() => tab.page.browserContext().close())
@@ -80,28 +80,31 @@ async function tabFor(t: Test, token?: string): Promise<Tab> {
 const desiredOf = async (unit: string): Promise<string | undefined> =>
   (await readLocalRecord(node.store, keyspace.units, unit))?.value.desired
 
-t.test('every page is accessible, on a desktop in light and on a phone in dark', async (t) => {
-  const { page, problems } = await tabFor(t, node.init.adminToken)
-  for (const [screen, scheme] of [
-    ['desktop', 'light'],
-    ['phone', 'dark'],
-  ] as const) {
-    await page.setViewport(screens[screen])
-    await setColorScheme(page, scheme)
-    for (const [name, [url, text]] of Object.entries(pages)) {
-      await page.goto(`${origin}${url}`)
-      await seeText(page, text)
-      await page.waitForFunction(
-        `document.querySelectorAll('figure').length === document.querySelectorAll('canvas').length`,
-      )
-      await saveScreenshot(page, `dashboard-${name}-${screen}`)
-      t.same(await accessibilityViolations(page), [], `${name} on a ${screen}`)
-      const width = await page.evaluate('document.documentElement.scrollWidth')
-      t.equal(width, screens[screen].width, 'it does not scroll sideways')
+t.test(
+  'every page is accessible, on a desktop in light mode and on a phone in dark mode',
+  async (t) => {
+    const { page, problems } = await tabFor(t, node.init.adminToken)
+    for (const [screen, scheme] of [
+      ['desktop', 'light'],
+      ['phone', 'dark'],
+    ] as const) {
+      await page.setViewport(screens[screen])
+      await setColorScheme(page, scheme)
+      for (const [name, [url, text]] of Object.entries(pages)) {
+        await page.goto(`${origin}${url}`)
+        await seeText(page, text)
+        await page.waitForFunction(
+          `document.querySelectorAll('figure').length === document.querySelectorAll('canvas').length`,
+        )
+        await saveScreenshot(page, `dashboard-${name}-${screen}`)
+        t.same(await accessibilityViolations(page), [], `${name} on a ${screen}`)
+        const width = await page.evaluate('document.documentElement.scrollWidth')
+        t.equal(width, screens[screen].width, 'it does not scroll sideways')
+      }
     }
-  }
-  t.same(problems, [])
-})
+    t.same(problems, [])
+  },
+)
 
 t.test('the pages can be read and filtered without JavaScript', async (t) => {
   const { page, problems } = await tabFor(t, node.init.adminToken)
@@ -171,7 +174,7 @@ t.test('a person stops, starts and scales units', async (t) => {
   await page.goto(`${origin}/unit?name=db.service`)
   await press(page, 'Stop')
   await seeText(page, 'Stop db.service?')
-  t.same(await accessibilityViolations(page), [], 'the dialog')
+  t.same(await accessibilityViolations(page), [], 'the dialog is accessible')
   await saveScreenshot(page, 'dashboard-dialog-desktop')
   await page.keyboard.press('Escape')
   await press(page, 'Stop')
@@ -195,7 +198,8 @@ t.test('a person stops, starts and scales units', async (t) => {
   await confirm(page, 'This stops 2 units.')
   await seeText(page, 'to 2 instances')
   t.same(await instances(), ['launched', 'inactive', 'inactive'])
-  // The button acts on the units that the page shows, and the page learns of each change after the response.
+  // Wait until the page has caught up: the button acts on the units that the page shows, and changes reach the page
+  // only after the response.
   for (const at of [3, 4]) await seeText(page, `web@${at}.service was stopped and unloaded`)
   await seeText(page, '3 running, 1 stopped')
   await press(page, 'Stop')
@@ -214,20 +218,23 @@ t.test('a person stops, starts and scales units', async (t) => {
   t.same(problems, [])
 })
 
-t.test('a person starts a unit that has ended, until the token is revoked', async (t) => {
-  const { value: unit } = (await readLocalRecord(node.store, keyspace.units, 'mail.service'))!
-  const ended = { active: 'failed', message: 'exit code 1', atMs: 1, machine: idOf(5) } as const
-  node.store.put(keyspace.units.put({ ...unit, ended }, unit.name))
-  const { token, id } = (await node.ask('POST', '/v1/tokens', { role: 'deploy' })).value
-  const { page } = await tabFor(t, token)
-  await page.goto(`${origin}/unit?name=mail.service`)
-  await press(page, 'Start')
-  await seeText(page, 'The cluster starts mail.service.')
-  const record = (await readLocalRecord(node.store, keyspace.units, unit.name))?.value
-  t.same([record?.desired, record?.ended], ['launched', undefined])
-  await node.ask('DELETE', `/v1/tokens/${id}`)
-  await seeText(page, 'This page is not up to date')
-})
+t.test(
+  'a person starts a unit that has ended, and the page stops updating when the token is revoked',
+  async (t) => {
+    const { value: unit } = (await readLocalRecord(node.store, keyspace.units, 'mail.service'))!
+    const ended = { active: 'failed', message: 'exit code 1', atMs: 1, machine: idOf(5) } as const
+    node.store.put(keyspace.units.put({ ...unit, ended }, unit.name))
+    const { token, id } = (await node.ask('POST', '/v1/tokens', { role: 'deploy' })).value
+    const { page } = await tabFor(t, token)
+    await page.goto(`${origin}/unit?name=mail.service`)
+    await press(page, 'Start')
+    await seeText(page, 'The cluster starts mail.service.')
+    const record = (await readLocalRecord(node.store, keyspace.units, unit.name))?.value
+    t.same([record?.desired, record?.ended], ['launched', undefined])
+    await node.ask('DELETE', `/v1/tokens/${id}`)
+    await seeText(page, 'This page is not up to date')
+  },
+)
 
 t.test('a person scales a Compose service, and rolls its project back', async (t) => {
   const { page, problems } = await tabFor(t, await tokenOf(node, 'deploy'))
@@ -239,7 +246,7 @@ t.test('a person scales a Compose service, and rolls its project back', async (t
   await seeText(page, '3 (current)')
   t.match(await current(), { services: [{ replicas: 3, file: /shop:2/ }] })
   await seeText(page, 'to 3 containers')
-  // The placement of the new instance arrives later, and moves the button.
+  // Wait for the placement of the new instance. It arrives later and shifts the button, so a click could miss.
   await seeText(page, 'of shop-api@3.service')
   await press(page, 'Roll back to revision 1')
   await confirm(page, 'Roll shop back to revision 1?')
@@ -265,7 +272,7 @@ t.test('a person watches a job, stops it, reruns it and removes it', async (t) =
   await press(page, 'Rerun')
   await confirm(page, 'Rerun 1,000 rows of the job load?')
   await seeText(page, 'The job load runs again.')
-  // Until the page shows the new round, it has the buttons of the previous one.
+  // Wait until the page shows the rerun. Until then, it has the buttons of the previous run.
   await seeText(page, 'Time left')
   await change(end)
   await press(page, 'Remove')

@@ -1,4 +1,4 @@
-/** The things that a person does in the dashboard. */
+/** Helpers that act in the dashboard as a user does: sign in, read, click and type. */
 import type { Page } from 'puppeteer-core'
 
 /** Only a page that hangs takes this long. */
@@ -26,7 +26,7 @@ export const press = (page: Page, name: string): Promise<void> =>
 
 /**
  * Replaces the text of a field in one step. By default, Puppeteer first clears the field without an input event, so a
- * live update would restore the old text before the first key.
+ * live update could restore the old text before the first keystroke.
  */
 export const fill = (page: Page, selector: string, text: string): Promise<void> =>
   page.locator(selector).setTimeout(timeout).fill(text, { typingThreshold: 0 })

@@ -1,4 +1,7 @@
-/** Every command in the documentation is tested: a story runs it, or it is a test itself. */
+/**
+ * Every command in the documentation is tested: either a *story* (a test that runs the commands of a page) runs it, or
+ * the command itself runs tests, such as `npm test`.
+ */
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
 import { documentedCommands } from '../etcd/compare.ts'
@@ -16,26 +19,29 @@ const locationsOf = (stories: readonly Story[]): Set<string> =>
   new Set(stories.flatMap(commandsOf).map(({ location }) => location))
 const describe = ({ location, text }: Command): string => `${location}: ${text}`
 
-t.test('a story runs each command of a block, unless the command is a test itself', async (t) => {
-  const quick = locationsOf(quickStories)
-  const inBlocks = slowStories.filter((story) => story.commands === undefined)
-  const long = locationsOf(inBlocks).difference(quick)
-  const others = commands.filter(({ location }) => !quick.has(location) && !long.has(location))
-  t.same(
-    pages.flatMap((page) => page.problems),
-    [],
-  )
-  t.same(
-    others.filter((each) => !isTestItself(each)).map(describe),
-    [],
-    'add a story to test/docs/quick-stories.ts or long-stories.ts',
-  )
-  t.comment(
-    `${commands.length} in blocks: ${quick.size} in npm test, ${long.size} in test:long, ${others.length} are tests themselves`,
-  )
-})
+t.test(
+  'a story runs each command of a code block, unless the command is a test itself',
+  async (t) => {
+    const quick = locationsOf(quickStories)
+    const inBlocks = slowStories.filter((story) => story.commands === undefined)
+    const long = locationsOf(inBlocks).difference(quick)
+    const others = commands.filter(({ location }) => !quick.has(location) && !long.has(location))
+    t.same(
+      pages.flatMap((page) => page.problems),
+      [],
+    )
+    t.same(
+      others.filter((each) => !isTestItself(each)).map(describe),
+      [],
+      'add a story to test/docs/quick-stories.ts or long-stories.ts',
+    )
+    t.comment(
+      `${commands.length} in blocks: ${quick.size} in npm test, ${long.size} in test:long, ${others.length} are tests themselves`,
+    )
+  },
+)
 
-t.test('a story runs each jangada command within a sentence', async (t) => {
+t.test('a story runs each jangada command in inline code', async (t) => {
   const inline = pages.flatMap((page) => page.inlineCommands).map(({ text }) => text)
   const complete = await runnableInlineCommands()
   const run = new Set(
@@ -52,7 +58,7 @@ t.test('a story runs each jangada command within a sentence', async (t) => {
   )
 })
 
-t.test('a test runs each command of another program within a sentence', async (t) => {
+t.test('a test runs each command of another program in inline code', async (t) => {
   const inline = pages.flatMap((page) => page.otherCommands)
   const inStories = new Set(
     slowStories.flatMap(commandsOf).map(({ text }) => text.replace(/ +# .*/, '')),
@@ -79,15 +85,18 @@ t.test('test/long/docs.ts runs each long story', async (t) => {
   )
 })
 
-t.test('each story and each step still has a command', async (t) => {
-  const unused = [...quickStories, ...slowStories].flatMap((story) => {
-    const used = commandsOf(story).map((command) => keyOf(story, command))
-    if (used.length === 0) return [story.page]
-    const keys = Object.keys(story.steps ?? {})
-    return keys.filter((key) => !used.includes(key)).map((key) => `${story.page}: ${key}`)
-  })
-  t.same(unused, [])
-})
+t.test(
+  'each story and each step matches a command that is still in the documentation',
+  async (t) => {
+    const unused = [...quickStories, ...slowStories].flatMap((story) => {
+      const used = commandsOf(story).map((command) => keyOf(story, command))
+      if (used.length === 0) return [story.page]
+      const keys = Object.keys(story.steps ?? {})
+      return keys.filter((key) => !used.includes(key)).map((key) => `${story.page}: ${key}`)
+    })
+    t.same(unused, [])
+  },
+)
 
 t.test('the parser accepts every jangada command of every page', async (t) => {
   const others = globSync(['ARCHITECTURE.md', 'CONTRIBUTING.md', 'docs/*/*.md'], {
@@ -169,7 +178,7 @@ t.test(
   },
 )
 
-t.test('only the tests of this repository need no story', async (t) => {
+t.test('only commands that run the tests of this repository need no story', async (t) => {
   const tests = [
     'npm test   # runs all tests',
     'npm run test:long -- reproducible DIR',

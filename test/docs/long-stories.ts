@@ -1,4 +1,7 @@
-/** The stories that `npm run test:long -- docs` runs. `test/long/docs.ts` gives each part its rack. */
+/**
+ * The stories that `npm run test:long -- docs` runs. A story runs the commands of a documentation page (see
+ * `story.ts`). `test/long/docs.ts` provides the rack (test cluster) that each list of stories needs.
+ */
 import path from 'node:path'
 import type { Command } from './pages.ts'
 import { programStories } from './program-stories.ts'
@@ -86,7 +89,7 @@ const installation: readonly Story[] = [
   {
     page: 'docs/operations.md',
     selects: inSections('Upgrades'),
-    // Appended bytes make another build with the same behaviour.
+    // Appending bytes to the binary gives a different build with the same behaviour.
     prepare: `eventually sh -c 'jangada quorum | grep "3 voters"'
       mkdir -p release; cp dist/jangada release; echo next >>release/jangada
       (cd release; sha256sum jangada >SHA256SUMS)`,
@@ -107,7 +110,7 @@ const blankMachine: readonly Story[] = [
     steps: {
       'jangada boots': { prints: /52:54:00:12:34:56|jangada-123456/ },
       'jangada boots --follow': { interruptsAfterOutput: true },
-      // These are alternatives to the first `admit`. Only the whole id names a machine that no longer waits.
+      // These are alternatives to the first `admit`. The machine is no longer pending, so `admit` needs its full id.
       'jangada admit 4c4c4544 --': { replace: { '4c4c4544': blankId, HASH: '$key' } },
       e2fsck: {
         before: loopDisk(`mkfs.ext4 -q -L JANGADA $disk
@@ -217,7 +220,8 @@ const loadTest: readonly Story[] = [
   {
     page: 'docs/load-testing.md',
     selects: inSections('Run it'),
-    // Two people with short visits are enough for the commands. `npm run test:long -- load-test` has them all.
+    // Two simulated people with short visits are enough to test the commands. `npm run test:long -- load-test` runs all
+    // of them.
     prepare: `cd examples/load-test; sed -i '4,$d; s/,100$/,1/' people.csv; PATH=${path.dirname(process.execPath)}:$PATH`,
     steps: { 'node report/main.js': { prints: /all +2 +2 /, after: 'test -s people.svg' } },
   },

@@ -11,7 +11,7 @@ export interface Command {
   readonly location: string
   /** The heading above the command. */
   readonly section: string
-  /** The shell's input, with its comment and its continued lines. */
+  /** The command as it is typed, including its comment and continuation lines. */
   readonly text: string
   /** 0, unless the command's comment says `exits with N`. */
   readonly exitCode: number
@@ -33,14 +33,17 @@ export interface Page {
   readonly otherCommands: OtherCommand[]
   /** The blocks that have a name, as `# NAME` in their first line or as `title=NAME` after their language. */
   readonly files: Map<string, string>
-  /** The blocks that might hide a command from the tests. */
+  /** One message for each code block that might contain a command, but is not marked `sh` or `console`. */
   readonly problems: string[]
 }
 
-/** The pages for users, whose commands run. The other pages record decisions and measurements. */
+/** The pages for users. The tests run their commands. The other pages record decisions and measurements. */
 export const userPages = ['README.md', ...globSync('docs/*.md', { cwd: repository }).toSorted()]
 
-/** Whether the command is `npm test`, or starts a benchmark or a file of `test/long`. No story types such a command. */
+/**
+ * Whether the command is `npm test`, or starts a benchmark or a file of `test/long`. The documentation tests skip such
+ * commands.
+ */
 export function isTestItself({ text }: Command): boolean {
   const [, script, name] =
     /^npm run (test:long|example|bench) -- ([\w-]+)[\w -]*(#.*)?$/.exec(text) ?? []
@@ -63,8 +66,8 @@ const otherPrograms = new Set(
 const programOf = (code: string): string => /^(?:(?:\/usr)?\/s?bin\/)?(\S*)/.exec(code)?.[1] ?? ''
 
 /**
- * A name is a single word, has an ellipsis, or is a container tool's subcommand without an operand. Code that follows
- * "run", "use" or "check" is an instruction, whatever its form.
+ * Whether inline code only mentions a command. It does if it is a single word, has an ellipsis, or is a container
+ * tool's subcommand without an operand. Code that follows "run", "use" or "check" is an instruction, whatever its form.
  */
 const isName = (code: string, textBefore: string): boolean =>
   /^\S+$|…|^(docker|podman|kubectl) \S+( --[\w-]+)?$/.test(code) &&

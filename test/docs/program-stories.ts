@@ -1,4 +1,7 @@
-/** Runs the commands of other programs within sentences and tables: npm, Docker, systemd and the tools of a host. */
+/**
+ * Tests the commands of other programs that the documentation shows in sentences and tables: npm, Docker, systemd and
+ * the tools of a host. `story.ts` explains what a story is.
+ */
 import { findDocumentedCommands, sudoOnBlank } from './situation-stories.ts'
 import type { Story } from './story.ts'
 
@@ -175,12 +178,15 @@ const services: Story = {
   },
 }
 
-/** For a cluster with a host n4, which is off afterwards. */
+/** These stories need a cluster with a host n4. The last command powers n4 off. */
 const onHost = [inspection, shell, certificates, docker, missingDisk, services].map(
   (story): Story => ({ ...story, on: 'n4' }),
 )
 
-/** For a blank machine that has joined with a cloud-config. A host has no system image, and no clock or kernel of its own. */
+/**
+ * These stories need a netbooted virtual machine that has joined with a cloud-config. They cannot run on a host of the
+ * test rack, which has no system image, and no clock or kernel of its own.
+ */
 const onBlank: readonly Story[] = [
   {
     page,

@@ -1,4 +1,7 @@
-/** The stories that `npm test` runs, one after the other, on one cluster of three hosts. */
+/**
+ * The stories that `npm test` runs, one after the other, on one cluster of three hosts. A story runs the commands of a
+ * documentation page (see `story.ts`).
+ */
 import type { Command } from './pages.ts'
 import { inSections, type Story } from './story.ts'
 

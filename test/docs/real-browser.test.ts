@@ -1,4 +1,4 @@
-/** A reader uses the documentation of a node in Chromium. The screenshots are in `.cache/screenshots`. */
+/** Opens the documentation site that a node serves in Chromium. The screenshots are in `.cache/screenshots`. */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import path from 'node:path'

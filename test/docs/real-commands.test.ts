@@ -16,14 +16,17 @@ const install = `cp ${etcdctl} /usr/local/bin; docker tag busybox:jangada busybo
 await Promise.all(rack.spec.hosts.map(({ name }) => rack.sh(name, ['sh', '-ec', install])))
 await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
 
-void t.test('every node serves the pages on both ports, without a credential', async (t) => {
-  for (const { address } of rack.spec.hosts) {
-    for (const origin of [`http://${address}:7380`, `https://${address}:7381`]) {
-      const page = await rack.sh('n1', ['curl', '-fsSLk', '--compressed', `${origin}/docs`])
-      t.match(page, '<a href="getting-started.html">', origin)
+void t.test(
+  'every node serves the documentation over HTTP and HTTPS, without a credential',
+  async (t) => {
+    for (const { address } of rack.spec.hosts) {
+      for (const origin of [`http://${address}:7380`, `https://${address}:7381`]) {
+        const page = await rack.sh('n1', ['curl', '-fsSLk', '--compressed', `${origin}/docs`])
+        t.match(page, '<a href="getting-started.html">', origin)
+      }
     }
-  }
-})
+  },
+)
 
 const stage = { rack: async () => rack, timeoutMs: 60_000 }
 for (const story of quickStories) {

@@ -1,4 +1,4 @@
-/** The build of the documentation's site, on small repositories. */
+/** Tests the build of the documentation site with small sample repositories. */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
@@ -34,7 +34,11 @@ t.test('links that work on GitHub work in the site', async (t) => {
   t.same(problems, [])
   t.match(files.get('guide.html'), '<a href="architecture.html#12-known-limits">c</a>')
   t.match(files.get('guide.html'), '</a> the examples <code>{{.Node.ID}}</code>')
-  t.same([files.has('rack.png'), files.has('unused.png')], [true, false], 'only used pictures')
+  t.same(
+    [files.has('rack.png'), files.has('unused.png')],
+    [true, false],
+    'unused pictures are left out',
+  )
 })
 
 t.test('the build names each broken link, and each page that is not in the menu', async (t) => {

@@ -21,7 +21,7 @@ export const findDocumentedCommands = (...texts: readonly string[]): Command[] =
 const page = 'docs/README.md'
 export const install =
   'install dist/jangada /usr/local/bin/; cp systemd/jangada.service /etc/systemd/system/'
-/** The blank machine that the pages name. */
+/** The blank machine (a machine without an operating system) that the pages use as their example. */
 export const blank = { mac: '52:54:00:12:34:56', uuid: '4c4c4544-0000-4000-8000-000000000001' }
 export const blankId = blank.uuid.replaceAll('-', '')
 
@@ -85,7 +85,7 @@ const secondMachine: Story = {
     'jangada leave n2 --force',
     'jangada admit MACHINE',
   ),
-  // The machine is on and admitted already. `long-stories.ts` admits one that waits.
+  // The machine is on and admitted already. `long-stories.ts` admits a pending machine.
   replace: { ID: '$(cat n2.id)', MACHINE: '$(cat n2.id)' },
   steps: {
     'jangada power': { ...onNewMachine, prints: /is on/ },
@@ -104,7 +104,7 @@ const upgrade: Story = {
     'jangada upgrade back',
     'jangada upgrade accept',
   ),
-  // Appended bytes make another build with the same behaviour.
+  // Appending bytes to the binary gives a different build with the same behaviour.
   prepare: `mkdir -p release; cp dist/jangada release; echo next >>release/jangada
     (cd release; sha256sum jangada >SHA256SUMS)`,
   steps: {
@@ -232,7 +232,10 @@ const power: readonly Story[] = [
   },
 ]
 
-/** Needs four hosts that may vote. The fourth one replaces n2, and n3 has no replacement. */
+/**
+ * Needs four hosts that may vote. When n2 leaves, the fourth host replaces it as a voter. When n3 leaves, no
+ * replacement is left.
+ */
 const leave: readonly Story[] = [
   {
     page,

@@ -22,13 +22,19 @@ import { orUndefined, timeLimit, until } from '../../src/tools/rack/until.ts'
 import { type Command, isTestItself, readPage, repository } from './pages.ts'
 
 export interface Step {
-  /** A host of the rack, or `computer`. The default is the story's host, and `computer` for `npm` and `dist/jangada`. */
+  /**
+   * Where the command runs: on a host of the rack (the test cluster), or on the `computer` that runs the rack. The
+   * default is the story's host, and `computer` for `npm` and `dist/jangada`.
+   */
   readonly on?: string
   /** Runs first, in the command's shell. */
   readonly before?: string
   /** Replaces each key in the command, usually a placeholder, by its value. The shell expands the value. */
   readonly replace?: Readonly<Record<string, string>>
-  /** The command gets a terminal. The reader waits for each of these prompts, and types its answer, which the shell expands. */
+  /**
+   * Maps prompts to answers. The command gets a terminal, and the test waits for each prompt and types its answer. The
+   * shell expands the answer.
+   */
   readonly answers?: Readonly<Record<string, string>>
   /** The command does not end by itself. The test sends Ctrl-C when the command has printed something. */
   readonly interruptsAfterOutput?: true
@@ -39,7 +45,7 @@ export interface Step {
   /** The expected exit code of an inline command, which cannot have an `exits with N` comment. */
   readonly exitCode?: number
   readonly prints?: RegExp
-  /** The reader copies the output to this file of the page's directory. */
+  /** The test saves the output to this file in the page's directory. */
   readonly saves?: string
   /** Runs after the command in its shell, and must succeed. */
   readonly after?: string
@@ -47,9 +53,9 @@ export interface Step {
 
 export interface Story {
   readonly page: string
-  /** The default is the commands in the blocks of the page. */
+  /** The commands to run. The default is the commands in the code blocks of the page. */
   readonly commands?: readonly Command[]
-  /** The default is all of these commands. */
+  /** Filters `commands`. By default, all of them run. */
   readonly selects?: (command: Command) => boolean
   /** The host of the commands. The default is `n1`. */
   readonly on?: string
@@ -128,7 +134,7 @@ async function runScript(
     ? runOnComputer(argv, timeoutMs)
     : (await stage.rack()).exec(place, argv, { timeoutMs }))
   const output = readFileSync(`${state}.output`, 'utf8')
-  // A command in the background keeps writing to the removed file.
+  // Remove the file, so that a command in the background cannot write into the output of the next script.
   rmSync(`${state}.output`)
   return { code, timedOut, output }
 }

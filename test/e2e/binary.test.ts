@@ -20,7 +20,7 @@ const compressedBytesMax = 44.5e6
 const startCount = 21
 
 /**
- * Downloading Debian and compressing the binary block the whole process, for a long time on a slow machine.
+ * The timeout is long because the Debian download and the compression are synchronous, and take long on a slow machine.
  */
 const timeoutMs = 600_000
 t.setTimeout(timeoutMs)
@@ -77,7 +77,7 @@ t.test('a file that cannot be read is a usage error, not an internal one', (t) =
   t.end()
 })
 
-t.test('Node does not take --env-file for an option of its own', (t) => {
+t.test('Node does not interpret --env-file as one of its own options', (t) => {
   const cwd = t.testdir({
     'app.env': 'NODE_OPTIONS=--require ./missing.js\nTAG=7',
     'compose.yaml': 'services: {web: {image: "web:${TAG}"}}',
@@ -119,7 +119,7 @@ t.test('`jangada --version` starts fast, because it loads no other command', (t)
   t.comment(
     `fastest of ${startCount}: ${ownMs.toFixed(1)} ms, and Node itself ${bareMs.toFixed(1)} ms`,
   )
-  t.ok(ownMs <= startFactorMax * bareMs, `at most ${startFactorMax} times as long`)
+  t.ok(ownMs <= startFactorMax * bareMs, `it takes at most ${startFactorMax} times as long as Node`)
   t.end()
 })
 

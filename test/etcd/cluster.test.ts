@@ -73,7 +73,7 @@ t.test('etcdctl shows why a call is not supported', async (t) => {
   }
 })
 
-t.test('nothing but loopback reaches the local ports', async (t) => {
+t.test('the local etcd ports accept connections only from loopback', async (t) => {
   t.equal((await n2.sh(`curl -s ${n1.address}:2379/version`)).code, 7, 'refused')
   // n2 stands in for a container behind a bridge on which Docker has set `route_localnet`.
   await n1.output('sysctl -w net.ipv4.conf.eth0.route_localnet=1')
@@ -100,7 +100,8 @@ t.test(
     await retryUntilSuccess(follower, 'etcdctl endpoint health')
     await put(follower, 'l/during 1')
     const lease = /l\/renewed\/(\w+)/.exec(renewed.output)?.[1]
-    // Detect a renewal by the remaining TTL going up. Outliving a short TTL would be flaky on slow machines.
+    // Detect a renewal by the remaining TTL going up. Checking that the lease outlives a short TTL would be flaky on
+    // slow machines.
     let leastSeconds = Infinity
     await eventually('the new leader has renewed the lease', async () => {
       const { stdout } = await worker.sh(`etcdctl lease timetolive ${lease}`)
@@ -135,24 +136,27 @@ t.test(
   },
 )
 
-t.test('a watch that cannot resume after a compaction says so', async (t) => {
-  const [leader, follower] = await byRole()
-  const watch = follower.start('etcdctl', 'watch', 'c', '--rev', String(await put(leader, 'c 1')))
-  await watch.waitFor(/PUT\nc\n1/)
-  watch.signal('SIGSTOP')
-  await follower.node.kill()
-  await put(leader, 'c 2')
-  await worker.output(`etcdctl compaction ${await put(leader, 'c 3')}`)
-  await follower.up()
-  await retryUntilSuccess(follower, 'etcdctl endpoint health')
-  watch.signal('SIGCONT')
-  t.not(await watch.exited, 0)
-  t.match(
-    watch.output,
-    /watch was canceled \(etcdserver: mvcc: required revision has been compacted\)/,
-  )
-  t.match((await worker.sh('etcdctl watch c --rev 1')).stdout, /has been compacted/)
-})
+t.test(
+  'a watch that cannot resume after a compaction fails with the compaction error',
+  async (t) => {
+    const [leader, follower] = await byRole()
+    const watch = follower.start('etcdctl', 'watch', 'c', '--rev', String(await put(leader, 'c 1')))
+    await watch.waitFor(/PUT\nc\n1/)
+    watch.signal('SIGSTOP')
+    await follower.node.kill()
+    await put(leader, 'c 2')
+    await worker.output(`etcdctl compaction ${await put(leader, 'c 3')}`)
+    await follower.up()
+    await retryUntilSuccess(follower, 'etcdctl endpoint health')
+    watch.signal('SIGCONT')
+    t.not(await watch.exited, 0)
+    t.match(
+      watch.output,
+      /watch was canceled \(etcdserver: mvcc: required revision has been compacted\)/,
+    )
+    t.match((await worker.sh('etcdctl watch c --rev 1')).stdout, /has been compacted/)
+  },
+)
 
 t.test('without a quorum, only serializable reads succeed', async (t) => {
   const [leader, follower, survivor] = await byRole()

@@ -14,7 +14,7 @@ export interface Comparison {
   readonly prelude: string
   /** Lines of bash. They run in order, each in a new shell, in one directory for each side. */
   readonly commands: readonly string[]
-  /** Replaces the parts of an output that differ between two runs of etcd too, such as ids and times. */
+  /** Replaces the parts of an output that differ even between two runs of etcd, such as ids and times. */
   readonly normalize: (output: string) => string
 }
 
@@ -34,7 +34,7 @@ export async function compareWithEtcd(t: Test, comparison: Comparison): Promise<
     else t.equal(actual, expected, command)
   }
   const untested = documented.filter((command) => !commands.includes(command))
-  t.same(untested, [], 'every documented difference has been seen')
+  t.same(untested, [], 'every documented difference was tested')
 }
 
 /** The commands in the table under this heading. `compareWithEtcd` fails unless it runs them all. */

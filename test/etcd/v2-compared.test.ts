@@ -174,7 +174,7 @@ const httpCommands = [
   'curl -s $keys//json',
   'etcdctl user list',
   'etcdctl ls /_coreos.com/fleet --sort',
-  // etcd has no quorum after this command.
+  // This command must come last, because etcd has no quorum after it.
   'etcdctl member add n2 http://127.0.0.1:2390',
 ]
 

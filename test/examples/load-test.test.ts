@@ -25,11 +25,11 @@ t.test('a percentile is a measured value, by nearest rank', async (t) => {
 })
 
 t.test(
-  'a socket counts in each step in which it is open, also in one without events',
+  'a socket is counted in each time step in which it is open, even in a step without events',
   async (t) => {
     const { steps, total } = summarize([
       [sockets(0, 1), sockets(45, 0)],
-      // The driver reports 0 for every person who leaves, even if the page has done so already.
+      // The driver reports 0 open sockets for every person who leaves, even if the page has already reported 0.
       [sockets(1, 1), sockets(2, 2), sockets(12, 0), sockets(13, 0)],
       [sockets(31, 1), sockets(32, 0)],
     ])

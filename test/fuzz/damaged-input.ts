@@ -17,7 +17,7 @@ export interface DamagedInputResult {
  */
 const repeats = 20
 
-/** Rejects with the input if the code throws an error. */
+/** Sends `count` inputs. If the receiver throws, rejects with an error that shows the input. */
 export async function sendDamagedInput(
   { name, samples, open }: Receiver,
   count: number,

@@ -90,7 +90,7 @@ async function drain<T>(items: AsyncIterable<T>): Promise<T[]> {
   return collected
 }
 
-t.test('requests succeed or are refused, and leave the system alone', async (t) => {
+t.test('requests succeed or are refused, and never touch system keys', async (t) => {
   const { store, context } = await makeNode()
   const etcd = createEtcdApi(context)
   const systemKeys = () => store.store.range({ key: '/jangada/', rangeEnd: '/jangada0' })
@@ -122,7 +122,8 @@ t.test('requests succeed or are refused, and leave the system alone', async (t) 
       },
     )
     const gatewayResponse = await viaGateway(method.paths[0], damaged(json, changes))
-    // No request names this prefix of the system's keys. `L2ph…` is its base64.
+    // No request contains this prefix of system keys, so a response that contains it has leaked one. `L2ph…` is the
+    // prefix in base64.
     const revealsSystem = /\/jangada\/adm|"L2phbmdhZGEvYWRt/.test(grpcResponse + gatewayResponse)
     return !revealsSystem && !gatewayResponse.includes('code":13')
   })

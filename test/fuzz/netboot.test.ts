@@ -43,7 +43,8 @@ t.test(`${packetCount} damaged DHCP packets cause no error and no wrong reply`, 
         t.fail('the reply has a wrong size')
       const { address } = reply.to
       if (isRelayed(packet)) {
-        if (address !== packet.giaddr) t.fail(`a relay gets no reply: ${formatIpv4(address)}`)
+        if (address !== packet.giaddr)
+          t.fail(`the reply does not go to the relay: ${formatIpv4(address)}`)
       } else if (address !== limitedBroadcast && !isHostIn(link.subnet, address)) {
         t.fail(`the reply goes to another network: ${formatIpv4(address)}`)
       }

@@ -9,6 +9,6 @@ for (const receiver of receivers) {
   t.test(`${count} damaged inputs cause no error: ${receiver.name}`, async (t) => {
     const { counts } = await sendDamagedInput(receiver, count, 1)
     t.comment(JSON.stringify(counts))
-    t.ok(Object.keys(counts).length > 1, 'some are still valid')
+    t.ok(Object.keys(counts).length > 1, 'some damaged inputs are still valid')
   })
 }

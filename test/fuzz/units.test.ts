@@ -60,8 +60,8 @@ t.test('any text is either a valid unit or has a list of problems', async () => 
       const reparsed = parseOptions(formatOptions(result.options))
       if (!reparsed.ok || unitHash(reparsed.options) !== unitHash(result.options)) return false
       if (name === 'web@.service') return true
-      // The unit may need host files, and these may name more files. After that, there
-      // must be a result.
+      // The unit may need host files, and these may refer to more files. After these two rounds, the expansion must not
+      // ask for files again.
       const first = expandContainer(result.spec)
       if (first.kind !== 'needs-files') return true
       const files = Object.fromEntries(first.paths.map((path) => [path, 'A=--init /x\n']))

@@ -1,4 +1,4 @@
-/** A virtual machine starts GRUB from a disk, and GRUB chooses the boot slot. */
+/** A virtual machine starts GRUB from a disk, and GRUB chooses one of the two system versions on it (boot slots). */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -61,7 +61,7 @@ async function linesOf(
     ...['-accel', 'tcg', '-m', '256', '-display', 'none', '-netdev', networkOf(surroundings)],
     ...firmwareArguments(firmware, card).flat(),
     ...['-smbios', 'type=1,serial=rack 7'],
-    // Otherwise the BIOS repeats the output of GRUB on the serial line.
+    // Without this option, the BIOS repeats the output of GRUB on the serial line.
     ...['-machine', 'graphics=on'],
   ]
   const drive = [
@@ -144,8 +144,8 @@ t.test(
 t.test(
   'with UEFI, a machine starts from its disk when its boot node answers DHCP, but not HTTP',
   async (t) => {
-    // GRUB waits 16 s for a closed port. So the port is closed only at the last of the three attempts, and the
-    // others get a script without a next step, which counts as a failure too.
+    // GRUB waits 16 s for a closed port. To save time, the port is closed only at the last of the three attempts. The
+    // first two get a script without a next step, which counts as a failure too.
     let requestCount = 0
     const node = createServer({ ServerResponse: GrubResponse }, (_request, response) => {
       const script = 'true\n'
@@ -205,7 +205,7 @@ t.test(
   },
 )
 
-t.test('GRUB is copied to a prepared disk once', async (t) => {
+t.test('GRUB is copied to a prepared disk only once', async (t) => {
   const { name } = makeEmptyDisk(t)
   const devices = systemBlockDevices({ names: [name] })
   const owner = { clusterId: 'c1'.repeat(16), machineId: 'a1'.repeat(16), preparedMs: 1 }

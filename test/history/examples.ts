@@ -85,7 +85,7 @@ function planOperations(random: SeededRandom, count: number, clients: number): P
 }
 
 /**
- * Changes one read so that it returns an overwritten value, which makes the history wrong. Returns
+ * Changes one read so that it returns an overwritten value, so that the history is no longer linearizable. Returns
  * the line number of this read, from 1.
  */
 export function withStaleRead(history: readonly Operation[]): {

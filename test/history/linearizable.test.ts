@@ -23,7 +23,10 @@ const get = (value: Text, start: number, end: number): Operation =>
   operationOf('get', [value, null], true, [start, end])
 const cas = (expected: Text, value: Text, ok: boolean, at: readonly [number, number]): Operation =>
   operationOf('cas', [value, expected], ok, at)
-/** `unknownPut` and `unknownCas`: the outcome is unknown. The response was lost, so the client does not know whether the write happened. */
+/**
+ * `unknownPut` and `unknownCas` are writes whose response was lost, so the client does not know whether the write
+ * happened.
+ */
 const unknownPut = (value: Text, start: number): Operation =>
   operationOf('put', [value, null], null, [start, null])
 const unknownCas = (expected: Text, value: Text, start: number): Operation =>

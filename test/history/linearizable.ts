@@ -5,8 +5,8 @@
  *
  * The algorithm is the just-in-time variant of Wing and Gong's (G. Lowe, "Testing for
  * linearizability", 2017). It goes through the starts and ends of operations in chronological order,
- * and keeps the set of all states in which the key may be. It applies an operation only when the
- * end of some operation requires it. A state is dropped if another state covers it (`KeyStates`).
+ * and keeps the set of all states in which the key may be. It applies pending operations only when an operation ends,
+ * because that operation must have taken effect by then. A state is dropped if another state covers it (`KeyStates`).
  */
 import { assert } from '../../src/base/assert.ts'
 import type { Operation } from './operation.ts'
@@ -55,9 +55,9 @@ interface Step {
   readonly value: ValueId
   readonly expected: ValueId
   readonly isRefused: boolean
-  /** Null if the operation may never happen. */
+  /** Null if the outcome is unknown. Such a step is optional: it might never take effect. */
   readonly end: number | null
-  /** Of several steps with the same effect, only the one that ends first is tried. */
+  /** Equal for steps that make the same change. Of such steps, only the one that ends first is tried. */
   readonly effect: string
   /** True for steps that change nothing: reads, and refused compare-and-swaps. */
   readonly isRead: boolean
@@ -77,7 +77,7 @@ function stateAfter(state: ValueId, { op, value, expected, isRefused }: Step): V
   return state === expected ? value : undefined
 }
 
-/** The pending steps of a key. Each has one bit. Steps that may never happen stay pending. */
+/** The steps of a key that have started but not ended. Each has one bit in a mask. Optional steps stay pending. */
 class PendingSteps {
   readonly steps = new Map<bigint, Step>()
   readonly bits = new Map<Step, bigint>()
@@ -127,7 +127,7 @@ class PendingSteps {
     for (const bit of first.values()) {
       const step = this.steps.get(bit) as Step
       const then = stateAfter(value, step)
-      // Skip an optional step (one that may never happen) if it would not change the value.
+      // Skip an optional step if it would not change the value.
       if (then === undefined || (then === value && step.end === null)) continue
       yield this.withReads({ value: then, completed: completed | bit })
     }
@@ -256,7 +256,7 @@ class KeySearch {
 }
 
 /**
- * Returns no step for operations without information: a read without a response, or a write that did
+ * Returns no step for an operation that says nothing about the key: a read without a response, or a write that did
  * not happen.
  */
 function stepsOf(operation: Operation, valueIds: ReadonlyMap<string | null, ValueId>): Step[] {

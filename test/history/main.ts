@@ -93,7 +93,7 @@ async function main(args: readonly string[]): Promise<boolean> {
     seed: count('seed', values.seed, 0),
     say,
   }
-  // These modules take longer to load than the check of a file takes.
+  // Import these modules late, because loading them takes longer than a whole `--check`.
   const { buildBinary, withRack } = await import('../bench/rack.ts')
   const { hostCount, runHistory } = await import('./run.ts')
   await buildBinary()

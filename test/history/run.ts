@@ -24,7 +24,7 @@ export interface RunOptions {
   readonly clients: number
   readonly seed: number
   readonly say: (line: string) => void
-  /** The run also waits until the leader has changed and a write has had an unknown outcome. */
+  /** If true, the run also waits until the leader has changed and a write has had an unknown outcome. */
   readonly needsDisruption?: boolean
 }
 

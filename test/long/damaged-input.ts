@@ -11,7 +11,9 @@ import { sendDamagedInput } from '../fuzz/damaged-input.ts'
 import { receivers } from '../fuzz/receivers.ts'
 
 const [count = 1_000_000, seed = 1] = process.argv.slice(2).map(Number)
-/** The time limit for one input, which is handled on the main thread of a node that has other work. */
+/**
+ * The time limit for one input. It is short, because a node handles the input on its main thread, which has other work.
+ */
 const inputMsMax = 5
 
 t.setTimeout(0)
@@ -20,6 +22,6 @@ for (const receiver of receivers) {
     const { counts, slowestMs } = await sendDamagedInput(receiver, count, seed)
     const results = Object.entries(counts).map(([result, times]) => `${result} ${times}`)
     t.comment(`| ${receiver.name} | ${results.join(', ')} | ${slowestMs.toFixed(2)} ms |`)
-    t.ok(slowestMs < inputMsMax, `no input takes ${inputMsMax} ms`)
+    t.ok(slowestMs < inputMsMax, `every input takes less than ${inputMsMax} ms`)
   })
 }

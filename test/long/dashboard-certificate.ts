@@ -1,6 +1,6 @@
 /**
- * People sign in to the dashboard of a real node with only a certificate, by the steps of docs/dashboard.md. Their
- * browsers also check the certificate of the node.
+ * People sign in to the dashboard of a real node with only a client certificate, following the steps in
+ * docs/dashboard.md. Their browsers also check the certificate of the node.
  */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -98,7 +98,7 @@ await t.test('a user with the scope deploy stops a unit, until the user is remov
   t.equal(await requestStop(page), 403)
 })
 
-await t.test('a certificate and an authority from before a rotation of the CA work', async (t) => {
+await t.test('the old user certificate and CA certificate work after a CA rotation', async (t) => {
   const file = await addUser('carol', 'deploy')
   await jangada(rack, 'n1', 'ca', 'rotate')
   const { page, problems } = await openWith(t, file)

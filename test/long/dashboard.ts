@@ -1,6 +1,7 @@
 /**
- * A person looks after a real cluster in Chromium: six hosts in three racks, one of which loses power. Every action
- * must have its effect on real containers. The screenshots in `.cache/screenshots` are those of the documentation.
+ * Operates a real cluster through the dashboard in Chromium: six hosts in three failure domains. One host loses power.
+ * Every action must have its effect on real containers. The screenshots in `.cache/screenshots` are those of the
+ * documentation.
  */
 import type { AddressInfo } from 'node:net'
 import path from 'node:path'

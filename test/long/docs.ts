@@ -40,7 +40,10 @@ async function runStories(
   for (const story of stories) await runStory(t, stage, story)
 }
 
-/** The pages use the rack with the default name, which may be the user's own. */
+/**
+ * The pages use the rack (test cluster) with the default name. Throws if that rack exists, because it might be the
+ * user's own. Otherwise the rack is removed after the test.
+ */
 function reserveDefaultRack(t: Test): void {
   if (existsSync(defaultStateDir(defaultRackName))) {
     throw new Error('this computer has a rack. Remove it first: dist/jangada rack down')
@@ -95,7 +98,7 @@ async function postgresql(t: Test): Promise<void> {
   const debian = await debianWithPackages('postgresql', (what) => t.comment(what))
   const rack = await startRack(t, { hosts: 3, cluster: {} })
   const importDebian = `tar -c -C ${debian} . | docker import - debian:12`
-  // The page says to build the image on both hosts, and its story runs on n1.
+  // The page says to build the image on both hosts, but its commands run only on n1. So build it on n2 here.
   const build = `docker build -t patroni:15 ${repository}/examples/postgresql`
   const options = { timeoutMs: commandMsMax }
   await rack.sh('n1', ['sh', '-ec', importDebian], options)
@@ -122,7 +125,8 @@ async function inline(t: Test): Promise<void> {
   const story = inlineStory(await runnableInlineCommands())
   await runStories(t, [story], rack, shortCommandMsMax)
 
-  // A host lacks this unit and cannot reach the Debian mirrors, so the test provides the unit and the package.
+  // The hosts lack nftables.service and cannot reach the Debian mirrors, so the test provides that file and the
+  // wireguard-tools package.
   const directory = prepareDirectory('docs/operations.md')
   cpSync('/lib/systemd/system/nftables.service', path.join(directory, 'nftables.service'))
   run('sh', '-c', 'cd "$0" && apt-get download wireguard-tools', directory)

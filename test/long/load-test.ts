@@ -1,5 +1,6 @@
 /**
- * The guide docs/load-testing.md on a rack: 100 people use a chat, and one host loses power while they do.
+ * Follows the guide docs/load-testing.md on a local test cluster: 100 simulated people use a chat, and one host loses
+ * power while they do.
  *
  *     npm run example -- load-test [--people N]
  *     npm run test:long -- load-test [--people N]     (as root; the results are in docs/bench/load-test.md)
@@ -88,7 +89,7 @@ async function runExample(people: number): Promise<void> {
   await show('remove everything', () => removeRack(deps, rackName, { before, takeSnapshot }))
 }
 
-/** Resolves with the host of the chat. It keeps its power, so the other commands run there. */
+/** Resolves with the host of the chat. That host is never powered off, so the other commands run there. */
 async function start(rack: Rack, people: number): Promise<string> {
   await jangada(rack, 'n1', 'start', `${example}/chat.service`)
   const host = await until(
@@ -174,7 +175,10 @@ async function checkResults(rack: Rack, host: string, people: number, cut: Cut):
     )
     assert.ok(interruption, `the job lists no interruption of ${unit}`)
     const [[first = 0, last = 0] = []] = interruption.rows
-    assert.ok(report.includes(`${cut.host} lost: rows ${first}..${last} `), 'the report lacks them')
+    assert.ok(
+      report.includes(`${cut.host} lost: rows ${first}..${last} `),
+      'the report lacks these rows',
+    )
     return results.filter(({ row }) => row >= first && row <= last)
   })
   for (const { row, startedMs, machineName } of repeated) {

@@ -1,5 +1,5 @@
 /**
- * The cluster switches an idle worker off, and wakes it for a unit: four hosts.
+ * A cluster of four hosts switches an idle worker off, and wakes it when a unit needs it.
  *
  *     npm run test:long -- power      (as root; the results are in docs/bench/power.md)
  */

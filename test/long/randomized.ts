@@ -1,5 +1,5 @@
 /**
- * Runs the randomized tests that `npm run test:unit` shortens, with all of their runs.
+ * Runs the randomized tests with their full number of runs. `npm run test:unit` does fewer runs.
  *
  *     npm run test:long -- randomized
  */

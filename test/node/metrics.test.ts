@@ -1,4 +1,4 @@
-/** Every metric is in use, and the documents name exactly the metrics that exist. */
+/** Every metric is in use, and the documentation mentions exactly the metrics that exist. */
 import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'

@@ -9,7 +9,9 @@ import { SimulatedCluster } from '../sim/cluster.ts'
 
 const limitMs = 20_000
 
-/** Three voters and at least one worker. The seed decides the size of the cluster, so several are tried. */
+/**
+ * Three voters and at least one worker. The seed decides the size of the cluster, so seeds are tried until one fits.
+ */
 async function startCluster() {
   let simulation: SimulatedCluster
   let seed = 1
@@ -123,17 +125,17 @@ t.test('a full store refuses user writes, but accepts system writes', async (t) 
     t.match(
       await untilSettled(refusalOf(store.transact(write(put('more', value))))),
       { code: 'JGD_STORE_FULL' },
-      'on every machine',
+      'the write is refused on every machine',
     )
   }
   const systemWrite = put('/jangada/units/x.service', 'x'.repeat(50_000))
-  t.ok((await commit(systemWrite)).succeeded, 'the system may fill all of it')
+  t.ok((await commit(systemWrite)).succeeded, 'system writes may use the whole quota')
   t.ok(await simulation.runUntil(isRaised, limitMs), 'the alarm is raised')
   t.match((await untilSettled(worker.process!.core!.store.view())).quotaUsage, {
     quotaBytes: bytes,
   })
   await simulation.runFor(15_000)
-  t.ok(isRaised(), 'and stays while there is no space')
+  t.ok(isRaised(), 'the alarm stays raised while there is no space')
   t.equal(gauge('jangada_store_full'), 1)
   t.ok((gauge('jangada_store_used_bytes') ?? 0) > 700_000)
 

@@ -20,7 +20,7 @@ export const operationsOf = ({ paths }: OpenApiDocument): readonly OperationWith
 
 export interface RawRequest {
   readonly method: string
-  /** With the query. */
+  /** The path and the query string. */
   readonly url: string
   readonly headers: Readonly<Record<string, string>>
   readonly body: Uint8Array | string | undefined
@@ -182,7 +182,7 @@ function parse(mediaType: string, text: string): unknown {
   }
 }
 
-/** Returns no event for a comment. */
+/** Parses one server-sent event. Returns an empty list if the text is only a comment. */
 function parseEvent(text: string): readonly object[] {
   const fields = Object.fromEntries(
     [...text.matchAll(/^(\w+): (.*)$/gm)].map(([, name = '', value = '']) => [name, value]),

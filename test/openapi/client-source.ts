@@ -34,7 +34,7 @@ export async function clientSourceOf(document: OpenApiDocument): Promise<string>
       onInsertPathParam: (name) => `encodeURIComponent(${name})`,
     },
   })
-  // The generator's own header turns the compiler's checks off.
+  // Remove the generator's own header, because it turns the compiler's checks off.
   const source = files[0]?.fileContent.replace(/^[^]*?\*\/\s*(?=\/\*\* |export )/, '') ?? ''
   return format(`${header}\n${source}`, {
     ...(await resolveConfig(clientFile)),

@@ -31,7 +31,7 @@ t.test('every port serves the same document without a credential', async (t) => 
   }
 })
 
-t.test('the document has every route of the API, and no pages', async (t) => {
+t.test('the document has every route of the API, and no dashboard pages', async (t) => {
   const { api } = await makeNode()
   const operations = operationsOf(await readDocument())
   const isApi = (url: string): boolean =>

@@ -19,7 +19,7 @@ import type { BugOutput, BugRun } from './runner.ts'
 
 const root = path.resolve(import.meta.dirname, '../..')
 
-/** A test that takes longer counts as hanging, not as failed. */
+/** A test that takes longer is reported as hanging. It has then not caught the bug. */
 const timeoutMs = 60_000
 
 export interface Plant {
@@ -132,7 +132,7 @@ export class BugRunner {
         this.stop()
         end(undefined)
       }, timeoutMs)
-      // tap also sends messages.
+      // tap sends IPC messages too. They have no `output`, and are ignored.
       child.on('message', (message: Partial<BugOutput>) => {
         if (message.output !== undefined) end(message.output)
       })
@@ -148,7 +148,7 @@ export class BugRunner {
 }
 
 function startProcess(): ChildProcess {
-  // tap's root test has no time limit here, and its filter does not count other tests as skipped.
+  // Disable the timeout of tap's root test, and keep tap from reporting filtered-out tests as skipped.
   const env = { ...cleanEnvironment(), TAP_TIMEOUT: '0', TAP_FILTER_QUIETLY: '1' }
   // Processes share their cache of compiled modules only if they have the same V8 flags.
   const execArgv = [...process.execArgv, '--disable-warning=ExperimentalWarning']

@@ -73,7 +73,7 @@ t.test('a bug that no test catches is reported, and so is an outdated patch', as
   t.match(await why(parsePlant('deadly', deadly)), 'has not run the test')
 })
 
-t.test('a different failure than the expected one does not count', async (t) => {
+t.test('a bug is reported as missed if its test fails in an unexpected way', async (t) => {
   const [plant] = all
   if (plant === undefined) return
   const verdict = await runWithBug(runner, { ...plant, failure: /a text that no test prints/ })

@@ -30,7 +30,7 @@ let bugs = 0
 let changed: BugRun['changed'] = {}
 /** The files that get a fresh instance for the current bug. */
 let affected: ReadonlySet<string> = new Set()
-/** The files of `src` and `test` as JavaScript. */
+/** A cache of the unpatched files of `src` and `test`, converted to JavaScript and keyed by path. */
 const unchanged = new Map<string, string>()
 
 function javaScriptOf(file: string): string {
@@ -56,7 +56,10 @@ function importedBy(file: string): readonly string[] {
   return imported
 }
 
-/** The changed files, and the files of the test that import one of them or tap, directly or indirectly. */
+/**
+ * Returns the patched files, and each file that the test loads if it imports a patched file or the package `tap`,
+ * directly or indirectly.
+ */
 function findAffected(bugRun: BugRun): ReadonlySet<string> {
   const importers = new Map<string, string[]>([[bugRun.file, []]])
   // Both loops also visit the entries that they add.
@@ -114,7 +117,7 @@ async function run(bugRun: BugRun): Promise<string> {
   process.on('uncaughtException', fail).on('unhandledRejection', fail)
   await new Promise<void>((resolve) => test.main(resolve))
   process.off('uncaughtException', fail).off('unhandledRejection', fail)
-  // This process gets killed, so it cannot write the cache when it exits.
+  // This process gets killed, so it must write the compile cache now instead of at exit.
   flushCompileCache()
   return output
 }

@@ -11,7 +11,7 @@ function open(t: Test, file: string, flags: string | number): number {
   return descriptor
 }
 
-/** Neither end blocks. The caller closes `reader`. */
+/** Opens a FIFO, with both ends in non-blocking mode. The caller must close `reader`. */
 function openPipe(t: Test): { readonly reader: number; readonly writer: LogWriter } {
   const fifo = path.join(t.testdir(), 'pipe')
   execFileSync('mkfifo', [fifo])
@@ -70,7 +70,7 @@ t.test('`flush` also writes the lines that a full pipe has refused', async (t) =
   t.ok(received.toString('utf8', 0, allBytes) === `${line}the last line\n`)
 })
 
-t.test('lines are dropped while too many wait', async (t) => {
+t.test('lines are dropped while the queue is full', async (t) => {
   const file = path.join(t.testdir(), 'log')
   const writer = new LogWriter(open(t, file, 'a'))
   const line = 'x'.repeat(2 ** 20)

@@ -29,7 +29,7 @@ t.test('label sets beyond the limit are dropped and counted', async (t) => {
   t.match(text, `jangada_metric_updates_dropped_total ${1000 - 256}`)
 })
 
-t.test('one name has one kind of metric', async (t) => {
+t.test('a name cannot be used for two kinds of metric', async (t) => {
   const { metrics, close } = await openMetrics()
   metrics.gauge('jangada_store_revision', 7)
   t.throws(() => metrics.count('jangada_store_revision'), { name: 'AssertionError' })

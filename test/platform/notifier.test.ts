@@ -1,4 +1,4 @@
-/** The notifier against real servers. */
+/** Sends webhooks and mail to real servers. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import tls from 'node:tls'
@@ -37,7 +37,7 @@ t.test('a webhook result says whether to retry, and omits the URL and the body',
   })
 })
 
-t.test('a server that never answers loses its connection', async (t) => {
+t.test('the connection is closed if the server never answers', async (t) => {
   const server = createServer()
   await once(server.listen(0, '127.0.0.1'), 'listening')
   t.teardown(() => void server.close())

@@ -35,7 +35,7 @@ const queries = [
   ),
 ].map((query) => query.replaceAll('$__rate_interval', '1m'))
 
-/** A scrape with every metric, also those that only a failure or a network boot creates. */
+/** A scrape with every metric, including those that appear only after a failure or a network boot. */
 async function scrapeOfEveryMetric(): Promise<string> {
   const { metrics, render, close } = await openMetrics()
   for (const name of Object.keys(metricHelp) as MetricName[]) {

@@ -1,6 +1,7 @@
 /**
- * An instance that ends frees its slot at once. The status counted it as running until its result was stored. If it had
- * failed, its next attempt started although another row had taken the slot.
+ * A job runs one instance for each row of its table, in at most `parallel` slots at a time. An instance that ends frees
+ * its slot at once. There were two bugs. The job's status counted such an instance as running until its result was
+ * stored. And the retry of a failed instance started although another row had taken the slot.
  */
 import t from 'tap'
 import { Farm } from '../node/jobs/farm.ts'

@@ -49,7 +49,7 @@ t.test('the last-used time of a token survives', async (t) => {
   t.same(await seedsWithLoss(write, hasUse), [])
 })
 
-// The files in the next two directories are deliberately not synced.
+// The next two tests check only the directory, because the files in it are deliberately not synced.
 t.test('the directory of previous runs survives', async (t) => {
   const containers = {
     async *logs() {

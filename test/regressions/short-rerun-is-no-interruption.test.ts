@@ -1,4 +1,7 @@
-/** A replacement finished before its placement on the lost machine was removed, and the job listed no interruption. */
+/**
+ * A row of a job lost its machine and ran again elsewhere. The second run finished before the placement on the lost
+ * machine was removed, and the job then listed no interruption.
+ */
 import t from 'tap'
 import { startCluster, timeoutMs } from '../sim/helpers/cluster-helpers.ts'
 import {

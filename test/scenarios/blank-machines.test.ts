@@ -1,7 +1,8 @@
 /**
- * Blank machines boot with every kind of firmware. The BIOS machine asks to join and is admitted, while the network
- * traffic is recorded. The recording contains no secret, and the nonce in it is useless to an attacker. The machines
- * boot from n2, which is not a voter and gets the nonces from n1.
+ * Blank machines (virtual machines without an operating system) boot over the network with every kind of firmware. The
+ * BIOS machine asks to join and is admitted, while the network traffic is recorded. The recording contains no secret
+ * except the boot nonce, with which the machine joins, and that nonce is useless to an attacker. The machines boot from
+ * n2, which is not a voter and gets the nonces from n1.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -121,7 +122,7 @@ await t.test(
 
 await t.test('after its admission the machine gets units, and is not a voter', async (t) => {
   await jangada(rack, 'n1', 'admit', blankId)
-  // There is no registry from which the machine could pull the image.
+  // The unit cannot start, because there is no registry to pull its image from. So wait for the failed attempt.
   const { members } = await until(
     rack.clock,
     { what: 'the machine tries to run the global unit', ...boot },

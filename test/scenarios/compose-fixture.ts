@@ -1,4 +1,7 @@
-/** Compose projects on a rack. Commands run on n1, the only host that has the project files. */
+/**
+ * Compose projects on a rack (a test cluster on one computer). Commands run on n1, the only host that has the project
+ * files.
+ */
 import path from 'node:path'
 import type { ProjectRow, ProjectsResponse } from '../../src/node/api/projects/response-schemas.ts'
 import { requestNode } from '../../src/tools/rack/demo/view.ts'
@@ -25,7 +28,10 @@ export function projectOn(rack: Rack, name: string) {
     if (code !== 0) throw new Error(`${line} ended with ${code}: ${stdout}${stderr}`)
     return stdout
   }
-  /** Asks the API, because tests poll this, and each start of `jangada compose ps` costs processor time. */
+  /**
+   * Lists the containers of the project. Calls the API directly, because tests poll this function, and each start of
+   * `jangada compose ps` costs processor time.
+   */
   const containers = async (): Promise<ProjectRow['units']> => {
     const response = await requestNode(rack, 'n1', 'GET', `/v1/projects?name=${name}`)
     return (JSON.parse(response) as ProjectsResponse).projects[0]?.units ?? []

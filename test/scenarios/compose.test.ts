@@ -1,4 +1,7 @@
-/** Compose projects that run on one of three hosts with real engines. `stack.test.ts` covers spread projects. */
+/**
+ * Compose projects whose services all run on one machine, on three hosts with real engines. For projects whose services
+ * run on different machines, see `stack.test.ts`.
+ */
 import t from 'tap'
 import type { ProjectRow } from '../../src/node/api/projects/response-schemas.ts'
 import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
@@ -9,7 +12,8 @@ import { startRack } from './rack-fixture.ts'
 
 t.setTimeout(900_000)
 
-// n3 is admitted as a worker: it has no copy of the blobs, and may read only the blobs that its units use.
+// n3 is admitted as a worker: it has no copy of the blobs (uploaded files and built images), and may read only the
+// blobs that its units use.
 const rack = await startRack(t, { hosts: 3, cluster: { workers: ['n3'] } })
 const project = (name: string): Project => projectOn(rack, name)
 
@@ -221,7 +225,7 @@ t.test('replicas are updated one by one, and a failed update is rolled back', as
     .toSorted((a, b) => a - b)
   t.ok(
     second - first >= 1000 && third - second >= 1000,
-    'each has run before the next was replaced',
+    'each new replica ran for the monitor time of 1 s before the next replica was replaced',
   )
 
   t.match(await api.shell('V=bad jangada compose up --no-spread'), {
@@ -241,7 +245,7 @@ t.test('replicas are updated one by one, and a failed update is rolled back', as
   await api.run('jangada compose down')
 })
 
-t.test('a restart leaves no service stopped when its terminal is closed', async (t) => {
+t.test('"compose restart" leaves no service stopped if the command gets SIGHUP', async (t) => {
   const slow = project('slow')
   const service = '{image: "busybox:jangada", command: sleep 99999, stop_grace_period: 30s}'
   await slow.write('compose.yaml', `services: {web: ${service}}`)

@@ -44,7 +44,8 @@ t.pass('the examples run only where their rules allow it')
 async function printLastWords(host: string, unit: string): Promise<string> {
   const containers = await containersOn(rack, [host])
   const { id = '' } = containers.find((each) => each.unit === unit && isRunning(each)) ?? {}
-  // Some examples print every ten seconds. Such a line would displace the oldest of the 100.
+  // Pause the container's main process. Some examples print every ten seconds, and such a line would push out the
+  // oldest of the 100 lines.
   await rack.sh(host, ['sh', '-ec', `kill -STOP "$(docker inspect -f '{{.State.Pid}}' ${id})"`])
   await rack.sh(host, [
     'docker',
@@ -214,7 +215,7 @@ await t.test('a member whose disk fails exits, and its containers keep running',
   // An operator would do the same: read the kernel log and mount the file system again.
   await rack.sh('n3', ['bash', '-ec', repairDisk])
   const after = await waitForStatus(rack, 'n1', 'n3 votes again', isMember)
-  t.equal(memberOf(after), memberOf(before), 'with its old member id')
+  t.equal(memberOf(after), memberOf(before), 'n3 has kept its member id')
   await waitForSameStatus(rack, hosts)
   // Units that had been moved away still ran on n3, and are stopped now.
   await waitForNoDuplicates()

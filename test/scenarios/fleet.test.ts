@@ -1,6 +1,6 @@
 /**
- * End-to-end tests of the behaviour that fleet users rely on, on three hosts with real engines. docs/scenarios.md
- * lists which test covers which scenario.
+ * End-to-end tests of the behaviour that users of CoreOS fleet rely on, on three hosts with real engines.
+ * docs/scenarios.md lists which test covers which scenario.
  */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -453,7 +453,7 @@ await t.test(
     const after = await waitForStatus(rack, 'n1', 'n3 votes again', (report) => {
       return readyMachines(report).includes('n3') && votersOf(report).includes('n3')
     })
-    t.equal(memberOf(after), memberOf(before), 'with its old member id')
+    t.equal(memberOf(after), memberOf(before), 'n3 has kept its member id')
     const pairs = [1, 2, 3].flatMap((number) => [
       `main-${number}.service`,
       `aide-${number}.service`,

@@ -1,4 +1,7 @@
-/** A rack with a cluster for a test, and helpers to check it. */
+/**
+ * Starts a rack for a test, and has helpers to check its cluster. A rack is a test cluster on one computer: its hosts
+ * are simulated with namespaces, and its blank machines are virtual machines that boot over the network.
+ */
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { Test } from 'tap'
@@ -191,8 +194,9 @@ export async function killEngine(rack: Rack, host: string): Promise<void> {
 }
 
 /**
- * The directory under the mount point is emptied: a node that starts while the file system is not mounted must not
- * find an older log. The node is paused as late as possible, because its machine is lost after four seconds.
+ * A shell script that moves the state directory to a loop device. The directory under the mount point is emptied: a
+ * node that starts while the file system is not mounted must not find an older log. The node is paused as late as
+ * possible, because its machine is declared lost after a pause of four seconds.
  */
 const moveStateDirectory = `
 truncate -s 192M /run/disk.img

@@ -1,7 +1,7 @@
 /**
- * An attacker on the boot link who has read a boot script. The program presents the script's nonce with its
- * own key, as if it were the machine for which the nonce was created. It prints the result as JSON. PIN is
- * the hash of the CA's key, also from the script.
+ * Simulates an attacker on the boot network who has read a boot script. The script contains a nonce, with which the
+ * booting machine joins the cluster. This program presents that nonce with a key of its own, as if it were the machine
+ * for which the nonce was created. It prints the result as JSON. PIN is the hash of the CA's key, also from the script.
  *
  *     node replay-nonce.ts NODE NONCE PIN MAC UUID ADDRESS
  */

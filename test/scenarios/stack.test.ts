@@ -15,7 +15,8 @@ import { startRack } from './rack-fixture.ts'
 t.setTimeout(900_000)
 
 const hosts = ['n1', 'n2', 'n3']
-// n3 is admitted as a worker: it may read the endpoints and its own permits, but may write neither.
+// n3 is admitted as a worker: it may read the endpoints (container addresses) and its own permits (records that allow a
+// unit to start), but may write neither.
 const rack = await startRack(t, { hosts: 4, cluster: { clusterHosts: hosts, workers: ['n3'] } })
 
 const jangada = (...words: string[]): Promise<string> =>
@@ -180,24 +181,27 @@ volumes: {data: }`,
   },
 )
 
-await t.test('the other machines forward the port of a project that is not spread', async (t) => {
-  const blog = projectOn(rack, 'blog')
-  await blog.write('www/cgi-bin/whoami', whoami)
-  await blog.run('chmod +x www/cgi-bin/whoami')
-  const web = `{${serviceDefaults}, command: httpd -fp 0.0.0.0:80 -h /www, volumes: ["./www:/www:ro"], ports: ["8080:80"]}`
-  await blog.write('compose.yaml', `services: {web: ${web}}`)
-  await blog.run('jangada compose up')
-  for (const host of hosts) {
-    t.equal((await page(host, 8080, /\d/, 'cgi-bin/whoami')).trim(), rack.host('n4').address)
-    await pageAt(rack, await blog.host(), urlOf(host, 8080, 'cgi-bin/whoami'), /\d/)
-  }
-  const own =
-    'mkdir -p /run/own && echo own >/run/own/index.html && exec busybox httpd -fp 8080 -h /run/own'
-  const free = (await blog.host()) === 'n2' ? 'n3' : 'n2'
-  await rack.startService(free, 'own-server', ['sh', '-c', own])
-  t.equal(await page(free, 8080, /own/), 'own\n', 'a program on the host keeps its port')
-  await blog.run('jangada compose down')
-})
+await t.test(
+  'the other machines forward the port of a project that runs on one machine',
+  async (t) => {
+    const blog = projectOn(rack, 'blog')
+    await blog.write('www/cgi-bin/whoami', whoami)
+    await blog.run('chmod +x www/cgi-bin/whoami')
+    const web = `{${serviceDefaults}, command: httpd -fp 0.0.0.0:80 -h /www, volumes: ["./www:/www:ro"], ports: ["8080:80"]}`
+    await blog.write('compose.yaml', `services: {web: ${web}}`)
+    await blog.run('jangada compose up')
+    for (const host of hosts) {
+      t.equal((await page(host, 8080, /\d/, 'cgi-bin/whoami')).trim(), rack.host('n4').address)
+      await pageAt(rack, await blog.host(), urlOf(host, 8080, 'cgi-bin/whoami'), /\d/)
+    }
+    const own =
+      'mkdir -p /run/own && echo own >/run/own/index.html && exec busybox httpd -fp 8080 -h /run/own'
+    const free = (await blog.host()) === 'n2' ? 'n3' : 'n2'
+    await rack.startService(free, 'own-server', ['sh', '-c', own])
+    t.equal(await page(free, 8080, /own/), 'own\n', 'a program on the host keeps its port')
+    await blog.run('jangada compose down')
+  },
+)
 
 await t.test(
   'an image reaches other machines without a registry, and a replica that hangs is replaced',

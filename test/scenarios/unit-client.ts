@@ -1,4 +1,7 @@
-/** A client for tests of units on a rack. It uses the API, and reads the containers from each engine. */
+/**
+ * A client for tests of units on a rack (a test cluster on one computer). It uses the API, and reads the containers
+ * from each engine.
+ */
 import type {
   UnitFileRow,
   UnitFilesResponse,
@@ -86,7 +89,7 @@ export class UnitClient {
     return unitFiles.find((row) => row.name === name)
   }
 
-  /** The first row that the cluster reports for the unit. */
+  /** The unit's first entry ("row") in the response of `GET /v1/units`. */
   async unitRow(name: string): Promise<UnitRow | undefined> {
     return (await this.#unitRows()).find((row) => row.name === name)
   }

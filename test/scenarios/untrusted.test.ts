@@ -43,7 +43,7 @@ await t.test('a token with a wrong secret is refused', async (t) => {
   t.match(await waitForEvent(rack, 'n1', 'JGD_TOKEN_INVALID'), { kind: 'access.refused' })
 })
 
-await t.test('a token with the pin of another cluster is not sent', async (t) => {
+await t.test('a token that pins the CA of another cluster is not sent', async (t) => {
   // J1.<cluster>.<pin>.<id>.<secret>
   const pinAt = 'J1.'.length + 32 + 1
   const { code, stderr } = await join('wrong-pin', withOtherDigit(token, pinAt))

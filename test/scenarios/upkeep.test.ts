@@ -76,7 +76,7 @@ await t.test(
         .then(() => rack.clock.monotonicMs()),
       jangada(rack, leader, 'drain', follower, '--deadline', '5s'),
     ])
-    t.ok(goneMs - drainStartMs > 5000, 'not before the deadline')
+    t.ok(goneMs - drainStartMs > 5000, 'the unit is not stopped before the deadline')
 
     await restartNode(rack, follower, 'KILL')
     await client.start('late.service', unitFile('Strategy=spread'))
@@ -122,7 +122,7 @@ const crashLoopTest = t.test(
       )
       return failures.length >= 3 ? failures.slice(0, 3) : undefined
     })
-    t.equal(new Set(firstFailures.map(({ machine }) => machine)).size, 3, 'each host once')
+    t.equal(new Set(firstFailures.map(({ machine }) => machine)).size, 3, 'no host is retried')
     // The time between two failures also includes the starts, whose duration varies, so compare the announced delays.
     const [first = 0, second = 0, third = 0] = firstFailures.map(
       ({ message }) => 1000 * Number(/the next start is in ([\d.]+) s/.exec(message)?.[1]),

@@ -41,6 +41,6 @@ t.test(
   },
 )
 
-t.test('the build knows the flags that a node sets', async (t) => {
+t.test('the build script lists the same V8 flags that a node sets', async (t) => {
   t.same(build.daemonV8Flags, daemonV8Flags)
 })

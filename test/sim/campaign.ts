@@ -1,4 +1,7 @@
-/** The ranges of seeds that were run, with their results, from `campaign.json` in this directory. */
+/**
+ * Reads and extends `campaign.json` in this directory: the record of which ranges of simulation seeds were run, with
+ * their results.
+ */
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'

@@ -39,26 +39,28 @@ const tokenLifetimeMs = 30 * 86_400_000
 /** The maximum clock drift of a healthy machine, as a fraction. Jangada tolerates ten times as much. */
 const clockErrorMax = 0.001
 /**
- * The number of addresses that a joining machine gets. It tries all of them, and then backs off.
+ * The maximum number of other machines' addresses that a joining machine is given. It tries all of them, and then backs
+ * off.
  */
 const joinAddressesMax = 3
 const settleLimitMs = 20_000
 /**
- * Added to the settle limit for each machine. Machines that join at the same time are admitted one after another,
- * and a refused machine waits before it tries again.
+ * `start` waits this much longer than `settleLimitMs` for each machine. Machines that join at the same time are
+ * admitted one after another, and a refused machine waits before it tries again.
  */
 const settleLimitMsPerMachine = 1000
 const completeCheckMs = 50
 /**
- * A new member is noticed after at most this many events, which is long before it can lead or commit. Between scans,
- * only machines with a member are checked, because most machines of a large cluster have none.
+ * All machines are scanned for new Raft members once in this many simulation events. A new member is thus noticed long
+ * before it can lead or commit. Between scans, only machines with a member are checked, because most machines of a
+ * large cluster have none.
  */
 const eventsPerScan = 16
 
 export interface SimulatedClusterOptions {
   readonly seed: number
   readonly invariants: readonly MakeInvariant[]
-  /** If undefined, the seed determines it. */
+  /** The size and roles of the cluster. If undefined, the seed determines them. */
   readonly shape?: Shape
   /** Receives each line of the timeline, including debug lines. */
   readonly onLine?: (line: string) => void
@@ -160,7 +162,8 @@ export class SimulatedCluster {
   }
 
   /**
-   * The leader with the highest term whose controllers run. After a partition, an older leader may still run.
+   * Among the leaders whose controllers run, the leader with the highest term. After a partition, an older leader may
+   * still run.
    */
   get leader(): { machine: SimulatedMachine; store: MemberStore } | undefined {
     let newest: SimulatedCluster['leader']
@@ -212,7 +215,7 @@ export class SimulatedCluster {
     return this.#isComplete()
   }
 
-  /** Runs the cluster for `ms` of true time, and checks the invariants after each event. */
+  /** Runs the cluster for `ms` of simulation time, and checks the invariants after each event. */
   async runFor(ms: number): Promise<void> {
     const endMs = this.time.nowMs + ms
     await this.runUntil(() => this.time.nowMs >= endMs, ms)

@@ -35,7 +35,7 @@ export class Effects {
     this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + by)
   }
 
-  /** Counts a running member. */
+  /** Records the id of a running member, and its term if it leads, to count distinct members and elections. */
   countMember({ id, leadership }: Member): void {
     if (leadership.role === 'leader') this.#terms.add(leadership.term)
     this.#members.add(id)

@@ -82,7 +82,7 @@ export interface MachineSpec {
   readonly metadata: Readonly<Record<string, string>>
   /** The highest role allowed. A machine that is limited to `worker` never votes, and changes only its own records. */
   readonly roleCeiling: RoleCeiling
-  /** Local milliseconds per true millisecond. */
+  /** The speed of the machine's clock relative to the simulation's time: 1.01 is 1 % fast. */
   readonly clockRate: number
 }
 
@@ -344,7 +344,7 @@ export class SimulatedMachine {
 
   /**
    * Replaces the disk with a copy of another machine's disk, including its identity, while the machine is
-   * off. A virtual machine that is copied as a whole has the same hardware UUID too.
+   * off. With `copyUuid`, the machine also gets the same hardware UUID, like a cloned virtual machine.
    */
   cloneDisk(other: SimulatedMachine, { copyUuid = true } = {}): void {
     this.replaceDisk()
@@ -397,7 +397,7 @@ export class SimulatedMachine {
     })
   }
 
-  /** Also applies to processes that start later. */
+  /** Sets the speed of the machine's clock, for the current process and for those that start later. */
   setClockRate(rate: number): void {
     this.#clockRate = rate
     this.fencer.setRate(rate)

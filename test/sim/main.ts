@@ -5,7 +5,7 @@
  *
  * `--seed S --verbose` shows all events of one seed as they happen. `--seed S --until T` stops the seed at T
  * simulated milliseconds and shows the state of every machine. `--campaign` records in `campaign.json` which
- * seeds were run and which of them failed. `--hashes` prints a hash of each history: two runs of a seed must
+ * seeds were run and which of them failed. `--hashes` prints a hash of each seed's history: two runs of a seed must
  * give the same hash.
  *
  * `--workers W` runs the seeds in W processes, which this program starts with `--worker`.
@@ -66,7 +66,7 @@ function printResult(result: SeedResult): void {
   else if (result.isStopped) for (const line of result.timeline) say(line)
 }
 
-/** A campaign is recorded after each batch, so that little is lost when it is interrupted. */
+/** With `--campaign`, the results are recorded after each batch of seeds, so that an interrupted run loses little. */
 async function run(seeds: readonly number[]): Promise<Totals> {
   const totals = new Totals()
   const batchSize = values.campaign ? seedsPerBatch : seeds.length

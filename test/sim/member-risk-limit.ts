@@ -1,6 +1,6 @@
 /**
- * Decides whether a fault may destroy a member's data. The cluster survives this for one voter at a time: the
- * next voter may be lost only after the previous one was replaced.
+ * Decides whether a fault may destroy a member's data. The cluster survives this for one voter at a time: a fault may
+ * hit the next voter only after the previous one has recovered or was replaced.
  */
 import type { MemberId } from '../../src/base/ids.ts'
 import type { SimulatedMachine } from './machine.ts'
@@ -26,7 +26,7 @@ export class MemberRiskLimit {
     const { voters, outgoing } = leader.store.member.status().config
     if (outgoing.length > 0 || voters.length < 3) return false
     if (voters.some((id) => this.#lost.has(id))) return false
-    // If the machine of a voter is not known, the voter may already be lost.
+    // A voter that is not the latest member of any machine might already be lost, so allow no further loss.
     const knownMembers = new Set(this.#lastMembers.values())
     return voters.every((id) => knownMembers.has(id))
   }

@@ -17,7 +17,7 @@ export function findProblems(cluster: SimulatedCluster): string[] {
 
 /**
  * Machines with a new member that the leader has not added to the Raft configuration yet. This is normal for
- * a short time, because the leader may start another standby at any moment.
+ * a short time, because the leader may start another standby (a learner that is kept ready to vote) at any moment.
  */
 export const membersBeingAdded = ({ machines }: Pick<SimulatedCluster, 'machines'>): string[] =>
   machines.flatMap(({ name, process }) => {
@@ -45,7 +45,7 @@ function memberProblems(cluster: SimulatedCluster): string[] {
   const knownIds = new Set([...config.voters, ...config.outgoing, ...config.learners])
   for (const { name, process } of machines) {
     const id = process?.core?.memberStore?.member.id
-    // This may last for a while: a removed member learns of its removal only by asking the others, and it
+    // A removed member can keep running for a while: it learns of its removal only by asking the other members, and it
     // asks only after a period without messages.
     if (id !== undefined && !knownIds.has(id))
       problems.push(`${name} runs member ${id}, which is not in the configuration`)

@@ -85,7 +85,7 @@ export interface ProcessOptions {
   readonly crypto: Crypto
   /** The current delay of the event loop. */
   readonly loopDelayMs: () => number
-  /** The functions of the host that check its resources. */
+  /** The `Host` methods that check the machine's resources. */
   readonly resourceChecks: Pick<
     Host,
     | 'memory'
@@ -97,7 +97,7 @@ export interface ProcessOptions {
   readonly containersWithProcesses: (ids: readonly string[]) => ReadonlySet<string>
   /** The feature level of this process's binary. An older binary has a lower level. */
   readonly featureLevel: number
-  /** Present on a boot node. */
+  /** The binary that a boot node serves to the machines that it boots. Undefined on other machines. */
   readonly bootBinary: Uint8Array | undefined
   /** Present on a machine that can be upgraded. */
   readonly program: Program | undefined
@@ -249,8 +249,8 @@ export class SimulatedProcess {
   }
 
   /**
-   * Shuts the process down gracefully, and resolves when it has ended. `isShuttingDown` simulates the response of
-   * systemd to whether the whole machine is shutting down, which may take time.
+   * Shuts the process down gracefully, and resolves when it has ended. The node asks systemd whether the whole machine
+   * is shutting down. `isShuttingDown` is the answer; pass a promise to delay it.
    */
   stop({ isShuttingDown = false }: { isShuttingDown?: boolean | Promise<boolean> } = {}) {
     return shutDown({

@@ -1,4 +1,4 @@
-/** The report that a run of seeds prints. */
+/** The report that is printed after simulating a range of seeds. Each seed determines one simulation run. */
 import { effectKinds } from './effects.ts'
 import { faultKinds } from './faults/kinds.ts'
 import type { SeedResult } from './simulation.ts'

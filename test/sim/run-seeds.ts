@@ -1,4 +1,4 @@
-/** Runs many seeds, in this process or in several processes. */
+/** Runs one simulation for each of many seeds, in this process or in several processes. */
 import { fork } from 'node:child_process'
 import path from 'node:path'
 import { runSeed, type SeedOptions, type SeedResult } from './simulation.ts'
@@ -16,7 +16,10 @@ export interface SeedRunner {
 }
 
 const main = path.join(import.meta.dirname, 'main.ts')
-/** Most objects of a simulation live only briefly. Larger semi-spaces save a tenth of the time. */
+/**
+ * Most objects of a simulation live only briefly. A larger young generation (V8's semi-spaces) saves a tenth of the run
+ * time.
+ */
 const execArgv = ['--max-semi-space-size=32']
 
 export const runnerInThisProcess = (options: SeedOptions = {}): SeedRunner => ({
@@ -26,7 +29,7 @@ export const runnerInThisProcess = (options: SeedOptions = {}): SeedRunner => ({
 
 /**
  * Starts a process. Its first seeds take twice as long as later ones, because V8 first has to compile the
- * code. So use it for many seeds.
+ * code. A separate process therefore pays off only for many seeds.
  */
 export function startRunner({ untilMs }: SeedOptions = {}): SeedRunner {
   const until = untilMs === undefined ? [] : ['--until', String(untilMs)]
@@ -85,7 +88,7 @@ export async function runSeeds(
   await Promise.all(runners.map((runner) => runner.stop()))
 }
 
-/** Runs in the process of `startRunner`: simulates the seeds that arrive. */
+/** Runs in the child process that `startRunner` forks, and simulates each seed that the parent sends. */
 export function serveSeeds(options: SeedOptions): void {
   process.on('message', (seed) => {
     void runSeed(seed as number, options).then((result) => process.send?.(result))

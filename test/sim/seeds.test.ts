@@ -1,6 +1,7 @@
 /**
- * Simulated clusters with faults. `npm test` runs at least 20 seeds, and ends when every kind of fault and effect has
- * happened. `npm run test:unit` runs the first five of them, and `npm run test:long -- seeds` runs all seeds.
+ * Simulated clusters with faults. `npm test` runs at least 20 seeds, and continues until every kind of fault, and every
+ * effect such as a lost write, has happened. `npm run test:unit` runs the first five seeds, and
+ * `npm run test:long -- seeds` runs all seeds.
  */
 import t from 'tap'
 import { isQuick, scaled } from '../support/run-count.ts'
@@ -13,7 +14,7 @@ const isLong = process.env['JANGADA_TEST_LONG'] === '1'
 /** To run more by hand: `npm run sim -- --seed 1000 --seeds 2000`. */
 const seedsMax = 120
 const seedsMin = isLong ? Infinity : scaled(20)
-/** How many seeds of each process run again in the other process. */
+/** The seeds are split between two processes. This many from each are repeated in the other, to check determinism. */
 const repeatedSeeds = isLong ? 10 : 1
 /** A second process uses the second core of a small computer, but its warm-up is too slow for a quick run. */
 const runners = isQuick ? [runnerInThisProcess()] : [runnerInThisProcess(), startRunner()]
@@ -44,7 +45,7 @@ t.test('simulated clusters violate no invariant, and recover from all faults', a
   if (!isQuick) t.same(totals.missing, [], 'every kind of fault and effect happened')
 })
 
-// In a quick run, simulation.test.ts checks this for the first seconds of two seeds.
+// In a quick run, this test is skipped. simulation.test.ts still compares the first seconds of two seeds.
 t.test('a seed has the same history in another process', { skip: isQuick }, async (t) => {
   const repeat = async (first: SeedRunner, second: SeedRunner): Promise<void> => {
     for (const { seed, hash } of (results.get(first) ?? []).slice(-repeatedSeeds)) {

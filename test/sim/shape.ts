@@ -44,7 +44,8 @@ export function chooseShape(random: SeededRandom): Shape {
       entriesBetweenSnapshots: Math.round(20 * 60 ** random.fraction()),
       segmentBytes: 2 ** random.integer(13, 18),
     },
-    // Besides the voters, one more machine may vote: it can replace a lost voter. The rest are workers.
+    // One machine besides the voters is allowed to become a voter, so that it can replace a lost one. The rest are
+    // workers.
     workers: random.chance(workersShare) ? Math.max(0, machines - target - 1) : 0,
   }
 }

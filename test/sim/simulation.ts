@@ -1,4 +1,7 @@
-/** Runs one seed: starts a cluster, injects faults, ends them, and checks that the cluster recovers. */
+/**
+ * Runs the simulation that one seed determines: starts a cluster, injects faults, ends them, and checks that the
+ * cluster recovers.
+ */
 import { describeError } from '../../src/base/errors.ts'
 import { membersBeingAdded, findProblems } from './problems.ts'
 import { Clients } from './actors/clients.ts'

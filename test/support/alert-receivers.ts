@@ -21,7 +21,7 @@ export async function startWebhook(t: Test, statuses: readonly number[] = []): P
       const status = statuses[requests.length] ?? 200
       requests.push({ headers: request.headers, body })
       if (status === 0) request.socket.destroy()
-      // Real servers quote the URL in their errors too.
+      // The body repeats the secret URL, as the error pages of real servers do.
       else response.writeHead(status, { location: '/elsewhere' }).end(request.url)
     })
   })

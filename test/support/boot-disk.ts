@@ -27,9 +27,9 @@ export interface BootDiskOptions {
   /** The file to create. */
   readonly file: string
   readonly megabytes: number
-  /** Becomes the content of the file system JANGADA. */
+  /** A directory whose files are copied into the file system JANGADA. */
   readonly content: string
-  /** The result of `buildLoaders`. Without it, the disk has no GRUB yet. */
+  /** The directory into which `buildLoaders` wrote the boot loaders. Without it, the disk has no GRUB yet. */
   readonly loaders?: string
 }
 
@@ -43,7 +43,7 @@ start=${efiSector}, size=${efiPartitionMebibytes}MiB, type=uefi
 start=${dataSector}, type=linux
 `
   run('sfdisk', ['--quiet', file], partitions)
-  // The backup of the partition table follows the last partition.
+  // Leave the last MiB free, because GPT keeps its backup table after the last partition.
   const kibibytes = megabytes * 1024 - (dataSector * sectorBytes) / 1024 - 1024
   run('mkfs.ext4', [
     ...['-q', '-L', 'JANGADA', '-O', '^metadata_csum_seed,^orphan_file', '-d', content],

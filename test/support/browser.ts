@@ -14,8 +14,8 @@ export const screens = {
 } as const
 
 /**
- * The browser ignores certificate errors. `prefix` is a wrapper command, for example to enter the network namespace
- * of a rack.
+ * The browser ignores certificate errors. `prefix` is a wrapper command, for example to enter the network namespace of
+ * a test cluster.
  */
 export async function launchBrowser(prefix: readonly string[] = []): Promise<Browser> {
   // Chromium's sandbox does not run as root.
@@ -38,7 +38,7 @@ export interface Tab {
   readonly problems: string[]
 }
 
-/** Opens a tab that shares no credentials with other tabs, and that expects requests to `origin` only. */
+/** Opens a tab that shares no credentials with other tabs. Requests to any origin but `origin` go into `problems`. */
 export async function openTab(browser: Browser, origin: string): Promise<Tab> {
   const page = await (await browser.createBrowserContext()).newPage()
   const problems: string[] = []

@@ -29,7 +29,7 @@ function makeDisk(t: Test, source?: string): EmptyDisk {
     truncateSync(file, diskBytes)
   } else run('cp', '--sparse=always', source, file)
   const device = run('losetup', '--find', '--show', '--partscan', file)
-  // This fails if the copy has no partition table.
+  // The exit code is ignored, because `partx` fails if the copy has no partition table.
   if (source !== undefined) spawnSync('partx', ['--update', device])
   t.teardown(() => {
     run('losetup', '--detach', device)

@@ -1,6 +1,6 @@
 /**
  * Real nodes and a real etcd, for tests with etcd's own clients. Each runs in a network namespace, so clients use their
- * default ports. The nodes have no container engine. Needs root and the binary.
+ * default ports. The nodes have no container engine. Needs root and a built `jangada` binary.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -164,8 +164,8 @@ export async function startEtcd(t: Scope): Promise<Host> {
 }
 
 /**
- * Starts a cluster with `etcd=local`, and resolves when all nodes listen. The machines that may vote come first.
- * `workers` are admitted as workers only.
+ * Starts a cluster with `etcd=local`, and resolves when all nodes listen. In the result, the voters come first,
+ * followed by `workers` machines that can never vote.
  */
 export async function startNodes(
   t: Scope,
@@ -200,7 +200,7 @@ export async function formCluster(
   return [first, ...others]
 }
 
-/** Changes the setting through the first host, and resolves when all hosts listen on both ports. */
+/** Changes the setting `etcd` through the first host, and resolves when all hosts listen on ports 2379 and 4001. */
 export async function setEtcd(hosts: readonly NodeHost[], mode: 'local' | 'tls'): Promise<void> {
   await hosts[0]?.api('PATCH', '/v1/settings', { settings: { etcd: mode } })
   const address = mode === 'local' ? '127.0.0.1' : '0.0.0.0'
@@ -222,7 +222,7 @@ export async function connectHosts(t: Scope, count: number): Promise<NodeHost[]>
   return Array.from({ length: count }, (_, at) => {
     const namespace = connectClient(t, lan, `port${at}`)
     ip('link', 'set', `port${at}`, 'master', 'switch')
-    // A machine's id comes from its MAC address, and randomly generated MAC addresses are ignored.
+    // Set a fixed MAC address: the node derives its machine id from it, and ignores randomly generated ones.
     execFileSync('ip', ['-n', namespace, 'link', 'set', 'eth0', 'address', `52:54:00:00:00:1${at}`])
     const host = new NodeHost(t, namespace, programs, at + 1)
     addAddress(namespace, 'eth0', `${host.address}/24`)

@@ -1,4 +1,4 @@
-/** Calls the v2 API of a node without a socket. */
+/** Calls a node's implementation of the etcd v2 API directly, without a socket. */
 import { text } from 'node:stream/consumers'
 import { utf8 } from '../../src/base/encoding/bytes.ts'
 import { machineId } from '../../src/base/ids.ts'
@@ -57,7 +57,7 @@ export class V2Client {
     return events
   }
 
-  /** The files below a directory, with their values, in the order of the list. */
+  /** The keys below a v2 directory, with their values, in the order in which the API lists them. */
   async files(directory: string): Promise<Record<string, string>> {
     const { node } = await this.send(`GET ${directory}?recursive=true`)
     return Object.fromEntries(node === undefined ? [] : filesOf(node))

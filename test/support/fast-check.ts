@@ -12,8 +12,8 @@ const firstSurrogate = 0xd800
 const surrogateCount = 0x800
 
 /**
- * Any code point but a surrogate, for `fc.string({ unit: anyCodePoint })`. The unit `'binary'` has the same values, but
- * fast-check takes a second to build a map of them, which then stays in memory.
+ * Any code point but a surrogate, for `fc.string({ unit: anyCodePoint })`. The built-in `unit: 'binary'` generates the
+ * same values, but fast-check then takes a second to build a map of them, which then stays in memory.
  */
 export const anyCodePoint = fc.nat(0x10ffff - surrogateCount).map(
   (index) => String.fromCodePoint(index < firstSurrogate ? index : index + surrogateCount),

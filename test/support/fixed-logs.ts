@@ -1,4 +1,4 @@
-/** Output of units for tests of the API and the commands, in which no agent runs. */
+/** Canned log output of units, for API and CLI tests that run without an agent. */
 import type { OutputLine } from '../../src/base/logs/output-lines.ts'
 import type { LogAccess, LogBatch } from '../../src/node/logs/messages.ts'
 

@@ -15,15 +15,15 @@ export async function unpackChromium(directory: string): Promise<void> {
 }
 
 export interface ChromiumOptions {
-  /** The directory of `unpackChromium`. */
+  /** The directory that was passed to `unpackChromium`. */
   readonly programs: string
   /** An empty directory, for the browser's certificates and its policy. */
   readonly home: string
-  /** The PEM file of an authority. The browser checks the certificates of servers. */
+  /** The PEM file of a CA that the browser trusts when it verifies server certificates. */
   readonly authority: string
   /** A PKCS#12 file. The browser presents its certificate to `origin` without asking. */
   readonly identity: { readonly file: string; readonly password: string; readonly origin: string }
-  /** A command that runs the browser, for example in the network of a rack. */
+  /** A wrapper command, for example to run the browser in the network namespace of a test cluster. */
   readonly prefix: readonly string[]
 }
 

@@ -1,6 +1,6 @@
 /**
  * Implements `StoreAccess` with a real store and real watches, but without consensus: every write is
- * committed immediately. The test sets the leadership.
+ * committed immediately. Tests set the Raft role and the quorum through `leadership`.
  */
 import { toHex } from '../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../src/base/errors.ts'

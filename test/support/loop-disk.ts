@@ -65,7 +65,7 @@ export class LoopDisk {
     this.mount()
   }
 
-  /** Mounts the file system, which replays its journal as after a power loss. */
+  /** Mounts the file system. After `shutdown`, ext4 then replays its journal, as after a power loss. */
   mount(...options: readonly string[]): void {
     run('mount', '-o', ['loop', ...options].join(','), this.#image, this.directory)
   }

@@ -28,8 +28,8 @@ export class MemberProcess {
     })
     this.exited = once(this.#child, 'close')
     this.#child.stdin.on('error', () => undefined)
-    // The test runner loads code into every process. That code opens files too, and prints errors once the open file
-    // limit is reached.
+    // The test runner loads code into every process. That code opens files too, and prints errors when it hits the open
+    // file limit. So stderr is dropped after `limitFiles`.
     this.#child.stderr.on('data', (text: Uint8Array) => {
       if (!this.#isLimited) process.stderr.write(text)
     })

@@ -1,5 +1,5 @@
 /**
- * A small image registry for real engines: `node registry.ts PORT`, started on a host of a rack. Engines use
+ * A small image registry for real engines: `node registry.ts PORT`, started on a machine of a test cluster. Engines use
  * plain HTTP for a registry at 127.0.0.1.
  *
  * It serves a busybox image under any name. The prefix of the name sets how the layers are sent: `whole/…`

@@ -13,8 +13,9 @@ const real = nodeCrypto()
 const resultsByName = new Map<string, Promise<unknown>[]>()
 
 /**
- * The ports for one call of `createCluster`. The cluster gets the id, the keys, the certificates and the admin token
- * of the first cluster with this name. So it must have the same first machine.
+ * Returns the `crypto` and `entropy` for one call of `createCluster`. The cluster gets the id, the keys, the
+ * certificates and the admin token of the first cluster with this name. The certificates name the first machine, so
+ * both clusters must have the same first machine.
  */
 export function reusedIdentity(clusterName: string): { crypto: Crypto; entropy: Entropy } {
   const results = resultsByName.get(clusterName) ?? []

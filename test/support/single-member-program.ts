@@ -149,7 +149,10 @@ function acknowledge(name: string, n: number): void {
   })
 }
 
-/** Blocks while the pipe is full. `process.stdout` would queue the event, and lose it when this process exits. */
+/**
+ * Writes synchronously, and blocks while the pipe is full. `process.stdout` would instead queue the event, and lose it
+ * if this process exits.
+ */
 const report = (event: MemberEvent): void => writeFileSync(1, `${JSON.stringify(event)}\n`)
 
 if (import.meta.main) await main(JSON.parse(process.argv[2] ?? '') as SingleMemberOptions)

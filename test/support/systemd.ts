@@ -23,7 +23,7 @@ export const cannotRunSystemd: string | false =
 /** The values of `%H` and `%m` in these namespaces. */
 export const systemdHost = { hostname: 'alpha', machineId: '0123456789abcdef0123456789abcdef' }
 
-/** Enough for the units of most tests. Starting systemd takes almost no time. */
+/** Long enough to run the units of most tests. Starting systemd takes almost no time. */
 const timeoutMsDefault = 60_000
 
 /**
@@ -104,8 +104,8 @@ export interface SystemdRun {
   /** Units see this directory as /jangada. */
   readonly repository?: string
   /**
-   * Whether systemd gets the controllers of cgroup version 1, which limit memory and processors. Without them
-   * it only knows which processes belong to which unit. This has no effect with cgroup version 2.
+   * Whether systemd gets the controllers of cgroup version 1, which limit memory and processors. Without them it only
+   * tracks which processes belong to which unit. This has no effect with cgroup version 2.
    */
   readonly hasControllers?: boolean
   readonly timeoutMs?: number

@@ -29,8 +29,8 @@ export interface Comparison {
 const unitsPerRunMax = 250
 
 /**
- * Compares `count` units from `seed`. Four of five units test a command and its environment, and the fifth
- * tests settings.
+ * Generates `count` units from `seed` and compares them. Four of five units test a command and its environment, and the
+ * fifth tests settings.
  */
 export async function compareMany(seed: number, count: number): Promise<readonly Comparison[]> {
   const random = new SeededRandom(seed)
@@ -181,7 +181,7 @@ const otherUnits = (text: string | undefined): readonly string[] =>
     .filter((name) => name.startsWith('other-'))
     .toSorted()
 
-/** Returns null for no limit, which both 0 and infinity stand for. */
+/** Parses a timeout. Returns null for 0 and for infinity, which both mean "no limit". */
 const limitOf = (text: string | undefined): number | null => {
   const ms = parseTimeSpan(text ?? '') ?? -1
   return ms === 0 || ms === Infinity ? null : ms

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import t from 'tap'
 import { systemdKeys } from '../../src/core/units/sections/systemd-keys.ts'
 
-t.test("the list of systemd's keys has no key that systemd does not know", async (t) => {
+t.test("the installed systemd supports every key in our list of systemd's keys", async (t) => {
   const dump = execFileSync('/lib/systemd/systemd', ['--dump-configuration-items'], {
     encoding: 'utf8',
   })

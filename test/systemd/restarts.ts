@@ -60,7 +60,7 @@ export interface Decision {
 }
 
 export interface ComparedExit {
-  /** `on-failure code143`. */
+  /** The restart policy and the name of the case, such as `on-failure code143`. */
   readonly what: string
   readonly theirs: Decision | undefined
   readonly ours: Decision
@@ -72,8 +72,8 @@ const docker = '#!/bin/sh\n[ "$1" = wait ] && exec sleep infinity\nexit "$2"\n'
 const dropIn = '[Unit]\nDefaultDependencies=no\n[Service]\nRestartSec=1h\n'
 
 /**
- * systemd unloads units that exited successfully. `systemctl show` loads them again, in the state of an
- * unstarted unit.
+ * systemd unloads units that exited successfully. `systemctl show` loads them again as unstarted units, which reads
+ * correctly as "no restart, no failure".
  */
 const scriptFor = (names: string): string => `systemctl start all.target
 while systemctl list-units --plain --no-legend --state=running 'exit-*' | grep -q .; do sleep 0.05; done

@@ -1,6 +1,6 @@
 /**
  * The node works as a service with the hardening of `jangada.service`: real systemd starts it beside a real
- * engine. A second service has the same settings and tries individual operations.
+ * engine. A second service, `probe`, has the same hardening and checks which operations it allows.
  */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'

@@ -38,8 +38,8 @@ t.test(
 )
 
 /**
- * When it is stopped, this service asks whether the machine is shutting down. Its `systemctl` takes 5 s, as
- * on a machine that stops all its services at the same time.
+ * While it is being stopped, this service asks systemd whether the machine is shutting down. Its `systemctl` takes 5 s,
+ * as on a machine that stops all its services at the same time.
  */
 const agentService = `[Unit]
 DefaultDependencies=no

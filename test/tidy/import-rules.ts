@@ -21,7 +21,8 @@ export const importRules: Readonly<Record<string, Rule>> = {
   'core/compose': { folders: ['base', 'core/units'], packages: ['yaml'] },
   'core/jobs': { folders: ['base', 'core/units'], packages: ['typebox'], types: ['core/records'] },
   'core/*': { folders: ['base'], packages: ['typebox', 'yaml'], types: ['core/records'] },
-  // node:zlib is for `crc32` and for copies of output, and node:async_hooks for `AsyncLocalStorage`.
+  // node:zlib is for `crc32` and for compressing the stored copies of unit logs, and node:async_hooks for
+  // `AsyncLocalStorage`.
   'node/*': {
     folders: ['base', 'ports', 'core', 'node'],
     packages: [
@@ -58,7 +59,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
     ],
     types: ['node/api'],
   },
-  // Of `node/api`, it imports only `dashboard/views.ts`, which imports nothing.
+  // From `node/api`, the dashboard imports only `dashboard/views.ts`, which imports nothing.
   dashboard: {
     folders: ['base', 'node/api'],
     packages: ['preact', 'preact-render-to-string', 'uplot'],

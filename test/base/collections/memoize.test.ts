@@ -1,7 +1,7 @@
 import t from 'tap'
 import { memoize } from '../../../src/base/collections/memoize.ts'
 
-t.test('each object is computed once, even if its result is undefined', async (t) => {
+t.test('the function runs once for each object, even if it returns undefined', async (t) => {
   let calls = 0
   const firstOf = memoize((list: readonly number[]) => {
     calls += 1

@@ -8,7 +8,7 @@ t.test('the names paired with a name are listed in insertion order', async (t) =
   t.same([...pairs.firstsOf('b')], ['x'])
 })
 
-t.test('removing a pair leaves the other pairs of its names', async (t) => {
+t.test('removing a pair does not remove other pairs that share a name with it', async (t) => {
   const pairs = new Pairs()
   pairs.set('x', 'a', true)
   pairs.set('x', 'b', false)

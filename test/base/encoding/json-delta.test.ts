@@ -4,7 +4,7 @@ import fc from '../../support/fast-check.ts'
 
 const viaJson = <T>(value: T): T => JSON.parse(JSON.stringify(value))
 
-t.test('a delta that has travelled as JSON turns one value into the other', async (t) => {
+t.test('a delta turns the old value into the new one, even after a JSON round trip', async (t) => {
   const { value } = fc.letrec((tie) => ({
     value: fc.oneof(
       { maxDepth: 3 },
@@ -24,15 +24,18 @@ t.test('a delta that has travelled as JSON turns one value into the other', asyn
   t.doesNotThrow(() => fc.assert(property, { numRuns: 3000 }))
 })
 
-t.test('a delta has only the changes, and the result shares the rest', async (t) => {
-  const before = { racks: [{ cpu: 1 }, { cpu: 2 }], note: 'old' }
-  const delta = deltaOf(before, {
-    racks: [{ cpu: 1 }, { cpu: null }],
-    note: undefined,
-  }) as JsonDelta
-  t.strictSame(delta, { racks: { 1: { cpu: [null] } }, note: [] })
-  const after = withDelta(before, delta) as typeof before
-  t.strictSame(after, { racks: [{ cpu: 1 }, { cpu: null }] })
-  t.equal(after.racks[0], before.racks[0])
-  t.equal(before.racks[1]?.cpu, 2)
-})
+t.test(
+  'a delta contains only the changes, and applying it reuses the unchanged objects',
+  async (t) => {
+    const before = { racks: [{ cpu: 1 }, { cpu: 2 }], note: 'old' }
+    const delta = deltaOf(before, {
+      racks: [{ cpu: 1 }, { cpu: null }],
+      note: undefined,
+    }) as JsonDelta
+    t.strictSame(delta, { racks: { 1: { cpu: [null] } }, note: [] })
+    const after = withDelta(before, delta) as typeof before
+    t.strictSame(after, { racks: [{ cpu: 1 }, { cpu: null }] })
+    t.equal(after.racks[0], before.racks[0])
+    t.equal(before.racks[1]?.cpu, 2)
+  },
+)

@@ -11,6 +11,6 @@ t.test('the nearest word is suggested for a typing error, but not for a differen
   t.equal(nearestWord('Imgae', ['Image', 'Notify']), 'Image', 'two swapped letters are one typo')
   t.equal(nearestWord('Type', keys), undefined)
   t.equal(nearestWord('', keys), undefined)
-  t.equal(nearestWord('Of', keys), undefined, 'short words resemble each other too easily')
+  t.equal(nearestWord('Of', keys), undefined, 'a very short word gets no suggestion')
   t.end()
 })

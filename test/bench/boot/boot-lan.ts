@@ -1,6 +1,7 @@
 /**
- * The networks on which the clients of this benchmark boot. Three nodes of Jangada serve one of them, and a host with
- * Debian's servers serves the other. Both have the same kind of switch, and they are isolated from each other.
+ * The networks on which the clients of this benchmark boot. Three Jangada nodes serve one network, and a host with
+ * Debian's DHCP, TFTP and HTTP servers serves the other. Both networks have the same kind of switch, and they are
+ * isolated from each other.
  */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -40,7 +41,7 @@ export interface BootLan {
   readonly clientsPid: number
 }
 
-/** Connects `servers`, which are hosts of the rack, with a network namespace for their clients. */
+/** Connects `servers`, which are hosts of the rack (the test cluster), to a new network namespace for their clients. */
 export async function connectClients(
   rack: Rack,
   name: string,
@@ -86,7 +87,7 @@ async function startClientsNamespace(rack: Rack, name: string): Promise<number> 
   return pid
 }
 
-/** Runs a program in the cgroups of the rack's switch. */
+/** Returns a command line that runs `argv` in the cgroups of the rack's switch. */
 async function besideSwitch(rack: Rack, argv: readonly string[]): Promise<readonly string[]> {
   const layout = await readCgroupLayout()
   return withCgroups(cgroupDirs(layout, cgroupName(rack.spec.name, switchName)), argv)

@@ -30,7 +30,7 @@ const compressionMsMax = 600_000
 
 /** This many machines are switched on together. Each machine retries at the same intervals as iPXE. */
 const simultaneousMachines = 200
-/** The storm is the DHCP load test: `stormMachines` new clients, of which at most `stormConcurrency` wait at a time. */
+/** The storm is the DHCP load test: `stormMachines` new clients, at most `stormConcurrency` at a time. */
 const stormMachines = 600
 const stormConcurrency = 256
 /** More storms would exceed the server's limit of 3,584 addresses for machines that are not admitted yet. */
@@ -181,7 +181,9 @@ async function untilCompressed(rack: Rack): Promise<void> {
 
 interface ClientLoad {
   readonly count: number
-  /** The number of the first machine, so that each run has new machines. */
+  /**
+   * The index of the first simulated machine. Each run uses a different range, so its machines are new to the server.
+   */
   readonly firstIndex: number
   /** The most machines that wait for DHCP at a time. By default, all are switched on within a second. */
   readonly concurrency?: number

@@ -7,10 +7,10 @@ import { bootLink, netmask, range } from './boot-lan.ts'
 
 /** atftpd cannot listen on the standard TFTP port, because tftpd-hpa uses it. */
 export const ports = { tftpd: 69, atftpd: 1069, nginx: 80 }
-/** This directory is on the host's real disk, not on an overlay. */
+/** This file is on the host's real disk, not on an overlay file system. */
 const leaseFile = '/var/lib/containerd/dnsmasq.leases'
 
-/** Resolves with a command that runs a program of Debian's packages. */
+/** Resolves with a command line that runs the program `file` from the unpacked Debian packages. */
 export async function debianCommand(file: string): Promise<readonly string[]> {
   const packages = ['tftpd-hpa', 'atftpd', 'atftp', 'libwrap0', 'nginx']
   const directory = await debianPrograms(packages)

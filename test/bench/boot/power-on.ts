@@ -1,7 +1,8 @@
 /**
- * `npm run bench -- power-on`: the time from the power-on of a blank machine until it is ready, and the bytes that it
- * receives meanwhile. Each boot gets a new cluster. A baseline takes turns with this build on the same kind of rack, so
- * both have the same virtual hardware and the same network.
+ * `npm run bench -- power-on`: the time from the power-on of a blank machine (one without an operating system) until it
+ * is ready, and the bytes that it receives meanwhile. Each boot gets a new cluster. `--baseline` selects another build
+ * to compare with. The two builds take turns on identical simulated test clusters (racks), so both have the same
+ * virtual hardware and the same network.
  */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -31,7 +32,7 @@ const ticksPerSecond = 100
 
 export interface PowerOnOptions {
   readonly runs: number
-  /** A checkout in which the binary and the system image are built. */
+  /** The checkout to compare with. Its binary and its system image must already be built. */
   readonly baseline?: string | undefined
 }
 
@@ -59,7 +60,7 @@ export async function benchPowerOn(
   { runs, baseline }: PowerOnOptions,
   onProgress: (line: string) => void,
 ): Promise<Figure[]> {
-  // An existing image may be outdated, or one of the larger ones that the tests and the demo build.
+  // Always rebuild the image. An existing one could be outdated, or be a larger variant left by the tests or the demo.
   onProgress(`building the system image; see ${logFile}`)
   await startScript('build-image.mjs', { logFile }).finished
   const own = buildIn('this build', path.dirname(binaryFile))
@@ -92,7 +93,11 @@ function buildIn(name: string, directory: string): Build {
   return { name, binary, image, boots: [] }
 }
 
-/** Resolves when every host has the image, and has compressed its binary. Older builds neither copy nor compress. */
+/**
+ * Resolves when every host has the image and is no longer compressing its binary. An older baseline does not replicate
+ * images between hosts, so the image is imported on each host. It does not compress its binary either, so this waits
+ * for unfinished files to disappear instead of for a compressed file to appear.
+ */
 async function prepareBootFiles(rack: Rack, image: string): Promise<void> {
   const { sha256 } = await digestOfFile(image)
   for (const host of hostNames(rack))
@@ -131,7 +136,9 @@ async function qemuProcessorSeconds(rack: Rack): Promise<number> {
   return (Number(user) + Number(system)) / ticksPerSecond
 }
 
-/** All frames that the switch has sent to the machine's port, which is new at each power-on. */
+/**
+ * The bytes that the switch has sent to the machine. Its port is recreated at each power-on, so this covers one boot.
+ */
 async function receivedBytes(rack: Rack): Promise<number> {
   const show = ['ip', '-json', '-statistics', 'link', 'show', portName(blank)]
   const output = await runOrThrow([...inNetwork(rack.spec.switch.pid), ...show])

@@ -28,7 +28,7 @@ export interface Connection {
   close(): void
 }
 
-/** Opens the socket for a connection. TLS sends `protocol` to the server (ALPN). */
+/** Opens the socket for a connection. With TLS, `protocol` is offered to the server through ALPN. */
 export function openSocket(endpoint: Endpoint, protocol: string): Promise<Socket> {
   return new Promise((resolve, reject) => {
     const socket =

@@ -52,7 +52,7 @@ export async function benchConsensus(
   options: ConsensusOptions,
   progress: (line: string) => void,
 ): Promise<ConsensusReport> {
-  // If etcd cannot be downloaded, this fails before the rack is built.
+  // Download etcd first, so that a failure is reported before the test cluster (the rack) is built.
   await etcdPrograms()
   return withRack({ hosts: members.length + 1, clusterHosts: members }, async (rack) => {
     await stopJangada(rack)

@@ -111,7 +111,7 @@ export class GrpcConnection implements Connection {
     if (kind === frame.data && waiter !== undefined) waiter.responseBytes += payload.length
     if ((kind === frame.data || kind === frame.headers) && (flag & flags.endStream) !== 0) {
       this.#waiting.delete(stream)
-      // The response to a failed call has only trailers.
+      // A call has succeeded if its response has a body. The response to a failed call has only trailers.
       waiter?.resolve(waiter.responseBytes > 0)
     }
     if (kind === frame.reset) {
@@ -176,7 +176,7 @@ function requestHeaders(scheme: 'http' | 'https', path: string, token: string | 
   ])
 }
 
-/** A text of up to 126 bytes, not compressed. */
+/** Encodes a string of up to 126 bytes, without Huffman coding. */
 const hpackText = (text: string): Buffer => Buffer.from([text.length, ...Buffer.from(text)])
 
 const grpcMessage = (message: Buffer): Buffer =>
@@ -196,7 +196,7 @@ const rangeRequest = (key: string): Buffer => protobufText(1, key)
 const protobufText = (field: number, text: string): Buffer =>
   protobufBytes(field, Buffer.from(text))
 
-/** Up to 16,383 bytes. */
+/** Encodes a length-delimited field of up to 16,383 bytes. */
 function protobufBytes(field: number, bytes: Buffer): Buffer {
   const low = (bytes.length & 0x7f) | (bytes.length > 0x7f ? 0x80 : 0)
   const length = bytes.length > 0x7f ? [low, bytes.length >> 7] : [low]

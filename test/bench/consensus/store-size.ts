@@ -83,7 +83,7 @@ const readUsage = (rack: Rack, store: RunningStore): Promise<MemberUsage[]> =>
     }),
   )
 
-/** The medians of the three members. Written bytes are per million puts. */
+/** Formats the report. Each value is the median of the three members. Written bytes are per million puts. */
 export function storeSizeLines({ puts, before, after }: StoreSizeReport): string[] {
   const medianOf = (name: StoreName, each: (usage: MemberUsage) => number, from = after): number =>
     median(from[name].map(each))

@@ -20,11 +20,11 @@ export const members = ['n1', 'n2', 'n3'] as const
 export const loadHost = 'n4'
 export type Security = 'plain' | 'tls'
 
-/** On the same file system as Jangada's log, and not in the host's overlay. */
+/** On the same file system as Jangada's log, and not on the host's overlay file system. */
 const etcdDirectory = '/var/lib/containerd/etcd'
 const etcdService = 'etcd'
 /**
- * etcd accepts only a name of the form `HOST:PORT`, and creates the socket in its working
+ * etcd accepts only a Unix socket name of the form `HOST:PORT`, and creates the socket in its working
  * directory.
  */
 const etcdSocketName = 'etcd:1'
@@ -49,7 +49,7 @@ export interface RunningStore {
   stop(): Promise<void>
 }
 
-/** The rack starts with Jangada running. Stop it before you measure etcd. */
+/** The rack (the test cluster) starts with Jangada running. Call this before you measure etcd. */
 export const stopJangada = (rack: Rack) => stopAll(rack, nodeService)
 
 export const startStore = (rack: Rack, name: StoreName, security: Security) =>
@@ -183,7 +183,7 @@ async function generate(rack: Rack, request: LoadRequest): Promise<LoadReport> {
 
 async function killAll(rack: Rack, service: string): Promise<void> {
   await Promise.all(members.map((name) => rack.signalService(name, service, 'KILL')))
-  // Meanwhile, systemd on each host starts the service again. So the caller's `start` only waits for it.
+  // systemd restarts the service during this pause, so the caller's `start` only has to wait until it is ready.
   await sleep(rack.clock, settleMs)
 }
 

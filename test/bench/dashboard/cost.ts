@@ -1,4 +1,4 @@
-/** The processor time that open dashboards cost their node while one unit changes each second. */
+/** Measures the processor time that a node spends on serving open dashboards while one unit changes each second. */
 import { spawn } from 'node:child_process'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
@@ -13,14 +13,14 @@ export interface CostOptions {
   readonly token: string
   /** The dashboards are divided evenly among these pages. */
   readonly pages: readonly string[]
-  /** The command that runs a program where it can reach `origin`. */
+  /** A command prefix that runs a program in a network namespace from which `origin` is reachable. */
   readonly prefix: readonly string[]
   /** The processor time of the node so far. */
   readonly cpuMs: () => Promise<number>
   readonly changeUnit: (count: number) => Promise<unknown>
 }
 
-/** In percent of one core. */
+/** Changes a unit once per second, and returns the node's processor usage meanwhile, in percent of one core. */
 async function cpuWhileChanging({ cpuMs, changeUnit }: CostOptions): Promise<number> {
   const [startMs, beforeMs] = [performance.now(), await cpuMs()]
   for (let count = 0; count < seconds; count += 1)
@@ -52,7 +52,7 @@ export async function measureCost(
   try {
     const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()
     if ((await lines.next()).value !== 'open') throw new Error('the dashboards did not open')
-    // V8 compiles the code of the pages during their first changes.
+    // The first measurement is discarded, because V8 compiles the rendering code during the first changes.
     await cpuWhileChanging(options)
     const used = await cpuWhileChanging(options)
     child.stdin.end()

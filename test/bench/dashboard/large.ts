@@ -1,6 +1,6 @@
 /**
- * The dashboard of 2,000 machines and 50,000 units. No computer can run that many, so this process is one node with
- * its real store, API and listener, and writes the records of the others itself.
+ * Measures the dashboard with 2,000 machines and 50,000 units. No computer can run that many, so this process is one
+ * node with its real store, API and listener, and writes the records of the other machines itself.
  */
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import type { Browser, Page } from 'puppeteer-core'
@@ -48,8 +48,8 @@ async function largeCluster(stopSignal: AbortSignal): Promise<Node> {
 }
 
 /**
- * The page records the time itself, because puppeteer's requests would add to it. `DOMContentLoaded` comes after the
- * page's script has run.
+ * The page records the time itself, because polling from Puppeteer would add latency. `DOMContentLoaded` comes after
+ * the page's script has run.
  */
 const recordFirstView = `window.firstViewMs = new Promise((resolve) => {
   const check = () => requestAnimationFrame(() => {
@@ -59,7 +59,10 @@ const recordFirstView = `window.firstViewMs = new Promise((resolve) => {
   addEventListener('DOMContentLoaded', check)
 })`
 
-/** From the request until the browser has painted all machines and run the page's script. The cache is empty. */
+/**
+ * Loads the page with an empty cache. `ms` is the time until the browser has painted all machines and run the page's
+ * script. `countedMs` is the time until the page shows the total number of units.
+ */
 async function timeFirstView(
   browser: Browser,
   origin: string,

@@ -1,7 +1,7 @@
 /**
  * Compares `jangada logs -f` with one `docker logs -f` for each container. 50 containers on one engine print 1,000,000
- * lines together, without a pause. The time is measured from the signal that makes them print until the last line is in
- * a file.
+ * lines together, without a pause. The time is measured from the signal that starts the output until the last line is
+ * in a file.
  */
 import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
 import { busyboxImage } from '../../../src/tools/rack/lifecycle/images.ts'
@@ -104,7 +104,10 @@ async function startContainers(rack: Rack): Promise<readonly string[]> {
     .split('\n')
 }
 
-/** Resolves with seconds. Rejects if a line is lost, repeated or out of order. */
+/**
+ * Resolves with the seconds that the reader takes to receive all lines. Rejects if a line is lost, repeated or out of
+ * order.
+ */
 async function measure(
   rack: Rack,
   { name, host, command }: Reader,
@@ -115,7 +118,7 @@ async function measure(
   const readyBytes = Number(
     await shell(rack, host, `mkdir /run/out; ${command}\n${ready}; echo ${bytes}`),
   )
-  // Jangada's labels all have the same length.
+  // `jangada logs` prefixes each line with a label. All labels have the same length.
   const labelBytes = readyBytes / containers - 'ready\n'.length
   const allBytes = 2 * readyBytes + containers * linesEach * (labelBytes + lineBytes)
   const startedMs = rack.clock.monotonicMs()

@@ -1,4 +1,4 @@
-/** The dashboard of a real cluster: how soon Chromium shows a change, and what a hundred dashboards cost. */
+/** Measures a real cluster's dashboard: how soon Chromium shows a change, and what a hundred dashboards cost. */
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Page } from 'puppeteer-core'
@@ -78,7 +78,8 @@ async function costOptions(rack: Rack): Promise<CostOptions> {
 
 /**
  * Runs `cause`, which resolves with the time of the event. Returns the time from then until the browser has painted a
- * frame in which `condition` holds. All processes of a rack read the same clock.
+ * frame in which `condition` holds. The two times are comparable, because all machines of a rack (a test cluster on one
+ * computer) share one clock.
  */
 async function timeUntilPainted(
   page: Page,
@@ -97,7 +98,7 @@ async function timeUntilPainted(
   return Number(await page.evaluate('window.painted')) - eventMs
 }
 
-/** From before a request is sent to one node until the page of another node shows its result. */
+/** Measures the time from sending a request to one node until the dashboard of another node shows the result. */
 async function timeCommands(rack: Rack, page: Page): Promise<number[]> {
   const samples: number[] = []
   const file = await readFile(`${examplesDirectory}/hello@.service`, 'utf8')

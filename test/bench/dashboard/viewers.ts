@@ -1,6 +1,7 @@
 /**
- * `node viewers.ts ORIGIN TOKEN COUNT URL…` opens the connections of many dashboards, without the cost of as many
- * browsers. It prints a line when all have their first view, and the number of events when its input ends.
+ * `node viewers.ts ORIGIN TOKEN COUNT URL…` opens the connections of many dashboards, without running a browser for
+ * each. It prints `open` when every connection has received its first view. When its standard input ends, it prints the
+ * number of `delta` events received.
  */
 import { once } from 'node:events'
 import http from 'node:http'

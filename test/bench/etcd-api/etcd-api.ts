@@ -1,6 +1,6 @@
 /**
- * Compares durable puts and linearizable reads over etcd's gRPC API. The same generator drives three nodes and
- * three members of Debian's etcd in turn. Each run starts new members, in new network namespaces.
+ * Compares durable puts and linearizable reads over etcd's gRPC API. The same generator sends load alternately to three
+ * Jangada nodes and to three members of Debian's etcd. Each run starts new members, in new network namespaces.
  */
 import path from 'node:path'
 import { assertPresent } from '../../../src/base/assert.ts'
@@ -94,7 +94,10 @@ async function startNodes(hosts: readonly NodeHost[], mode: Mode): Promise<{ tok
   return { token: formatBearer(assertPresent(parseToken(token), 'a new token')) }
 }
 
-/** The members of etcd use TLS among themselves only if their clients do. Nodes always do. */
+/**
+ * The members of etcd use TLS among themselves only if their clients do. Jangada's nodes always use TLS among
+ * themselves.
+ */
 async function startMembers(hosts: readonly NodeHost[], mode: Mode): Promise<{ token?: string }> {
   const peerUrl = ({ address }: NodeHost): string =>
     `${mode === 'tls' ? 'https' : 'http'}://${address}:2380`

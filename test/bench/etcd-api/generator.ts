@@ -1,6 +1,6 @@
 /**
  * The load generator: `node generator.ts REQUEST`, with a `GeneratorRequest` as JSON. It prints a `GeneratorReport`
- * as JSON. Both systems get the same bytes, apart from a token.
+ * as JSON. Jangada and etcd get the same requests, except that only Jangada may get a token.
  */
 import { spawn } from 'node:child_process'
 import { on } from 'node:events'

@@ -58,8 +58,7 @@ async function keepConnections(count: number, openOne: () => Socket): Promise<vo
 
 function open(port: number): Socket {
   const socket = connectPlain({ host, port })
-  // `resume` discards the data. If nothing read the socket, Node would not notice that the node has closed
-  // it.
+  // `resume` discards the data. If nothing read the socket, Node.js would not notice that the server has closed it.
   return socket.on('error', () => undefined).resume()
 }
 
@@ -92,7 +91,7 @@ async function pollStatus(_: unknown, client: number): Promise<number> {
 
 /**
  * Sends one request, and resolves with true when the whole response has arrived. It parses only the content length,
- * because the clients share the processors with the node.
+ * to save processor time: the clients share the processors with the node under load.
  */
 function requestStatus(socket: Socket): Promise<boolean> {
   return new Promise((resolve) => {

@@ -1,7 +1,7 @@
 /**
  * Overloads the leader of a three-node cluster from an outside host, with one kind of client at a time. It measures
  * the effects: the latency of `/health` for other clients, elections, machines that are declared lost, and the memory
- * of the node. A second build can take the same load in the same run.
+ * of the node. With `baseline`, the same run also measures a second build for comparison.
  */
 import path from 'node:path'
 import { formatBearer, parseToken } from '../../../src/core/trust/token-text.ts'
@@ -24,7 +24,10 @@ const members = ['n1', 'n2', 'n3']
 /** The node under load, and the one that observes the cluster. */
 const [leader, observer] = ['n1', 'n2']
 const loadHost = 'n4'
-/** `/health` is requested from a separate address, so that the limits on the other clients do not affect it. */
+/**
+ * `/health` is requested from a separate address, so that it is not affected by the per-address limits that the load
+ * clients hit.
+ */
 const healthAddressSuffix = '.250'
 const unitCount = 1000
 const unitsAtATime = 16
@@ -92,7 +95,7 @@ export async function benchOverload(
   return figures
 }
 
-/** Creates units and keys. Resolves with a token that may read. */
+/** Creates units and keys. Resolves with a read-only token. */
 async function prepare(rack: Rack): Promise<string> {
   await waitForStatus(rack, leader, 'three voters', (status) => votersOf(status).length === 3)
   for (let first = 0; first < unitCount; first += unitsAtATime) {
@@ -192,7 +195,7 @@ async function memoryOf(rack: Rack): Promise<number> {
 async function writeWatchedKey(rack: Rack, untilMs: number): Promise<void> {
   const target = `/v1/kv?key=${watchedKey}`
   while (rack.clock.monotonicMs() < untilMs) {
-    // A write may fail during an election, which the figures show.
+    // A write may fail during an election. Ignore that, because elections are reported separately.
     await requestNode(rack, observer, 'PUT', target, { value: watchedValue }).catch(() => undefined)
     await sleep(rack.clock, watchedWriteEveryMs)
   }

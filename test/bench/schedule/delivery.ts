@@ -121,8 +121,8 @@ function startLeaderTerm({ store, log }: SingleMember): () => void {
 }
 
 /**
- * Writes a record for each item. The operations are not created in advance: the garbage collector of this
- * process would have to handle all of them while the leader works.
+ * Writes a record for each item. The operations are created batch by batch. If all were created in advance, collecting
+ * them as garbage would slow down the leader, which runs in this process.
  */
 async function write<T>(
   { store }: SingleMember,

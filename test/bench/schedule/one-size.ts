@@ -1,5 +1,5 @@
 /**
- * Makes plans for one cluster in a separate process, so that their memory can be measured. Prints
+ * Runs the scheduler on one generated cluster. This is a separate process, so that its memory can be measured. Prints
  * one JSON line.
  *
  *     node --expose-gc one-size.ts UNITS SEED RUNS [FILE]
@@ -33,11 +33,14 @@ export interface SizeFigures {
   readonly residentMb: number
 }
 
-/** The number of machines to lose. Each loss needs a check of the whole cluster. */
+/**
+ * The number of machine losses to simulate. Large clusters get fewer, because the whole cluster is verified after each
+ * loss.
+ */
 const lossesOf = (units: number): number => (units > 100_000 ? 5 : 20)
 const planOptions = { runStates: new Map<string, boolean>(), movesMax: undefined }
 
-/** Measures the processor time of this process, because other processes use the processors too. */
+/** Measures processor time instead of wall time, which other processes would distort. */
 function measureTime<T>(work: () => T): { readonly ms: number; readonly result: T } {
   const before = process.cpuUsage()
   const result = work()
@@ -96,8 +99,8 @@ function loseOneByOne(scheduler: Scheduler, start: Snapshot) {
       const withLoss = { ...snapshot, machines }
       const violations = checkPlan(withLoss, result.decisions).length
       const moves = result.decisions.filter(({ kind }) => kind === 'move')
-      // The moved units run, so their old placements are removed. Then the machine returns, with
-      // the units that could not move.
+      // Report the moved units as running, so that the next plan removes their old placements. Then the machine
+      // returns, with the units that could not move.
       const runStates = new Map(moves.map(({ unit, machine: to }) => [`${to}/${unit}`, true]))
       snapshot = afterPlan(withLoss, result.decisions)
       snapshot = afterPlan(snapshot, scheduler.plan({ ...planOptions, runStates }).decisions)

@@ -17,7 +17,7 @@ const goalUnits = 100_000
  */
 const goals = { coldMs: 2000, lostMs: 20, stretchMs: 50 }
 const oneSizeMsMax = 1_800_000
-/** Larger clusters are measured without a store and agents. */
+/** For clusters with more units, only planning is measured, not the delivery through the store to the agents. */
 const storeUnitsMax = 100_000
 /** The heap must be large, because one process holds the whole cluster and the records of the bench. */
 const heapFlag = '--max-old-space-size=12000'
@@ -27,7 +27,7 @@ export interface ScheduleOptions {
   readonly sizes: readonly number[]
   readonly seed: number
   readonly runs: number
-  /** The file for the largest cluster, with its placements. */
+  /** The file to which the largest cluster and its placements are written. */
   readonly out: string | undefined
   readonly picture: string | undefined
 }
@@ -54,7 +54,7 @@ export async function benchSchedule(
     if (units > storeUnitsMax) continue
     progress(`the same cluster with a store and ${measured.at(-1)?.machines ?? 0} agents`)
     delivery.push(
-      // This process has the V8 flags of the binary (`npm run bench`).
+      // Pass on this process's V8 flags: `npm run bench` sets the same flags as the binary.
       await run<DeliveryFigures>([...process.execArgv, heapFlag, '--expose-gc'], 'delivery.ts', [
         String(units),
         String(seed),

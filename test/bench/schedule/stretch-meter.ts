@@ -1,6 +1,6 @@
 /**
- * Measures how long the main thread works without a pause. Times are the processor time of this thread, so
- * other processes do not count.
+ * Measures *stretches*: periods in which the main thread works without returning to the event loop. Times are the
+ * processor time of this thread, so other processes do not count.
  */
 
 /** The interval between two samples. A stretch may be overestimated by up to this much. */

@@ -5,7 +5,7 @@ import { requestNode } from '../../../src/tools/rack/demo/view.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { rackError, until } from '../../../src/tools/rack/until.ts'
 
-/** When all agents have done only periodic work for this long, the change is complete. */
+/** The cluster counts as idle when all agents have done only periodic work for this long. */
 const idleMs = 2000
 const pollMs = 500
 const settleTimeoutMs = 120_000
@@ -19,7 +19,7 @@ interface Counters {
   /** Requests to the engine other than lists. */
   readonly otherRequests: number
   readonly revision: number
-  /** Writes to the log, each with a sync. */
+  /** Writes to the Raft log, each with a sync. */
   readonly walWrites: number
   readonly walBytes: number
 }
@@ -55,7 +55,7 @@ export function countersIn(text: string): Counters {
     [...counts].reduce((all, [label, count]) => (label === excludedLabel ? all : all + count), 0)
   const reconciliations = values('jangada_agent_reconciles_total')
   const requests = values('jangada_engine_calls_total')
-  // Each periodic reconciliation begins with one list request. Neither counts.
+  // Each periodic reconciliation begins with one list request. Both are excluded from the counts.
   const periodic = reconciliations.get('clock') ?? 0
   const otherRequests = sum(requests, 'list')
   return {

@@ -3,8 +3,8 @@ import { readFile } from 'node:fs/promises'
 import { readCgroupLayout } from '../../../src/tools/rack/processes/cgroups.ts'
 
 /**
- * The largest number of units on five hosts. The bridge of a host has 253 addresses, and one host may be
- * lost.
+ * The largest number of units on five hosts. The Docker bridge of a host has 253 addresses, and the units must still
+ * fit if one host is lost.
  */
 export const unitsMax = 1000
 export const unitsMin = 10

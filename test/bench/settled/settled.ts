@@ -52,7 +52,7 @@ export interface HostRow {
   /** Kilobytes (1,000 bytes) a second. */
   readonly sentKb: number
   readonly receivedKb: number
-  /** Kilobytes written to the log per second. */
+  /** Kilobytes written to the Raft log per second. */
   readonly walKb: number
   /** Syncs of the log per second. Each write to the log has one. */
   readonly syncs: number

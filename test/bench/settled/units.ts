@@ -1,4 +1,4 @@
-/** Starts many units on a rack, waits for them, and changes them one by one. */
+/** Starts many units on a test cluster (a rack), waits until they run, and stops or starts single units. */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { UnitRow, UnitsResponse } from '../../../src/node/api/response-schemas.ts'
@@ -28,7 +28,7 @@ const changeTimeoutMs = 60_000
 
 /**
  * Two idle processes that end immediately on SIGTERM. The containers have no network, because one kernel
- * needs most of an hour to create a thousand network namespaces. The figures stay the same: an idle network
+ * needs most of an hour to create a thousand network namespaces. This does not affect the measurements: an idle network
  * namespace uses no processor time.
  */
 const unitFile = `[Service]

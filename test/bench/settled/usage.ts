@@ -1,7 +1,7 @@
 /**
- * Reads from the kernel's counters how much the hosts of a rack have used so far: processor time by kind of
- * process, and bytes through their network cards. Disk writes are left out, because the kernel counts them in large
- * blocks of its page cache: writing a few bytes to the log counts as a megabyte.
+ * Reads from the kernel's counters the resources that the hosts of a test cluster (a rack) have used so far: processor
+ * time by kind of process, and bytes through their network cards. Disk writes are left out, because the kernel counts
+ * them in large blocks of its page cache: writing a few bytes to the log counts as a megabyte.
  */
 import { readdir, readFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -18,7 +18,7 @@ export interface HostUsage {
   /** Processor time of the running processes and of their ended children. */
   readonly cpuMs: Readonly<Record<Kind, number>>
   readonly processes: Readonly<Record<Kind, number>>
-  /** Resident memory of the host's node, and of its fencer if one runs. */
+  /** Resident memory of the host's `jangada` processes: the node, and its fencer if one runs. */
   readonly memoryBytes: number
   readonly sentBytes: number
   readonly receivedBytes: number
@@ -67,8 +67,8 @@ async function readProcess(
   if (line === undefined || stat === undefined) return undefined
   const kind = kindOf(line.split('\0')[0] ?? '', subgroup)
   const isNode = kind === 'jangada'
-  // The name may contain anything, so count the fields after it: the first is the state, and the 12th to 15th
-  // are times.
+  // The command name in parentheses may contain spaces, so count the fields after it: the first is the state, and the
+  // 12th to 15th are times.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   const cpuTicks = fields.slice(11, 15).reduce((sum, each) => sum + Number(each), 0)
   const numberOf = (text: string | undefined, pattern: RegExp): number =>

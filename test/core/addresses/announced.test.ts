@@ -17,7 +17,7 @@ const choose = (input: Partial<AddressInput>): string | undefined =>
   })
 
 t.test('a machine announces the address by which it reaches its cluster', (t) => {
-  t.equal(choose({ inUse: [lan] }), lan, 'not simply its first address')
+  t.equal(choose({ inUse: [lan] }), lan, 'the address in use is preferred to the first one')
   t.equal(choose({ inUse: [lan], current: other }), lan)
   t.equal(
     choose({ inUse: [lan, other], current: other }),
@@ -40,7 +40,7 @@ t.test('a machine keeps its address while one of its interfaces has it', (t) => 
   t.end()
 })
 
-t.test('an address given by the operator is used even if no interface has it', (t) => {
+t.test('a configured address is announced without a check against the interfaces', (t) => {
   t.equal(choose({ configured: '203.0.113.7', current: lan, inUse: [lan] }), '203.0.113.7')
   t.end()
 })

@@ -7,7 +7,7 @@ import { type AlertRecord, alertsPerRuleMax } from '../../../src/core/records/sc
 
 const stepMs = 5000
 
-/** Plays the leader: evaluates the rule every five seconds, and keeps the alerts and the notifications. */
+/** Simulates the leader: evaluates one alert rule every five seconds, and collects the alerts and the notifications. */
 class Leader {
   readonly firing = new Map<string, AlertRecord>()
   readonly notifications: string[] = []
@@ -20,7 +20,7 @@ class Leader {
     return saveTimers(this.#timers, this.firing, alertsPerRuleMax, this.#nowMs - stepMs)
   }
 
-  /** A new leader has only the records of the store. */
+  /** Simulates an election: the new leader has only the stored records, and no in-memory state. */
   replace(): void {
     this.#timers = restoreTimers(this.saved, this.#nowMs)
     this.#lastGroupMs = { firing: -Infinity, resolved: -Infinity }
@@ -65,13 +65,13 @@ const names = (count: number): string[] => Array.from({ length: count }, (_, at)
 
 t.test('a lasting problem fires once, and is resolved once', async (t) => {
   const leader = new Leader()
-  t.same(leader.run(65, ['a']), [], 'not before the hold time and the group wait')
+  t.same(leader.run(65, ['a']), [], 'it waits for the hold time and the group wait')
   t.same(leader.run(3600, ['a']), ['firing: a'])
   t.equal(leader.firing.get('a')?.sinceMs, 0, 'the alert says when the problem began')
   t.same(leader.run(3600, []), ['resolved: a'])
 })
 
-t.test('a problem that comes and goes causes no notification for each change', async (t) => {
+t.test('a flapping problem does not cause a notification for each change', async (t) => {
   const leader = new Leader()
   const flap = (): string[] =>
     names(20).flatMap(() => [...leader.run(40, ['a']), ...leader.run(40, [])])
@@ -104,7 +104,7 @@ t.test('ten thousand problems that end slowly cause a few notifications', async 
   t.equal(leader.firing.size, alertsPerRuleMax)
   t.match(leader.firing.get(overflowSubject)?.description, '9745 more units are not placed')
   leader.replace()
-  t.same(leader.run(80, all), [], 'a new leader does not end the overflow')
+  t.same(leader.run(80, all), [], 'a new leader keeps the overflow alert')
   for (let placed = 1000; placed <= 10_000; placed += 1000) leader.run(80, all.slice(placed))
   t.same(leader.notifications.slice(1), [
     'resolved: 255 units are not placed',
@@ -113,28 +113,34 @@ t.test('ten thousand problems that end slowly cause a few notifications', async 
   t.equal(leader.firing.size, 0)
 })
 
-t.test('when an overflow ends, the remaining problems get their own alerts', async (t) => {
-  const leader = new Leader()
-  leader.run(80, names(300))
-  leader.run(300, ['u299'])
-  t.same([...leader.firing.keys()], ['u299'])
-})
+t.test(
+  'problems in the overflow alert get their own alerts when the count falls below the limit',
+  async (t) => {
+    const leader = new Leader()
+    leader.run(80, names(300))
+    leader.run(300, ['u299'])
+    t.same([...leader.firing.keys()], ['u299'])
+  },
+)
 
-t.test('neither a new leader nor a new text repeats a notification', async (t) => {
+t.test('neither a new leader nor a changed description repeats a notification', async (t) => {
   const leader = new Leader()
   leader.run(80, ['a'], 'first cause')
   leader.replace()
-  t.same(leader.run(10, []), [], 'a new leader may not see the problem at once')
+  t.same(leader.run(10, []), [], 'a new leader might see the problem late')
   t.same(leader.run(600, ['a'], 'second cause'), [])
   t.match(leader.firing.get('a'), { description: 'second cause', sinceMs: 0 })
 })
 
-t.test('problems on a lost machine keep their alerts, but fire no new ones', async (t) => {
-  const leader = new Leader()
-  leader.run(80, ['a'])
-  t.same(leader.run(600, ['a', 'b'], '', true), [])
-  t.same([...leader.firing.keys()], ['a'])
-})
+t.test(
+  'outdated problems (from a lost machine) keep their alerts, but fire no new ones',
+  async (t) => {
+    const leader = new Leader()
+    leader.run(80, ['a'])
+    t.same(leader.run(600, ['a', 'b'], '', true), [])
+    t.same([...leader.firing.keys()], ['a'])
+  },
+)
 
 t.test(
   'the hold time adds up over short leader terms, even with more problems than the record can list',

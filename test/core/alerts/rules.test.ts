@@ -45,7 +45,7 @@ const machine = (changes: Partial<MachineRecord>): MachineRecord =>
   }) as MachineRecord
 
 t.test(
-  'a drained machine has time to reboot, and a machine that has left is not lost',
+  'the alert for a lost machine is delayed if it was drained, and not raised if it has left',
   async (t) => {
     const lossOf = (changes: Partial<MachineRecord>) =>
       problemsOf(machineLost, { machines: [machine(changes)] })[0]
@@ -66,7 +66,7 @@ t.test('a machine that is off raises no alert', async (t) => {
 })
 
 t.test(
-  'the quorum is at risk only when a voter is unreachable and no further voter may fail',
+  'the quorum is at risk only when a voter is unreachable and one more failure would lose the quorum',
   async (t) => {
     const isAtRisk = (count: number, silent: number): boolean => {
       const voters = Array.from({ length: count }, (_, at) => ({
@@ -106,10 +106,14 @@ t.test('a certificate is reported two weeks before it expires', async (t) => {
   const [first, second, third] = problemsOf(certificateExpiring, facts)
   t.equal(first?.summary, 'the certificate of n13 expires soon')
   t.match(second?.description, 'jangada user add alice --replace')
-  t.notMatch(second?.summary, 'alice', 'the summary is public')
+  t.notMatch(second?.summary, 'alice', 'the summary is public, so it omits the user name')
   t.equal(third, undefined, 'a short-lived certificate is meant to expire')
   const aYearAhead = { ...facts, wallMs: wallMs + 365 * dayMs }
-  t.equal(problemsOf(certificateExpiring, aYearAhead).length, 2, 'whatever the clock of the leader')
+  t.equal(
+    problemsOf(certificateExpiring, aYearAhead).length,
+    2,
+    'expiry is judged by the majority of clocks, even if the leader is a year ahead',
+  )
 })
 
 t.test('a unit is reported as failing only if it restarted recently', async (t) => {
@@ -140,7 +144,7 @@ t.test('a unit is reported as failing only if it restarted recently', async (t) 
 const job = (name: string, changes: Partial<JobFacts>): JobFacts =>
   ({ name, state: 'running', message: '', running: 0, createRevision: 1, ...changes }) as JobFacts
 
-t.test('a schedule has one alert, until one of its later jobs succeeds', async (t) => {
+t.test('the failed jobs of a schedule share one alert, until a later job succeeds', async (t) => {
   const subjectsAfter = (...states: JobFacts['state'][]): string[] => {
     const jobs = states.map((state, at) =>
       job(`backup-${at}`, { state, schedule: 'backup', createRevision: at + 1 }),

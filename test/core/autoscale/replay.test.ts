@@ -25,15 +25,18 @@ t.test('a gap in the history removes no instances', async (t) => {
   t.equal(replayOf(minutes(60, null)), undefined)
 })
 
-t.test('the first round adds instances at once, and removes none within the window', async (t) => {
-  const memory = { metric: 'memory', target: 100, assumed: 100 } as const
-  const decide = (count: number, totals: readonly (number | null)[]): number =>
-    firstRound(
-      { min: 1, max: 9, downWindowMs: 300_000 },
-      { startMs: 0, stepMs: 30_000, metrics: [{ goal: memory, totals }] },
-      { count, url: null, bounds: [] },
-    ).to
-  t.equal(decide(1, [100, 300, null]), 3)
-  t.equal(decide(5, [300]), 5)
-  t.equal(decide(1, [300, null, null]), 1, 'the measurement is too old')
-})
+t.test(
+  'the first autoscaler round adds instances at once, but waits for the scale-down window to remove any',
+  async (t) => {
+    const memory = { metric: 'memory', target: 100, assumed: 100 } as const
+    const decide = (count: number, totals: readonly (number | null)[]): number =>
+      firstRound(
+        { min: 1, max: 9, downWindowMs: 300_000 },
+        { startMs: 0, stepMs: 30_000, metrics: [{ goal: memory, totals }] },
+        { count, url: null, bounds: [] },
+      ).to
+    t.equal(decide(1, [100, 300, null]), 3)
+    t.equal(decide(5, [300]), 5)
+    t.equal(decide(1, [300, null, null]), 1, 'the measurement is too old')
+  },
+)

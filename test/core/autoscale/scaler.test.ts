@@ -39,16 +39,19 @@ class Service {
   }
 }
 
-t.test('a round doubles the instances or adds four, up to the maximum', async (t) => {
-  const service = new Service(1, { max: 30 })
-  t.equal(service.round([50]), 5)
-  t.equal(
-    service.reason,
-    'the URL needs 50 (500 in all, target 10 per instance), but a round adds at most 4',
-  )
-  t.same([service.round([50]), service.round([50]), service.round([50])], [10, 20, 30])
-  t.match(service.reason, /but the maximum is 30$/)
-})
+t.test(
+  'one autoscaler round at most doubles the instances or adds four, up to the maximum',
+  async (t) => {
+    const service = new Service(1, { max: 30 })
+    t.equal(service.round([50]), 5)
+    t.equal(
+      service.reason,
+      'the URL needs 50 (500 in all, target 10 per instance), but a round adds at most 4',
+    )
+    t.same([service.round([50]), service.round([50]), service.round([50])], [10, 20, 30])
+    t.match(service.reason, /but the maximum is 30$/)
+  },
+)
 
 t.test('scaling down follows the highest need of the last 300 s', async (t) => {
   const service = new Service(8)
@@ -62,7 +65,7 @@ t.test('scaling down follows the highest need of the last 300 s', async (t) => {
   t.equal(service.count, 2)
 })
 
-t.test('a new scaler, as after an election, waits a whole window', async (t) => {
+t.test('a new scaler (after an election) waits a whole window before it scales down', async (t) => {
   t.equal(new Service(8).secondsUntilChange(1), 300)
   t.equal(new Service(8, { downWindowMs: 0 }).secondsUntilChange(1), 0)
 })
@@ -74,15 +77,18 @@ t.test('instances that an operator adds stay for a whole window', async (t) => {
   t.equal(service.secondsUntilChange(1), 300)
 })
 
-t.test('a metric without data removes nothing, and restarts the window', async (t) => {
-  const service = new Service(8)
-  t.equal(service.secondsUntilChange(null), Infinity)
-  t.equal(service.secondsUntilChange(1, null), Infinity)
-  t.equal(service.reason, 'the URL has no data (HTTP 503)')
-  t.equal(service.round([12, null]), 12, 'another metric may still add instances')
-  t.equal(service.secondsUntilChange(null), Infinity)
-  t.equal(service.secondsUntilChange(1), 300)
-})
+t.test(
+  'a metric without data prevents scaling down, and restarts the scale-down window',
+  async (t) => {
+    const service = new Service(8)
+    t.equal(service.secondsUntilChange(null), Infinity)
+    t.equal(service.secondsUntilChange(1, null), Infinity)
+    t.equal(service.reason, 'the URL has no data (HTTP 503)')
+    t.equal(service.round([12, null]), 12, 'another metric may still add instances')
+    t.equal(service.secondsUntilChange(null), Infinity)
+    t.equal(service.secondsUntilChange(1), 300)
+  },
+)
 
 t.test('the minimum and the maximum apply immediately, even without data', async (t) => {
   t.equal(new Service(0, { min: 20 }).round([null]), 20)

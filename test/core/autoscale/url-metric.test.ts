@@ -14,7 +14,7 @@ t.test('the number is the whole body, or a field of JSON', async (t) => {
   t.equal(parse(prometheus, 'data.result.0.value.1'), 42)
 })
 
-t.test('anything else is no data, and never counts as 0', async (t) => {
+t.test('a response without a valid number means missing data, never 0', async (t) => {
   for (const body of ['', '\n', '-1', 'NaN', '0x10', '1e999', '12 jobs', '<html>']) {
     t.equal(parse(body), 'the response is not a number from 0 to 2^53', JSON.stringify(body))
   }

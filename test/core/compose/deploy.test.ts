@@ -29,16 +29,19 @@ t.test('depends_on becomes start conditions', (t) => {
   t.end()
 })
 
-t.test('an optional dependency counts only if its profile is active', (t) => {
-  const text = `services:
+t.test(
+  'a service waits for an optional dependency only if the profile of the dependency is active',
+  (t) => {
+    const text = `services:
     web: {image: a, depends_on: {db: {condition: service_healthy, required: false}}}
     db: {image: a, profiles: [db]}`
-  t.same(compose(text).service().dependencies, [])
-  const { service, warnings } = compose(text, { profiles: ['db'] })
-  t.same(service().dependencies, [{ service: 'db', kind: 'healthy' }])
-  t.match(lines(warnings), /waits for it even when it fails/)
-  t.end()
-})
+    t.same(compose(text).service().dependencies, [])
+    const { service, warnings } = compose(text, { profiles: ['db'] })
+    t.same(service().dependencies, [{ service: 'db', kind: 'healthy' }])
+    t.match(lines(warnings), /waits for it even when it fails/)
+    t.end()
+  },
+)
 
 t.test('placement and reservations become rules of the unit', (t) => {
   const rulesOf = (keys: string): unknown =>

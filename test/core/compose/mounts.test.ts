@@ -3,7 +3,9 @@ import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { compose, lines, type Outcome, type Setup, composeWeb } from './helpers.ts'
 
 const mount = (text: string, setup?: Setup): Outcome => composeWeb(`volumes: [${text}]`, setup)
-/** Clusters keep data under this name, so no release may change it. */
+/**
+ * The volume name for `./data`. It must stay the same in all releases, because existing clusters store data under it.
+ */
 const dataVolume = 'shop_data-40d0a5'
 
 t.test(
@@ -79,7 +81,7 @@ t.test('--volume makes a volume of a directory that the user cannot read', (t) =
   t.equal(
     mount('"./data:/d"', setup).service().blobMounts.length,
     1,
-    'without it, the upload fails later',
+    'without --volume, the directory is planned as an upload, which fails later',
   )
   t.end()
 })
@@ -117,7 +119,7 @@ t.test('a declared volume has the name that Docker Compose gives it', (t) => {
   t.end()
 })
 
-t.test('a mount that may not work as its author expects gets a warning', (t) => {
+t.test('a mount that might not work as its author expects gets a warning', (t) => {
   for (const [text, message] of [
     ['"/srv/data:/d"', /is a path of the machine/],
     ['"/etc/letsencrypt:/d"', /is a path of the machine/],

@@ -31,7 +31,7 @@ t.test('a service joins its networks in the order of their priority', (t) => {
   t.end()
 })
 
-t.test('projects that share a network are one group', (t) => {
+t.test('projects that share a network form one placement group', (t) => {
   t.equal(
     composeWeb('networks: [edge]', {}, 'networks: {edge: {external: true}}').service().group,
     'edge',

@@ -1,30 +1,33 @@
 import t from 'tap'
 import { compose, lines, type Setup, composeWeb } from './helpers.ts'
 
-t.test('profiles and names choose the services, and dependencies come first', (t) => {
-  const text = `services:
+t.test(
+  'profiles and service names select the services, and dependencies are ordered first',
+  (t) => {
+    const text = `services:
     web: {image: a, depends_on: [db]}
     db: {image: a}
     debug: {image: a, profiles: [dev]}
     load: {image: a, profiles: [test], links: [db]}`
-  const namesWith = (setup: Setup): string =>
-    compose(text, setup)
-      .plan.services.map(({ name }) => name)
-      .join(' ')
-  const shell = { COMPOSE_PROFILES: 'other, dev' }
-  t.equal(namesWith({}), 'db web')
-  t.equal(namesWith({ shell }), 'db web debug')
-  t.equal(
-    namesWith({ shell, profiles: ['test'] }),
-    'db web load',
-    '--profile replaces the variable',
-  )
-  t.equal(namesWith({ profiles: ['*'] }), 'db web debug load')
-  t.equal(namesWith({ services: ['load'] }), 'db load')
-  t.end()
-})
+    const namesWith = (setup: Setup): string =>
+      compose(text, setup)
+        .plan.services.map(({ name }) => name)
+        .join(' ')
+    const shell = { COMPOSE_PROFILES: 'other, dev' }
+    t.equal(namesWith({}), 'db web')
+    t.equal(namesWith({ shell }), 'db web debug')
+    t.equal(
+      namesWith({ shell, profiles: ['test'] }),
+      'db web load',
+      '--profile replaces the variable',
+    )
+    t.equal(namesWith({ profiles: ['*'] }), 'db web debug load')
+    t.equal(namesWith({ services: ['load'] }), 'db load')
+    t.end()
+  },
+)
 
-t.test('all problems are reported together, each with its line and its next step', (t) => {
+t.test('all problems are reported together, each with its line and a remedy', (t) => {
   const { errors, warnings } = compose(`services:
   web:
     image: nginx

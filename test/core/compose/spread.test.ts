@@ -1,7 +1,7 @@
 import t from 'tap'
 import { compose, lines, composeWeb } from './helpers.ts'
 
-t.test('a project is spread if it uses multi-machine features', async (t) => {
+t.test('a project is spread over several machines if it uses multi-machine features', async (t) => {
   for (const keys of ['scale: 2', 'deploy: {mode: global}', 'deploy: {update_config: {delay: 1s}}'])
     t.ok(composeWeb(keys).plan.isSpread, keys)
   t.ok(composeWeb('', {}, 'networks: {default: {driver: overlay}}').plan.isSpread)
@@ -10,7 +10,7 @@ t.test('a project is spread if it uses multi-machine features', async (t) => {
   t.notOk(composeWeb('scale: 2', { spread: false }).plan.isSpread)
 })
 
-t.test('a stack stays on one machine if a part of it works only there', async (t) => {
+t.test('a stack stays on one machine if it uses a feature that cannot span machines', async (t) => {
   for (const [keys, networks, reason, isPossible] of [
     ['volumes: ["/var/run/docker.sock:/var/run/docker.sock"]', '{}', /docker.sock/, true],
     ['', '{default: {driver: macvlan}}', /driver macvlan/, false],
@@ -32,11 +32,14 @@ t.test('a spread service stays inside the overlay if all its networks are intern
   t.notMatch(plan('[front, back]').unitFile(), 'OverlayInternal')
 })
 
-t.test('only a spread service that restarts is replaced when it is unhealthy', async (t) => {
-  t.match(composeWeb('scale: 2, restart: always').unitFile(), 'RestartUnhealthy=true')
-  t.notMatch(composeWeb('scale: 2').unitFile(), 'RestartUnhealthy')
-  t.notMatch(composeWeb('restart: always').unitFile(), 'RestartUnhealthy')
-})
+t.test(
+  'an unhealthy service is replaced only if it is spread and has a restart policy',
+  async (t) => {
+    t.match(composeWeb('scale: 2, restart: always').unitFile(), 'RestartUnhealthy=true')
+    t.notMatch(composeWeb('scale: 2').unitFile(), 'RestartUnhealthy')
+    t.notMatch(composeWeb('restart: always').unitFile(), 'RestartUnhealthy')
+  },
+)
 
 t.test(
   'by default, a project is spread only if the other projects on its shared network are',
@@ -54,7 +57,7 @@ t.test(
       )
       return [outcome.plan.isSpread, lines(outcome.warnings)]
     }
-    t.same(plan('scale: 2'), [true, ''], 'the first project decides by its file')
+    t.same(plan('scale: 2'), [true, ''], 'for the first project, only its file matters')
     t.same(plan(''), [false, ''])
     t.same(plan('', { isEdgeSpread: true }), [true, ''])
     t.match(plan('scale: 2', { isEdgeSpread: false }), [
@@ -72,7 +75,7 @@ t.test(
   },
 )
 
-t.test('a proxy that reads labels gets the cluster socket', async (t) => {
+t.test('a proxy that reads container labels gets the cluster-wide Docker socket', async (t) => {
   const socketOf = (keys: string) => {
     const file = `services: {web: {${keys}, volumes: ["/var/run/docker.sock:/tmp/docker.sock:ro"]}}`
     const { service, flags } = compose(file, { spread: !keys.includes('plain') })
@@ -116,18 +119,21 @@ t.test('a stack whose proxy would miss containers stays on one machine', async (
   )
 })
 
-t.test('ports are service ports unless they belong to one machine', async (t) => {
-  const ports =
-    '["80:8000", "127.0.0.1:81:81", "10.0.0.1:82:82", 83, {target: 84, published: 84, mode: host}]'
-  const spread = composeWeb(`scale: 2, ports: ${ports}`)
-  t.same(spread.service().servicePorts, ['80:8000', '127.0.0.1:81:81'])
-  t.same(spread.flags('publish'), ['10.0.0.1:82:82', '83', '84:84/tcp'])
-  t.match(composeWeb('ports: ["80:80"]').unitFile(), 'ForwardPorts=true')
-  t.notMatch(
-    composeWeb('ports: [{target: 84, published: 84, mode: host}]').unitFile(),
-    'ForwardPorts',
-  )
-})
+t.test(
+  'published ports are forwarded by every machine, unless they are specific to one machine',
+  async (t) => {
+    const ports =
+      '["80:8000", "127.0.0.1:81:81", "10.0.0.1:82:82", 83, {target: 84, published: 84, mode: host}]'
+    const spread = composeWeb(`scale: 2, ports: ${ports}`)
+    t.same(spread.service().servicePorts, ['80:8000', '127.0.0.1:81:81'])
+    t.same(spread.flags('publish'), ['10.0.0.1:82:82', '83', '84:84/tcp'])
+    t.match(composeWeb('ports: ["80:80"]').unitFile(), 'ForwardPorts=true')
+    t.notMatch(
+      composeWeb('ports: [{target: 84, published: 84, mode: host}]').unitFile(),
+      'ForwardPorts',
+    )
+  },
+)
 
 t.test(
   'services that share a volume or a namespace stay together, even if only some are deployed',
@@ -152,6 +158,10 @@ volumes: {one: , two: }`
 t.test('start-first is used where two containers can run side by side', async (t) => {
   const keys = 'ports: ["80:80"], deploy: {update_config: {order: start-first}}'
   t.match(composeWeb(keys).unitFile(), 'UpdateOrder=start-first')
-  t.notMatch(composeWeb(keys).unitFile(), 'KeepAnonymousVolumes', 'two containers would share them')
+  t.notMatch(
+    composeWeb(keys).unitFile(),
+    'KeepAnonymousVolumes',
+    'anonymous volumes are not kept, because the old and the new container would share them',
+  )
   t.match(lines(composeWeb(keys, { spread: false }).warnings), /cannot publish the same port/)
 })

@@ -13,14 +13,17 @@ const yearMs = 365 * 86_400_000
 const offsetsOfMachines = (...all: number[]): Map<MachineId, number> =>
   new Map(all.map((each, at) => [`m${at + 1}` as MachineId, each]))
 
-t.test("the majority of clocks decides, and the leader's clock has one vote", async (t) => {
-  t.equal(commonOffsetMs([0, -yearMs, -yearMs - 100]), -yearMs, 'the leader is ahead')
-  t.equal(commonOffsetMs([0, 20, yearMs]), 20)
-  t.equal(commonOffsetMs([0]), 0)
-  t.equal(commonOffsetMs([0, yearMs]), undefined, 'of two clocks, neither is known to be right')
-  t.equal(commonOffsetMs([0, clockErrorMsMax * 2, clockErrorMsMax * 4]), undefined)
-  t.equal(commonOffsetMs([]), undefined)
-})
+t.test(
+  "the majority of clocks determines the time, and the leader's clock has no extra weight",
+  async (t) => {
+    t.equal(commonOffsetMs([0, -yearMs, -yearMs - 100]), -yearMs, 'the leader is ahead')
+    t.equal(commonOffsetMs([0, 20, yearMs]), 20)
+    t.equal(commonOffsetMs([0]), 0)
+    t.equal(commonOffsetMs([0, yearMs]), undefined, 'of two clocks, neither is known to be right')
+    t.equal(commonOffsetMs([0, clockErrorMsMax * 2, clockErrorMsMax * 4]), undefined)
+    t.equal(commonOffsetMs([]), undefined)
+  },
+)
 
 t.test('clock skew is reported, and cleared, only after a delay', async (t) => {
   const offsets = offsetsOfMachines(0, -yearMs, -yearMs)

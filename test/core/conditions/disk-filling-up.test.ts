@@ -13,7 +13,7 @@ t.test('the condition begins at 90 %, ends below 87 %, and keeps its message', a
   t.equal(messageAt(89), undefined)
   const first = messageAt(90)
   t.match(first, /^90 % of the space .*du -xsh \/data/)
-  t.same([messageAt(94), messageAt(87)], [first, first], 'a new measurement causes no write')
+  t.same([messageAt(94), messageAt(87)], [first, first], 'new values do not change the message')
   t.equal(messageAt(86), undefined)
   t.match(messageAt(10, 91), /^91 % of the inodes .*du --inodes/)
 })

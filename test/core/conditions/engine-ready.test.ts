@@ -10,7 +10,7 @@ import {
   requiredSteadyMs,
 } from '../../../src/core/conditions/engine-ready.ts'
 
-/** An engine that gets one request after the other, each with a timeout of 5 s. */
+/** A simulated Docker engine that is probed with one request at a time, each with a timeout of 5 s. */
 class Engine {
   state: EngineState = initialEngineState
   nowMs = 0
@@ -43,12 +43,12 @@ t.test('an engine that restarts stays ready; an engine that hangs does not', asy
   t.ok(engine.isReadyAfterAnswering(10_000))
   t.ok(
     engine.isReadyAfterHanging(engineResponseTimeoutMs - 5000),
-    'a restart takes no longer than this',
+    'a silence as short as a restart is tolerated',
   )
   t.ok(engine.isReadyAfterAnswering(1000))
   t.ok(
     engine.isReadyAfterHanging(engineResponseTimeoutMs - 5000),
-    'the earlier silence does not count',
+    'the earlier silence is not added to this one',
   )
   t.notOk(engine.isReadyAfterHanging(5000))
   t.match(engine.state.condition, {
@@ -60,7 +60,7 @@ t.test('an engine that restarts stays ready; an engine that hangs does not', asy
   t.equal(engine.state.condition, undefined)
 })
 
-t.test('an engine that hangs repeatedly must answer for longer each time', async (t) => {
+t.test('after each further hang, an engine must respond for longer to become ready', async (t) => {
   const engine = new Engine()
   for (const failures of [1, 2, 3]) {
     t.notOk(engine.isReadyAfterHanging(engineResponseTimeoutMs))

@@ -39,7 +39,7 @@ t.test(
     t.same(
       update(95, undefined, 400_000),
       ['PIDPressure'],
-      'a table that no longer exists is not full',
+      'the condition ends when the conntrack table no longer exists',
     )
   },
 )

@@ -12,20 +12,23 @@ t.test('only name servers that a container can reach are read', async (t) => {
   t.same(nameServersOf('search lan\n'), [])
 })
 
-t.test('a container is outdated when the machine uses none of its name servers', async (t) => {
-  t.equal(isOutdated(['10.0.0.1'], ['10.0.0.2']), true)
-  t.equal(
-    isOutdated(['10.0.0.1', '10.0.0.3'], ['10.0.0.3', '10.0.0.2']),
-    false,
-    'one of them is still in use',
-  )
-  t.equal(isOutdated([], ['10.0.0.2']), false, "it uses the engine's own name server")
-  t.equal(
-    isOutdated(['10.0.0.1'], []),
-    false,
-    'the machine has no name server that a container can reach',
-  )
-})
+t.test(
+  'the name servers of a container are outdated when the machine uses none of them',
+  async (t) => {
+    t.equal(isOutdated(['10.0.0.1'], ['10.0.0.2']), true)
+    t.equal(
+      isOutdated(['10.0.0.1', '10.0.0.3'], ['10.0.0.3', '10.0.0.2']),
+      false,
+      'one of them is still in use',
+    )
+    t.equal(isOutdated([], ['10.0.0.2']), false, "it uses the engine's own name server")
+    t.equal(
+      isOutdated(['10.0.0.1'], []),
+      false,
+      'the machine has no name server that a container can reach',
+    )
+  },
+)
 
 t.test('the condition says which units to restart', async (t) => {
   const units = ['a', 'b', 'c', 'd', 'e', 'f'].map((letter) => `${letter}.service`)

@@ -20,5 +20,5 @@ t.test('missing firewall rules are reported, but not during an engine restart', 
   t.equal(update(true, 60_000), undefined)
   update(false, 70_000)
   update(false, 70_000 + beginsAfterMs)
-  t.equal(update(undefined, 100_000), undefined, 'the engine no longer creates rules')
+  t.equal(update(undefined, 100_000), undefined, 'the engine no longer manages the firewall')
 })

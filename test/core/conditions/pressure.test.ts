@@ -7,26 +7,29 @@ import {
   stallThreshold,
 } from '../../../src/core/conditions/memory-pressure.ts'
 
-t.test('a disk is full by bytes or inodes, and recovers only well below the limit', async (t) => {
-  let disk = initialDiskState
-  const update = (bytesPercent: number, inodesPercent: number): string[] => {
-    disk = updateDiskPressure(
-      disk,
-      { path: '/var/lib/docker', bytesPercent, inodesPercent },
-      0,
-      'n1',
-    )
-    return disk.conditions.map(({ type }) => type)
-  }
-  t.same(update(94, 94), [])
-  t.same(update(4, 97), ['InodePressure'])
-  const [first] = disk.conditions
-  t.match(first?.message, /97 % of the inodes at \/var\/lib\/docker on n1.*du --inodes/)
-  t.same(update(96, 92), ['DiskPressure', 'InodePressure'])
-  t.equal(disk.conditions[1], first, 'new figures do not change the condition')
-  t.same(update(91, 89), ['DiskPressure'])
-  t.same(update(89, 89), [])
-})
+t.test(
+  'pressure on bytes or inodes begins at the limit, and ends only well below it',
+  async (t) => {
+    let disk = initialDiskState
+    const update = (bytesPercent: number, inodesPercent: number): string[] => {
+      disk = updateDiskPressure(
+        disk,
+        { path: '/var/lib/docker', bytesPercent, inodesPercent },
+        0,
+        'n1',
+      )
+      return disk.conditions.map(({ type }) => type)
+    }
+    t.same(update(94, 94), [])
+    t.same(update(4, 97), ['InodePressure'])
+    const [first] = disk.conditions
+    t.match(first?.message, /97 % of the inodes at \/var\/lib\/docker on n1.*du --inodes/)
+    t.same(update(96, 92), ['DiskPressure', 'InodePressure'])
+    t.equal(disk.conditions[1], first, 'new figures do not change the condition')
+    t.same(update(91, 89), ['DiskPressure'])
+    t.same(update(89, 89), [])
+  },
+)
 
 t.test('memory is short when little is available, or when processes stall on it', async (t) => {
   let memory = initialMemoryState

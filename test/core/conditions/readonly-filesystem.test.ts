@@ -11,7 +11,7 @@ t.test("a disk that rejects writes is reported with the system's error", async (
   t.equal(
     readOnlyFilesystemCondition(first, { path, reason: 'EIO' }, 'n1'),
     first,
-    'it is the same problem',
+    'a different error code does not replace the active condition',
   )
   t.equal(
     readOnlyFilesystemCondition(undefined, { path, reason: 'EIO' }, 'n1')?.reason,

@@ -1,4 +1,4 @@
-/** Checks the files that the node writes with the real GRUB and cpio tools. */
+/** Uses the real GRUB and cpio tools to check the files that the node writes for booting from disk. */
 import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'

@@ -11,7 +11,7 @@ const diskWith = (status: DiskRecord['status'], bytes = 1e12): DiskRecord => ({
 const voter = { durable: true, roleCeiling: 'voter' } as const
 
 t.test(
-  'a machine that may vote tries all its disks, unless one of them may hold an old operating system',
+  'a machine that is allowed to vote tries to boot from all its disks, unless one might hold an old operating system',
   async (t) => {
     t.equal(countBootDrives(voter), 1, 'a machine with an installed system reports no disks')
     t.equal(countBootDrives({ ...voter, disks: [diskWith('empty'), diskWith('used')] }), 2)
@@ -30,13 +30,16 @@ t.test(
   },
 )
 
-t.test('a worker boots from its disk only after it has stored a boot slot', async (t) => {
-  const worker = { durable: true, roleCeiling: 'worker' as const, disks: [diskWith('used')] }
-  const netbooted = { ...worker, rootImage: 'a'.repeat(64) }
-  t.equal(countBootDrives({ ...netbooted, hasBootSlot: true }), 1)
-  t.equal(countBootDrives(netbooted), 0)
-})
+t.test(
+  'a worker boots from its disk only after it has stored a system in a boot slot',
+  async (t) => {
+    const worker = { durable: true, roleCeiling: 'worker' as const, disks: [diskWith('used')] }
+    const netbooted = { ...worker, rootImage: 'a'.repeat(64) }
+    t.equal(countBootDrives({ ...netbooted, hasBootSlot: true }), 1)
+    t.equal(countBootDrives(netbooted), 0)
+  },
+)
 
-t.test('a machine without a disk waits for the network', async (t) => {
+t.test('a machine without a disk boots only from the network', async (t) => {
   t.equal(countBootDrives({ ...voter, durable: false }), 0)
 })

@@ -91,7 +91,7 @@ t.test('a machine needs no permission to keep using its own disk', async (t) => 
   t.same(
     decideDisk(bootedFromDisk),
     { kind: 'use', name: 'sdb' },
-    'booted from its disk, so the cluster id is unknown',
+    'the disk is also used after a boot from disk, when the cluster id is unknown',
   )
 })
 
@@ -194,7 +194,11 @@ t.test('a disk that appears only after boot is found', async (t) => {
   t.equal(findLateDisk(withLateDisk, known), 'sdb')
   const failures = new Map([['sdb', 'cannot be used: e2fsck ended with 4']])
   const damaged = describeDisks({ ...withLateDisk, failures }, undefined)
-  t.equal(findLateDisk(withLateDisk, damaged), undefined, 'it was there, but damaged')
+  t.equal(
+    findLateDisk(withLateDisk, damaged),
+    undefined,
+    'a known damaged disk is not reported as new',
+  )
   const foreign = { ...start, disks: [empty, labelled('sdb', { machineId: other })] }
   t.equal(findLateDisk(foreign, known), undefined)
 })

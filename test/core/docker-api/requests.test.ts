@@ -1,4 +1,7 @@
-/** `test/long/services/traefik.ts` tests the responses with a real proxy. */
+/**
+ * Tests the read-only Docker API that shows the containers of the whole cluster. `test/long/services/traefik.ts` tests
+ * the responses with a real proxy.
+ */
 import t from 'tap'
 import { clusterContainerOf } from '../../../src/core/docker-api/objects.ts'
 import { answerRequest, eventsBetween } from '../../../src/core/docker-api/requests.ts'
@@ -84,7 +87,11 @@ t.test('other requests are refused with a reason', async (t) => {
   })
   for (const filters of [null, { label: null }]) t.match(get('/tasks', filters), { status: 400 })
   const list = { method: 'GET', path: '/containers/json', filters: undefined }
-  t.match(answerRequest(list, undefined), { status: 503 }, 'an empty list would drop all routes')
+  t.match(
+    answerRequest(list, undefined),
+    { status: 503 },
+    'without cluster data the request fails, because an empty list would make a proxy drop all routes',
+  )
 })
 
 t.test('each change of the containers is an event', async (t) => {

@@ -72,7 +72,7 @@ t.test('an image that is in use or needed is kept', async (t) => {
   const decisionWith = (more: Partial<ImageGcInput>) => decisionFor(inputFor(99, more))
   const inUse = [engineImage('a', { isInUse: true }), engineImage('b'), engineImage('c')]
   t.same(decisionWith({ engineImages: inUse }), ['b', 'c'], 'a container uses it')
-  t.same(decisionWith({ neededIds: new Set(['a', 'c']) }), ['b'], 'a unit placed here names it')
+  t.same(decisionWith({ neededIds: new Set(['a', 'c']) }), ['b'], 'a unit placed here needs it')
   t.same(
     decisionWith({ refusedIds: new Set(['a']) }),
     ['b', 'c'],
@@ -86,13 +86,13 @@ t.test('an image that is in use or needed is kept', async (t) => {
   t.same(
     decisionWith({ engineImages: named }),
     ['b', 'c'],
-    'it also has a name under which the agent did not pull it',
+    'an image is kept if it also has a name that the agent did not pull',
   )
   const nameless = [engineImage('a', { names: [] }), engineImage('b'), engineImage('c')]
   t.same(
     decisionWith({ engineImages: nameless }),
     ['a', 'b', 'c'],
-    'its name moved to a newer image',
+    'an image whose name moved to a newer image is removed',
   )
 })
 

@@ -91,21 +91,24 @@ t.test(
   },
 )
 
-t.test('a pull whose end was not observed may still add an image for ten minutes', async (t) => {
-  const known = startPull(noPulledImages, 'app:1', 'X')
-  const [waiting] = known.pulls
-  t.equal(recordAbandonedPull(known, waiting!, 'X', 600_005), known)
-  t.equal(recordAbandonedPull(known, waiting!, undefined, 600_005), known)
-  t.same(recordAbandonedPull(known, waiting!, 'X', 600_006), noPulledImages)
-  t.match(recordAbandonedPull(known, waiting!, 'Y', 7), { images: [{ id: 'Y' }], pulls: [] })
-  t.match(
-    completePull(known, 'app:1', 'Y', 8, 'Y').images,
-    [{ id: 'Y' }],
-    'a repeated pull finds the image that the first pull added',
-  )
-})
+t.test(
+  'an abandoned pull is tracked for ten minutes, in case it still adds an image',
+  async (t) => {
+    const known = startPull(noPulledImages, 'app:1', 'X')
+    const [waiting] = known.pulls
+    t.equal(recordAbandonedPull(known, waiting!, 'X', 600_005), known)
+    t.equal(recordAbandonedPull(known, waiting!, undefined, 600_005), known)
+    t.same(recordAbandonedPull(known, waiting!, 'X', 600_006), noPulledImages)
+    t.match(recordAbandonedPull(known, waiting!, 'Y', 7), { images: [{ id: 'Y' }], pulls: [] })
+    t.match(
+      completePull(known, 'app:1', 'Y', 8, 'Y').images,
+      [{ id: 'Y' }],
+      'a repeated pull finds the image that the first pull added',
+    )
+  },
+)
 
-t.test('the record is bounded', async (t) => {
+t.test('the numbers of recorded images and names are bounded', async (t) => {
   let known = noPulledImages
   for (let at = 0; at <= imagesMax; at += 1) known = completePull(known, `app:${at}`, `${at}`, at)
   t.equal(known.images.length, imagesMax)

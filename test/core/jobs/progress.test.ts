@@ -10,7 +10,7 @@ import type { JobRecord } from '../../../src/core/records/schemas/job.ts'
 const table = { kind: 'range', first: 1, last: 10_000 } as const
 const status = startingStatus({ name: 'load', round: 1, spec: { table } } as JobRecord, 0)
 
-/** Samples as the leader does, for a job that has finished `doneAt(seconds)` rows. */
+/** Samples a job's progress as the leader does. `doneAt(seconds)` is the number of rows (tasks) finished by then. */
 function runFor(seconds: number, doneAt: (seconds: number) => number) {
   let history = emptyHistory(1)
   for (let atMs = 0; atMs <= 1000 * seconds; atMs += history.stepMs) {

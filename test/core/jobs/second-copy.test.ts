@@ -7,12 +7,15 @@ const machine = (id: string, changes: Partial<Machine> = {}): Machine => ({
   ...{ id, name: id, status: 'ready', durable: false, supportsJobs: true, ...changes },
 })
 
-t.test('machines with a disk are preferred, and the others take turns', async (t) => {
-  const lost = machine('lost', { status: 'lost', durable: true })
-  const others = [lost, machine('a'), machine('b'), machine('c'), machine('d', { durable: true })]
-  t.has(chooseSecondCopy(others, 0), { candidates: ['d', 'a', 'b'] })
-  t.has(chooseSecondCopy(others, 5), { candidates: ['d', 'c', 'a'] })
-})
+t.test(
+  'the second copy of job results prefers machines with a disk, and rotates among the rest',
+  async (t) => {
+    const lost = machine('lost', { status: 'lost', durable: true })
+    const others = [lost, machine('a'), machine('b'), machine('c'), machine('d', { durable: true })]
+    t.has(chooseSecondCopy(others, 0), { candidates: ['d', 'a', 'b'] })
+    t.has(chooseSecondCopy(others, 5), { candidates: ['d', 'c', 'a'] })
+  },
+)
 
 t.test('one copy is enough only if all other machines have left', async (t) => {
   const choose = (changes: Partial<Machine>) =>

@@ -3,7 +3,7 @@ import { machineId } from '../../../src/base/ids.ts'
 import { BootIdentities, type IdentityCheck } from '../../../src/core/liveness/boot-identities.ts'
 
 const machine = machineId('a'.repeat(32))
-/** The fencer of a silent machine has stopped its units after this time. */
+/** After this long without heartbeats, a machine has certainly fenced (stopped) its units. */
 const silentMs = 3000
 
 function newCheck(): (
@@ -16,7 +16,7 @@ function newCheck(): (
     identities.check(machine, { bootId, receivedMs, announcedStop, address: undefined })
 }
 
-t.test('when a machine and its copy both send heartbeats, only the first one is accepted', (t) => {
+t.test('when a machine and its clone both send heartbeats, only the first one is accepted', (t) => {
   const check = newCheck()
   t.equal(check('original', 0), 'accepted')
   t.equal(check('copy', 100), 'pending')

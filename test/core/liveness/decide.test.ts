@@ -103,7 +103,7 @@ t.test(
     t.same(
       decideLost({ ...view, nowMs: 3_600_100 }).lost,
       [],
-      'another voter may have a later heartbeat',
+      'it is not lost yet, because another voter might have received a later heartbeat',
     )
     t.same(decideLost({ ...view, nowMs: 3_601_000 }).lost, [id(1)])
     t.end()
@@ -111,7 +111,7 @@ t.test(
 )
 
 t.test(
-  'right after an election, the leader postpones marking many machines as lost, but not just two',
+  'right after an election, the leader delays marking many machines as lost, but marks two at once',
   (t) => {
     const many = [1, 2, 3, 4, 5].map((n) => silentMachine(n, 8000))
     const view = { electedMs: 10_000, deadlines: deadlines(5), nowMs: 10_800 }

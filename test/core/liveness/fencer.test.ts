@@ -14,7 +14,7 @@ const request = (
 const none = { terminate: [], kill: [] }
 
 t.test(
-  'a container is killed at its deadline, not before, and killed again until it is dropped',
+  'a container is killed at its deadline, not before, and killed again until the agent removes it from the fencer',
   (t) => {
     const fencer = new FencerState()
     fencer.handle(request(1000, [db, slowContainer]), 0)
@@ -81,15 +81,18 @@ t.test('after the machine was suspended, the fencer reports how late the kill wa
   t.end()
 })
 
-t.test('a fenced container is reported once, even if the agent drops it first', (t) => {
-  const fencer = new FencerState()
-  fencer.handle(request(1000, [db]), 0)
-  fencer.takeActions(8000)
-  const drop = { ...request(9000), drop: ['db'] }
-  t.match(fencer.handle(drop, 8001).fenced, [{ id: 'db', lateMs: 7000 }])
-  t.same(fencer.handle(drop, 8002).fenced, [])
-  t.end()
-})
+t.test(
+  'a fenced container is reported once, even if the agent removes it from the fencer first',
+  (t) => {
+    const fencer = new FencerState()
+    fencer.handle(request(1000, [db]), 0)
+    fencer.takeActions(8000)
+    const drop = { ...request(9000), drop: ['db'] }
+    t.match(fencer.handle(drop, 8001).fenced, [{ id: 'db', lateMs: 7000 }])
+    t.same(fencer.handle(drop, 8002).fenced, [])
+    t.end()
+  },
+)
 
 t.test('the fencer guards a bounded number of containers and reports how many', (t) => {
   const fencer = new FencerState()

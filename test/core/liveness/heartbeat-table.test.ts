@@ -25,30 +25,33 @@ t.test('a new leader learns from the other voters which heartbeats they received
   t.end()
 })
 
-t.test('a new leader learns from the other voters which agents announced a silence', (t) => {
-  const mine = new HeartbeatTable()
-  const theirs = new HeartbeatTable()
-  mine.record(id(1), 59_000, status(7))
-  theirs.record(id(1), 900, status(8, 15_900))
-  theirs.record(id(2), 900, status(3, 950))
-  mine.merge(theirs.ages(1000, 5000), 60_000)
-  t.equal(mine.silentUntilMs(id(1)), 74_900, 'the silence lasts for its remaining 14.9 s')
-  t.equal(mine.silentUntilMs(id(2)), 0, 'this silence is over')
-  mine.merge([{ machine: id(1), ageMs: 10, silentForMs: 0, last: lastHeartbeat(7, 10) }], 60_500)
-  t.equal(
-    mine.silentUntilMs(id(1)),
-    74_900,
-    'merging older heartbeats does not end the planned silence',
-  )
-  mine.merge([{ machine: id(1), ageMs: 10 }], 60_500)
-  t.equal(
-    mine.silentUntilMs(id(1)),
-    74_900,
-    'merging an entry without a numbered heartbeat does not end it either',
-  )
-  t.equal(mine.lastHeartbeatMs(id(1)), 60_490)
-  t.end()
-})
+t.test(
+  'a new leader learns from the other voters which agents announced a pause in their heartbeats',
+  (t) => {
+    const mine = new HeartbeatTable()
+    const theirs = new HeartbeatTable()
+    mine.record(id(1), 59_000, status(7))
+    theirs.record(id(1), 900, status(8, 15_900))
+    theirs.record(id(2), 900, status(3, 950))
+    mine.merge(theirs.ages(1000, 5000), 60_000)
+    t.equal(mine.silentUntilMs(id(1)), 74_900, 'the silence lasts for its remaining 14.9 s')
+    t.equal(mine.silentUntilMs(id(2)), 0, 'this silence is over')
+    mine.merge([{ machine: id(1), ageMs: 10, silentForMs: 0, last: lastHeartbeat(7, 10) }], 60_500)
+    t.equal(
+      mine.silentUntilMs(id(1)),
+      74_900,
+      'merging older heartbeats does not end the planned silence',
+    )
+    mine.merge([{ machine: id(1), ageMs: 10 }], 60_500)
+    t.equal(
+      mine.silentUntilMs(id(1)),
+      74_900,
+      'merging an entry without a numbered heartbeat does not end it either',
+    )
+    t.equal(mine.lastHeartbeatMs(id(1)), 60_490)
+    t.end()
+  },
+)
 
 t.test('a heartbeat that arrives out of order shows only that the machine is alive', (t) => {
   const table = new HeartbeatTable()

@@ -24,26 +24,29 @@ t.test(
   },
 )
 
-t.test('an old mass loss is recognized; losses spread over days are not one', async (t) => {
-  const lossesEvery = (ms: number, count: number): number[] =>
-    Array.from({ length: count }, (_, n) => n * ms)
-  t.ok(hadMassLoss(lossesEvery(1000, 3), 5))
-  t.notOk(hadMassLoss(lossesEvery(1000, 2), 5))
-  t.notOk(hadMassLoss(lossesEvery(massLossWindowMs, 30), 30))
-  t.ok(
-    hadMassLoss(
-      [
-        ...lossesEvery(massLossWindowMs, 5),
-        ...lossesEvery(1, 3).map((ms) => ms + 10 * massLossWindowMs),
-      ].toReversed(),
-      9,
-    ),
-  )
-  t.notOk(hadMassLoss([], 0))
-})
+t.test(
+  'a past mass loss is recognized, but losses far apart in time are not a mass loss',
+  async (t) => {
+    const lossesEvery = (ms: number, count: number): number[] =>
+      Array.from({ length: count }, (_, n) => n * ms)
+    t.ok(hadMassLoss(lossesEvery(1000, 3), 5))
+    t.notOk(hadMassLoss(lossesEvery(1000, 2), 5))
+    t.notOk(hadMassLoss(lossesEvery(massLossWindowMs, 30), 30))
+    t.ok(
+      hadMassLoss(
+        [
+          ...lossesEvery(massLossWindowMs, 5),
+          ...lossesEvery(1, 3).map((ms) => ms + 10 * massLossWindowMs),
+        ].toReversed(),
+        9,
+      ),
+    )
+    t.notOk(hadMassLoss([], 0))
+  },
+)
 
 t.test(
-  'the rate limits how many units start in a second, and unused allowance does not accumulate',
+  'the budget limits how many units start per second, and unused allowance does not accumulate',
   async (t) => {
     const rate = new ReplacementBudget(10, 0)
     t.equal(rate.allowance(10, 0), 10)

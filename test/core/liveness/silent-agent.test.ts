@@ -10,7 +10,7 @@ t.test(
     t.equal(
       isSilentAt(undefined, 2000),
       undefined,
-      'a new leader may not have received a heartbeat yet',
+      'a new leader might not have received a heartbeat yet',
     )
     t.equal(isSilentAt(-agentSilentMs, 2000), undefined)
     t.equal(isSilentAt(undefined, 1000 + agentSilentMs), true)

@@ -10,23 +10,28 @@ function stored(table: TableName, value: number | null): number | null | undefin
   return findRow(table, runWithoutYielding(builder.build()), 7)?.[0]
 }
 
-t.test('usage is stored within 0.05 %, from a ten-thousandth of a core to 256 TiB', async (t) => {
-  const values = fc.double({ min: 1e-4, max: 2 ** 48, noNaN: true })
-  t.doesNotThrow(() =>
-    fc.assert(fc.property(values, (value) => Math.abs(stored('units', value)! / value - 1) < 5e-4)),
-  )
-  t.strictSame(
-    [0, 1e-9, null].map((value) => stored('units', value)),
-    [0, 0, null],
-  )
-  t.ok(stored('units', 1e30)! > 2 ** 48, 'a larger value does not become null or small')
-})
+t.test(
+  'usage is stored with an error below 0.05 %, from a ten-thousandth of a core to 256 TiB',
+  async (t) => {
+    const values = fc.double({ min: 1e-4, max: 2 ** 48, noNaN: true })
+    t.doesNotThrow(() =>
+      fc.assert(
+        fc.property(values, (value) => Math.abs(stored('units', value)! / value - 1) < 5e-4),
+      ),
+    )
+    t.strictSame(
+      [0, 1e-9, null].map((value) => stored('units', value)),
+      [0, 0, null],
+    )
+    t.ok(stored('units', 1e30)! > 2 ** 48, 'a larger value does not become null or small')
+  },
+)
 
-t.test('the counts of the cluster are exact', async (t) => {
+t.test('cluster-wide counts are stored exactly', async (t) => {
   t.strictSame([stored('cluster', 49_999), stored('cluster', null)], [49_999, null])
 })
 
-t.test('rows of one key are combined, and a null does not count', async (t) => {
+t.test('rows with the same key are combined, and null values are ignored', async (t) => {
   for (const [combine, expected] of [
     ['sum', [4, 8, null]],
     ['mean', [2, 8, null]],

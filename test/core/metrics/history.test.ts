@@ -14,7 +14,10 @@ function frameOf(atMs: number, cpuCores: number): Frame {
   return { table: 'units', stepMs, atMs, rows: runWithoutYielding(builder.build()) }
 }
 
-/** Records as a leader does. The unit uses as many cores as hours have passed since midnight. Returns the last time. */
+/**
+ * Adds a frame (one sample of each unit) every 10 s, as a leader does. The unit uses as many cores as hours have passed
+ * since midnight. Returns the time of the last frame.
+ */
 function record(history: History, fromMs: number, forMs: number): number {
   for (let atMs = fromMs; atMs < fromMs + forMs; atMs += stepMs) {
     history.add(frameOf(atMs, Math.floor((atMs - midnightMs) / hourMs)), atMs)
@@ -28,21 +31,24 @@ function read(history: History, rangeMs: number, nowMs: number) {
   return { ...graph, cores: series['cpuCores'] ?? [] }
 }
 
-t.test('a history keeps the last hour in detail, and the last day', async (t) => {
-  const history = new History()
-  const nowMs = record(history, midnightMs, 26 * hourMs)
-  const hour = read(history, hourMs, nowMs)
-  t.same([hour.stepMs, hour.cores], [stepMs, Array<number>(360).fill(25)])
-  const day = read(history, historyMs, nowMs)
-  t.equal(day.stepMs, 2 * minuteMs)
-  const expected = Array.from({ length: 721 }, (_, at) => Math.floor((at + 59) / 30))
-  t.same(
-    day.cores,
-    expected,
-    'the unfinished last step is computed from the high-resolution frames',
-  )
-  t.equal(history.bytes, (360 + 720 + 72) * rowBytesOf('units'), 'older frames are gone')
-})
+t.test(
+  'a history keeps the last hour in 10 s steps, and the last day in 2 min steps',
+  async (t) => {
+    const history = new History()
+    const nowMs = record(history, midnightMs, 26 * hourMs)
+    const hour = read(history, hourMs, nowMs)
+    t.same([hour.stepMs, hour.cores], [stepMs, Array<number>(360).fill(25)])
+    const day = read(history, historyMs, nowMs)
+    t.equal(day.stepMs, 2 * minuteMs)
+    const expected = Array.from({ length: 721 }, (_, at) => Math.floor((at + 59) / 30))
+    t.same(
+      day.cores,
+      expected,
+      'the unfinished last step is computed from the high-resolution frames',
+    )
+    t.equal(history.bytes, (360 + 720 + 72) * rowBytesOf('units'), 'older frames are gone')
+  },
+)
 
 t.test('an outage is a gap, and the last minutes before it are not lost', async (t) => {
   const history = new History()
@@ -63,9 +69,9 @@ t.test(
     }
     const nowMs = midnightMs + 3 * hourMs
     const firstPoints = () => read(history, historyMs, nowMs).cores.slice(0, 2)
-    t.strictSame(firstPoints(), [1, null], 'from the finer frames')
+    t.strictSame(firstPoints(), [1, null], 'the average is right before downsampling')
     runWithoutYielding(history.downsample(nowMs))
-    t.strictSame(firstPoints(), [1, null], 'from the coarse frames')
+    t.strictSame(firstPoints(), [1, null], 'the average is right after downsampling')
   },
 )
 
@@ -87,7 +93,7 @@ t.test('a wall clock that is wrong for a minute costs a minute of history', asyn
   }
 })
 
-t.test('another history gets the frames that it lacks, the newest first', async (t) => {
+t.test('a member gets its missing frames from the leader, the newest first', async (t) => {
   const [leader, member] = [new History(), new History()]
   const nowMs = record(leader, midnightMs, 3 * hourMs)
   record(member, midnightMs + hourMs, 100 * minuteMs)

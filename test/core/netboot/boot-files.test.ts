@@ -29,14 +29,14 @@ const bootFilesOfNode = (binary: string, files: readonly string[] = []): BootFil
   binary: { sha256: binary.repeat(64), size: 7 },
 })
 
-t.test('a boot node wants the files of all images, and the binaries of the other nodes', (t) => {
+t.test('a boot node needs the files of all images, and the binaries of the other nodes', (t) => {
   const images = [image(file('1'), file('2')), image(file('2'), file('3'))]
   const others = ['a', 'b', 'c', 'd', 'd', 'e', 'a'].map((digit) => bootFilesOfNode(digit))
   const wanted = wantedFiles(images, others, 'a'.repeat(64))
   t.same(
     wanted.map(({ sha256 }) => sha256[0]),
     ['1', '2', '3', 'd', 'b', 'c'],
-    'at most three binaries, the most common ones',
+    'only the three most common binaries are needed',
   )
   t.end()
 })

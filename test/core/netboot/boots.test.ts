@@ -125,7 +125,7 @@ t.test('phones and running machines also use DHCP, but do not boot', (t) => {
     ],
     boot,
   )
-  t.equal(renewed, boot, 'hours after its boot')
+  t.equal(renewed, boot, 'DHCP traffic long after a boot does not change its stages')
   t.end()
 })
 
@@ -194,11 +194,15 @@ t.test('a boot loop is diagnosed by the stage at which each boot ended', (t) => 
   t.equal(next.earlierEnds.length, 3)
   t.match(findProblem(next, 271 * second), { cause: /no driver/ })
   const joined = admission({ decidedMs: 275 * second, requestedMs: 275 * second })
-  t.same(withRecords(next, joined, undefined).earlierEnds, [], 'until it joins')
+  t.same(
+    withRecords(next, joined, undefined).earlierEnds,
+    [],
+    'joining clears the earlier failed boots',
+  )
   t.end()
 })
 
-t.test('the lists of several boot nodes make one timeline', (t) => {
+t.test('the stages that several boot nodes observed are merged into one timeline', (t) => {
   // Both nodes receive the broadcasts. The second one serves the system, because the first one has stopped.
   const firstNode = bootOf(untilKernel)
   const secondNode = bootOf([
@@ -215,7 +219,7 @@ t.test('the lists of several boot nodes make one timeline', (t) => {
   t.end()
 })
 
-t.test('records of an earlier run of the machine do not count', (t) => {
+t.test('records from before the current boot are ignored', (t) => {
   const boot = bootOf(untilKernel)
   const earlier = admission({ requestedMs: 1, decidedMs: 2 })
   const lostDuringTheBoot = machine('lost', 102)
@@ -226,7 +230,11 @@ t.test('records of an earlier run of the machine do not count', (t) => {
     'may not join',
   )
   const withDisk = withRecords(boot, earlier, machine('ready', 140))
-  t.equal(stageText(currentStage(withDisk)), 'is ready', 'a machine that kept its key')
+  t.equal(
+    stageText(currentStage(withDisk)),
+    'is ready',
+    'a machine that kept its key needs no new admission',
+  )
   t.end()
 })
 
@@ -282,7 +290,11 @@ t.test('a machine is not stuck if its image is not meant to join the cluster', (
   t.equal(findProblem(boot as Boot, 60 * minute), undefined)
   const before = { status: 'lost', statusSinceMs: 30 * minute } as MachineRecord
   const known = withRecords(boot as Boot, { state: 'joined' } as AdmissionRecord, before)
-  t.equal(stageText(currentStage(known)), started, 'it ran Jangada before')
+  t.equal(
+    stageText(currentStage(known)),
+    started,
+    'records from an earlier boot of Jangada are ignored',
+  )
   t.end()
 })
 

@@ -78,7 +78,10 @@ t.test('every reply follows the rules that firmware and relays require', (t) => 
   t.equal(toHex(offer.bytes.subarray(28, 44)), '52540012345600000000000000000000', 'chaddr')
   t.ok(offer.bytes.length >= 300, 'relays drop shorter replies')
   const end = offer.bytes.lastIndexOf(255)
-  t.ok(end > 240 && offer.bytes.subarray(end + 1).every((byte) => byte === 0), 'zeros after 255')
+  t.ok(
+    end > 240 && offer.bytes.subarray(end + 1).every((byte) => byte === 0),
+    'only zeros follow the end option',
+  )
   t.equal(offer.siaddr, '10.77.0.10')
   t.equal(
     offer.hexOfOption(option.serverIdentifier),
@@ -207,7 +210,7 @@ t.test('an operating system or a phone gets an address and no boot file', (t) =>
   t.end()
 })
 
-t.test('firmware for which no loader is built gets no reply', (t) => {
+t.test('firmware of an architecture without a boot loader gets no reply', (t) => {
   for (const architecture of [11, 31]) {
     const client = biosRom.map(([code, value]) =>
       code === option.clientArchitecture
@@ -222,7 +225,7 @@ t.test('firmware for which no loader is built gets no reply', (t) => {
   t.end()
 })
 
-t.test('a new machine gets a binding before it gets a reply', (t) => {
+t.test('a new machine gets a binding (a stored address) before it gets a reply', (t) => {
   t.same(decisionFor({ type: 'discover', client: biosRom }, machineWithoutBinding), {
     kind: 'needs-binding',
     mac,
@@ -253,7 +256,7 @@ t.test('an expired binding is renewed in the store before the machine gets a rep
   t.equal(
     decisionOf({ type: 'request', extraOptions: [requestedIpOption('10.77.0.9')] }),
     'reply',
-    'a NAK',
+    'a request for another address is answered (with a NAK) at once',
   )
   t.end()
 })

@@ -35,11 +35,11 @@ t.test('MAC addresses and UUIDs are parsed, formatted and compared', (t) => {
   }
   t.equal(parseUuid('C0FFEE00-1122-3344-5566-778899AABBCC'), uuid)
   t.equal(formatUuid(uuid), 'c0ffee00-1122-3344-5566-778899aabbcc')
-  t.equal(parseUuid('0'.repeat(32)), undefined, 'the firmware never got a UUID')
+  t.equal(parseUuid('0'.repeat(32)), undefined, 'all zeros means that there is no UUID')
   t.equal(parseUuid('f'.repeat(32)), undefined)
   t.equal(uuidFromOption97(new Uint8Array(17).fill(5)), undefined, 'the type byte is not 0')
   const swapped = '00eeffc0221144335566778899aabbcc'
-  t.ok(sameMachineUuid(uuid, swapped as Uuid), 'the same UUID in the byte order of SMBIOS')
+  t.ok(sameMachineUuid(uuid, swapped as Uuid), 'the byte order of SMBIOS also matches')
   t.notOk(sameMachineUuid(uuid, `${uuid.slice(0, 31)}d` as Uuid))
   t.end()
 })
@@ -49,8 +49,16 @@ t.test('a pool gives each machine its own address', (t) => {
   const pool = defaultPool(subnet)
   t.equal(`${formatIpv4(pool.first)}-${formatIpv4(pool.last)}`, '10.77.0.128-10.77.0.254')
   t.equal(makePool(subnet, ip('10.77.0.20'), ip('10.77.0.10')), undefined)
-  t.equal(makePool(subnet, ip('10.77.0.20'), ip('10.77.0.255')), undefined, 'broadcast')
-  t.equal(makePool(subnet, ip('10.77.0.20'), ip('10.77.1.30')), undefined, 'another subnet')
+  t.equal(
+    makePool(subnet, ip('10.77.0.20'), ip('10.77.0.255')),
+    undefined,
+    'a pool cannot include the broadcast address',
+  )
+  t.equal(
+    makePool(subnet, ip('10.77.0.20'), ip('10.77.1.30')),
+    undefined,
+    'a pool cannot extend into another subnet',
+  )
 
   const taken = new Set<number>()
   const first = chooseAddress(pool, mac, (candidate) => taken.has(candidate))
@@ -91,11 +99,11 @@ t.test('a nonce is valid for one machine, until its expiry, under our key', (t) 
   }
   t.same(verify(nonce), { ...machine, expirySeconds: 1000 + nonceLifetimeSeconds })
   t.equal(verify(nonce, [new Uint8Array(32)]), 'forged')
-  t.type(verify(nonce, [new Uint8Array(32), key]), 'object', 'the key before the last rotation')
+  t.type(verify(nonce, [new Uint8Array(32), key]), 'object', 'the previous key is still accepted')
   const other = nonce.replace('525400123456', '525400123457')
-  t.equal(verify(other), 'forged', 'another MAC')
-  t.equal(verify(nonce.replace('.1600.', '.9600.')), 'forged', 'another date')
-  t.equal(verify(nonce.replace('0a4d0096', '0a4d0097')), 'forged', 'another address')
+  t.equal(verify(other), 'forged', 'a changed MAC is detected')
+  t.equal(verify(nonce.replace('.1600.', '.9600.')), 'forged', 'a changed expiry is detected')
+  t.equal(verify(nonce.replace('0a4d0096', '0a4d0097')), 'forged', 'a changed address is detected')
   for (const bad of ['', 'N1', nonce.slice(1), `${nonce}0`, nonce.toUpperCase(), `${nonce}\n`]) {
     t.equal(verify(bad), 'malformed')
   }

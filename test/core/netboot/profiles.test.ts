@@ -12,7 +12,7 @@ import {
 import type { ProfileRecord } from '../../../src/core/records/schemas/boot.ts'
 import { mac, uuid } from './clients.ts'
 
-/** The record with these settings. Throws if a value is not allowed. */
+/** A profile (the boot settings of a group of machines) with these values. Throws if a value is not allowed. */
 function profile(name: string, values: Readonly<Record<string, string>>): ProfileRecord {
   let record: ProfileRecord = { v: 1, name }
   for (const [setting, text] of Object.entries(values)) {
@@ -97,7 +97,7 @@ t.test('each setting round-trips, and an empty string removes it', (t) => {
   }
   t.same(
     Object.keys(texts),
-    // The API stores the cloud-config.
+    // `cloud-config` is left out, because the API stores it separately.
     profileSettings.flatMap(({ name }) => (name === 'cloud-config' ? [] : [name])),
   )
   let record = profile('one', texts)
@@ -140,24 +140,27 @@ t.test('malformed values are refused', (t) => {
   t.end()
 })
 
-t.test('a profile must select machines, and each machine only once', (t) => {
-  const image = { image: 'none' }
-  const first = profile('one', { 'match-mac': mac, 'match-serial': 'CZJ*' })
-  t.match(findProfileFault(profile('two', image), []), /selects no machines/)
-  t.match(
-    findProfileFault(profile('default', { 'match-mac': mac }), []),
-    /has no setting match-mac/,
-  )
-  t.match(
-    findProfileFault(profile('two', { 'match-mac': mac }), [first]),
-    /one already selects 52:54/,
-  )
-  t.equal(findProfileFault(profile('two', { 'match-serial': 'CZJ*' }), [first]), undefined)
-  t.equal(findProfileFault(profile('default', image), [first]), undefined)
-  const restricted = profile('default', { labels: 'restricted.zone=a' })
-  t.match(findProfileFault(restricted, []), /cannot give the label restricted\.zone/)
-  const voter = profile('two', { 'match-mac': mac, voter: 'yes' })
-  t.match(findProfileFault(voter, []), /voter=yes needs disk=yes/)
-  t.equal(findProfileFault(voter, [profile('default', { disk: 'yes' })]), undefined)
-  t.end()
-})
+t.test(
+  'a profile must select machines, and must not conflict with other profiles or settings',
+  (t) => {
+    const image = { image: 'none' }
+    const first = profile('one', { 'match-mac': mac, 'match-serial': 'CZJ*' })
+    t.match(findProfileFault(profile('two', image), []), /selects no machines/)
+    t.match(
+      findProfileFault(profile('default', { 'match-mac': mac }), []),
+      /has no setting match-mac/,
+    )
+    t.match(
+      findProfileFault(profile('two', { 'match-mac': mac }), [first]),
+      /one already selects 52:54/,
+    )
+    t.equal(findProfileFault(profile('two', { 'match-serial': 'CZJ*' }), [first]), undefined)
+    t.equal(findProfileFault(profile('default', image), [first]), undefined)
+    const restricted = profile('default', { labels: 'restricted.zone=a' })
+    t.match(findProfileFault(restricted, []), /cannot give the label restricted\.zone/)
+    const voter = profile('two', { 'match-mac': mac, voter: 'yes' })
+    t.match(findProfileFault(voter, []), /voter=yes needs disk=yes/)
+    t.equal(findProfileFault(voter, [profile('default', { disk: 'yes' })]), undefined)
+    t.end()
+  },
+)

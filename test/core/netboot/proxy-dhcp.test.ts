@@ -1,4 +1,7 @@
-/** Replies in proxy mode, alongside another DHCP server, as measured with EDK2 and iPXE. */
+/**
+ * Tests the replies in proxy mode, in which another DHCP server assigns the addresses. The expectations come from
+ * measurements with EDK2 and iPXE.
+ */
 import t from 'tap'
 import { fromHex, fromUtf8, toHex } from '../../../src/base/encoding/bytes.ts'
 import { decide, decideBootServerRequest } from '../../../src/core/netboot/dhcp/decide.ts'
@@ -102,12 +105,12 @@ t.test('in proxy mode, a node renews the leases of its cluster, and sends no NAK
   t.match(
     ask({ ciaddr: ip('10.77.0.40') }),
     { reason: 'proxy-mode' },
-    'a lease of the other server',
+    'the renewal of a lease from the other server gets no reply',
   )
   t.match(
     ask({ extraOptions: [requestedIpOption('10.77.0.150')] }),
     { reason: 'proxy-mode' },
-    'after a restart',
+    'a REQUEST after a restart gets no reply',
   )
   const chosen = ask({
     extraOptions: [requestedIpOption('10.77.0.40'), serverIdOption('10.77.0.1')],
@@ -124,7 +127,7 @@ t.test('a probe finds other DHCP servers, but no boot node of this cluster', (t)
   const packet = parse(encodeProbe(mac, probe.xid))
   const sender = { address: ip('10.77.0.11'), port: 68 }
   const refused = { kind: 'refused', fault: 'sender-mismatch' } as const
-  t.same(findClientSubnet(packet, sender, link.subnet, []), refused, 'boot nodes drop it')
+  t.same(findClientSubnet(packet, sender, link.subnet, []), refused, 'boot nodes drop the probe')
   const reply = decide(packet, { ...link, ownAddress: ip('10.77.0.1') }, machineWithBinding)
   const offer = reply.kind === 'reply' ? reply.reply.bytes : new Uint8Array()
   t.equal(findOfferingServer(offer, ip('10.77.0.1'), probe), ip('10.77.0.1'))
@@ -136,7 +139,11 @@ t.test('a probe finds other DHCP servers, but no boot node of this cluster', (t)
   )
   const bytes = proxyOffer.kind === 'reply' ? proxyOffer.reply.bytes : new Uint8Array()
   const xid = parse(bytes).xid
-  t.equal(findOfferingServer(bytes, ip('10.77.0.1'), { mac, xid }), undefined, 'another proxy')
+  t.equal(
+    findOfferingServer(bytes, ip('10.77.0.1'), { mac, xid }),
+    undefined,
+    'the offer of another proxy is ignored',
+  )
   t.end()
 })
 

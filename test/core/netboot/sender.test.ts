@@ -38,7 +38,7 @@ const linkSubnet = '10.77.0.0/24'
 t.test('a client without an address sends from 0.0.0.0, port 68', (t) => {
   for (const fields of [discovering, selecting, declining, rebooting]) {
     t.equal(resultOf(fields), linkSubnet, fields.type)
-    t.equal(resultOf(fields, unspecified, 40_000), 'sender-mismatch', 'from another port')
+    t.equal(resultOf(fields, unspecified, 40_000), 'sender-mismatch', 'another port is refused')
   }
   const rebinding = { type: 'request', ciaddr: clientAddress } as const
   t.equal(resultOf(rebinding), linkSubnet, 'systemd-networkd rebinds without its address')
@@ -81,8 +81,8 @@ t.test('a relay forwards packets only for the subnets that list it', (t) => {
   t.equal(ask('10.6.0.1', '10.6.0.1'), '10.6.0.0/24')
   t.equal(ask('10.6.0.1', '10.77.0.1'), 'unknown-relay')
   t.equal(ask('10.5.0.1', '10.5.0.2'), 'unknown-relay')
-  t.equal(ask('10.7.0.1', '10.7.0.1'), 'unknown-relay', 'a subnet without settings')
-  t.equal(ask('10.77.0.4', '10.77.0.4'), 'unknown-relay', "this node's own subnet")
+  t.equal(ask('10.7.0.1', '10.7.0.1'), 'unknown-relay', 'an unconfigured subnet is refused')
+  t.equal(ask('10.77.0.4', '10.77.0.4'), 'unknown-relay', "this node's own subnet is refused")
   t.equal(ask('10.5.0.1', '0.0.0.0'), 'unknown-relay')
   t.end()
 })
@@ -93,9 +93,9 @@ t.test('a relay on another subnet identifies the client’s subnet by link selec
     return resultOf({ type: 'discover', giaddr: ip('10.5.0.1'), extraOptions }, ip('10.6.0.1'), 67)
   }
   t.equal(ask('01020001050406000001'), 'unknown-relay')
-  t.equal(ask('0102000105040a060001'), '10.6.0.0/24', 'by an address')
-  t.equal(ask('0102000105040a060000'), '10.6.0.0/24', 'by the subnet itself')
-  t.equal(ask('0102000105040a05'), 'unknown-relay', 'a damaged option')
+  t.equal(ask('0102000105040a060001'), '10.6.0.0/24', 'the option may hold a host address')
+  t.equal(ask('0102000105040a060000'), '10.6.0.0/24', 'the option may hold the network address')
+  t.equal(ask('0102000105040a05'), 'unknown-relay', 'a damaged option selects no subnet')
   t.end()
 })
 

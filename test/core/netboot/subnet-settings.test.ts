@@ -118,21 +118,24 @@ t.test('settings that contradict each other are refused with the reason', (t) =>
   t.end()
 })
 
-t.test('a subnet with a relay defaults to it as the router, and to full mode', (t) => {
-  const node = { router: ip('192.168.1.1'), nameServers: [ip('192.168.1.2')] }
-  const relay = '192.168.1.1,10.77.0.1'
-  const behindRelay = { router: '10.77.0.1', 'name-servers': '192.168.1.2', dhcp: 'full' }
-  t.match(effectiveTexts(withSettings({ relay }), node), behindRelay)
-  const faultOf = (values: Readonly<Record<string, string>>) =>
-    findSubnetFault(withSettings(values), [])
-  t.equal(faultOf({ relay }), undefined)
-  t.match(faultOf({ relay, dhcp: 'auto' }), 'dhcp=auto does not work with a relay')
-  t.match(faultOf({ relay, router: 'none' }), 'machines behind a relay need a router')
-  t.match(faultOf({ relay: '192.168.1.1' }), 'machines behind a relay need a router')
-  t.equal(faultOf({ relay: '192.168.1.1', router: '10.77.0.3' }), undefined)
-  t.match(faultOf({ relay, range: '10.77.0.1-10.77.0.9' }), 'contains 10.77.0.1')
-  t.end()
-})
+t.test(
+  'on a subnet with a relay, the default router is the relay, and the default is dhcp=full',
+  (t) => {
+    const node = { router: ip('192.168.1.1'), nameServers: [ip('192.168.1.2')] }
+    const relay = '192.168.1.1,10.77.0.1'
+    const behindRelay = { router: '10.77.0.1', 'name-servers': '192.168.1.2', dhcp: 'full' }
+    t.match(effectiveTexts(withSettings({ relay }), node), behindRelay)
+    const faultOf = (values: Readonly<Record<string, string>>) =>
+      findSubnetFault(withSettings(values), [])
+    t.equal(faultOf({ relay }), undefined)
+    t.match(faultOf({ relay, dhcp: 'auto' }), 'dhcp=auto does not work with a relay')
+    t.match(faultOf({ relay, router: 'none' }), 'machines behind a relay need a router')
+    t.match(faultOf({ relay: '192.168.1.1' }), 'machines behind a relay need a router')
+    t.equal(faultOf({ relay: '192.168.1.1', router: '10.77.0.3' }), undefined)
+    t.match(faultOf({ relay, range: '10.77.0.1-10.77.0.9' }), 'contains 10.77.0.1')
+    t.end()
+  },
+)
 
 t.test('a subnet is named by any of its addresses', (t) => {
   const parsed = parseSubnet('10.77.0.10/24')

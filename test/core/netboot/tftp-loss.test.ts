@@ -136,7 +136,7 @@ class Client {
 interface Outcome {
   readonly isComplete: boolean
   readonly ms: number
-  /** The number of DATA packets that the server sent, for each block of the file. */
+  /** The average number of DATA packets that the server sent per block of the file. */
   readonly sentPerBlock: number
 }
 

@@ -76,7 +76,7 @@ t.test('a client without options gets 512-byte blocks and an empty last block', 
   t.same(blocks(last), [3])
   t.equal(sentPackets(last)[0]?.length, 4, 'the file is a multiple of the block size')
   t.equal(outcome(receive(transfer, ack(3))), 'complete')
-  t.same(receive(transfer, ack(3)), [], 'nothing after the end')
+  t.same(receive(transfer, ack(3)), [], 'nothing is sent after the end')
   t.end()
 })
 
@@ -106,7 +106,7 @@ t.test(
     const [first] = sentPackets(transfer.start())
     let nowMs = 0
     for (const waitMs of retransmitAfterMs.slice(0, -1)) {
-      t.same(transfer.step({ kind: 'tick' }, nowMs + waitMs - 1), [], 'not before the timeout')
+      t.same(transfer.step({ kind: 'tick' }, nowMs + waitMs - 1), [], 'nothing is resent early')
       nowMs += waitMs
       t.same(sentPackets(transfer.step({ kind: 'tick' }, nowMs)), [first])
     }
@@ -135,7 +135,7 @@ t.test('a lost block is retransmitted sooner to a fast client', (t) => {
   transfer.start()
   receive(transfer, ack(1), 20)
   t.same(blocks(receive(transfer, ack(2), 40)), [3])
-  t.equal(transfer.deadlineMs, 120, 'four times the last round-trip time')
+  t.equal(transfer.deadlineMs, 120, 'the timeout is four times the last round-trip time')
   t.same(blocks(transfer.step({ kind: 'tick' }, 120)), [3])
   t.equal(transfer.deadlineMs, 620, 'the next timeout allows for a slow client')
   t.end()
@@ -147,7 +147,7 @@ t.test('a repeated ACK does not double the packets (the sorcerer’s apprentice)
   t.same(blocks(receive(transfer, ack(1))), [2])
   t.same(receive(transfer, ack(1)), [])
   t.same(receive(transfer, ack(0)), [])
-  t.same(receive(transfer, ack(9)), [], 'an ACK of a block that was never sent')
+  t.same(receive(transfer, ack(9)), [], 'an ACK of an unsent block is ignored')
   t.end()
 })
 

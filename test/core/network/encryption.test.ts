@@ -11,7 +11,10 @@ const keyOf = (byte: number) => ({ publicKey: Buffer.alloc(32, byte).toString('b
 const [first, second, third] = [keyOf(1), keyOf(2), keyOf(255)]
 const plain = { reason: 'no-wg-program' }
 
-/** The machines have written their reports in the order of the keys of `reports`. */
+/**
+ * Returns the encryption records that are accepted, by machine. The machines have written their `reports` in the order
+ * of the object's properties.
+ */
 function accept(
   reports: Record<string, EncryptionRecord | undefined>,
   current: Record<string, EncryptionRecord> = {},
@@ -35,7 +38,7 @@ t.test('a machine cannot take the key of another one', async (t) => {
   t.strictSame(
     accept({ thief: first, owner: first }, current),
     current,
-    'the owner has written last',
+    'the owner keeps its key, although the thief wrote its report first',
   )
   t.strictSame(accept({ thief: first, owner: undefined }, current), current)
   t.strictSame(accept({ owner: third, thief: third }, current), { ...current, owner: third })

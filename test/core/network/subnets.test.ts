@@ -46,11 +46,17 @@ t.test('a machine keeps its subnet while containers may run on it', async (t) =>
   t.same(assign(machines, current), { a: current.a, b: current.b })
 })
 
-t.test('after a change of the range, only machines without containers move', async (t) => {
-  const current = { a: '10.192.0.0/22', b: '10.192.4.0/22' }
-  const more = { range: '172.20.0.0/16', inUse: new Set(['a']) }
-  t.same(assign([machine('a'), machine('b')], current, more), { a: current.a, b: '172.20.0.0/22' })
-})
+t.test(
+  'after a change of the range, only machines without containers get a new subnet',
+  async (t) => {
+    const current = { a: '10.192.0.0/22', b: '10.192.4.0/22' }
+    const more = { range: '172.20.0.0/16', inUse: new Set(['a']) }
+    t.same(assign([machine('a'), machine('b')], current, more), {
+      a: current.a,
+      b: '172.20.0.0/22',
+    })
+  },
+)
 
 t.test('a machine gets no subnet when the range is full', async (t) => {
   const machines = ['a', 'b', 'c', 'd', 'e'].map((id) => machine(id))

@@ -38,7 +38,7 @@ t.test(
   },
 )
 
-t.test('a port never mixes two services, even while its owner is not ready', async (t) => {
+t.test('a port forwards to only one service, even while that service is not ready', async (t) => {
   t.same(backends([endpoint('x'), endpoint('y', { service: 'api@.service' })]), ['y'])
   t.same(backends([endpoint('x'), endpoint('y', { service: 'api@.service', isReady: false })]), [])
 })
@@ -63,16 +63,19 @@ t.test(
   },
 )
 
-t.test('only the machine that reports an address inside the overlay is left out', async (t) => {
-  const subnets = [...input.subnets, { v: 1, machine: 'liar', subnet: '10.192.8.0/22' } as const]
-  const addressOf = (id: string) => (id === 'liar' ? '10.192.4.9' : input.addressOf(id))
-  t.same(
-    tablesFor({ ...input, subnets, addressOf })?.peers.map(({ subnet }) => subnet),
-    ['10.192.4.0/22'],
-  )
-})
+t.test(
+  'a machine that reports an address inside the overlay is dropped from the peers, and no other machine is',
+  async (t) => {
+    const subnets = [...input.subnets, { v: 1, machine: 'liar', subnet: '10.192.8.0/22' } as const]
+    const addressOf = (id: string) => (id === 'liar' ? '10.192.4.9' : input.addressOf(id))
+    t.same(
+      tablesFor({ ...input, subnets, addressOf })?.peers.map(({ subnet }) => subnet),
+      ['10.192.4.0/22'],
+    )
+  },
+)
 
-t.test('a machine whose record has no plain IPv4 address is left out', async (t) => {
+t.test('a machine whose record has no plain IPv4 address is not a peer', async (t) => {
   t.equal(tablesFor(input)?.peers.length, 1)
   for (const address of ['n2.example', '192.168.0.2 dev eth0', '::ffff:192.168.0.2'])
     t.same(

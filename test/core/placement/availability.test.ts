@@ -71,6 +71,6 @@ t.test('the scheduler needs the run states of instances only while a unit is wai
     runStates: allRunning,
     movesMax: undefined,
   })
-  t.same([decisions.length, waitsForCapacity], [2, false], 'then one instance makes room for it')
+  t.same([decisions.length, waitsForCapacity], [2, false], 'when all run, one is preempted')
   t.end()
 })

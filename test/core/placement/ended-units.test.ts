@@ -56,7 +56,7 @@ t.test('an ended unit with several placements keeps the one where it ended', (t)
   t.end()
 })
 
-t.test('an ended unit moves only if other units follow it', (t) => {
+t.test('an ended unit moves only if another unit needs it through MachineOf=', (t) => {
   const dependent = unit('web.service', { machineOf: [name] })
   const machines = [machine(1, {}, 'lost'), machine(2)]
   const placements = [...placementsOn(1), { unit: unitName('web.service'), machine: id(1) }]

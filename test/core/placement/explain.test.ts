@@ -1,4 +1,7 @@
-/** Some obstacles clear by themselves. For the rest, the explanation suggests a remedy. */
+/**
+ * Tests how `jangada why` explains an *obstacle*: a reason why a machine cannot take a unit. Some obstacles are
+ * temporary. For the others, the explanation suggests a remedy.
+ */
 import t from 'tap'
 import { gib, machine, unit, placementReasons } from './fixture.ts'
 

@@ -1,6 +1,6 @@
 /**
- * Random small clusters, and random changes to them. They use few names, so that many rules apply to the same
- * units.
+ * Generates *histories* for property tests: random sequences of changes to a small cluster. They use few names, so that
+ * many rules apply to the same units.
  */
 import { deepStrictEqual } from 'node:assert/strict'
 import type { MachineId, UnitName } from '../../../src/base/ids.ts'
@@ -156,8 +156,8 @@ type Step =
     }
   | { readonly kind: 'volume' | 'volumeGone'; readonly volume: SchedulerVolume }
   /**
-   * The scheduler makes a plan, and the store commits only its first decisions. `committedPart` is their
-   * share of all decisions: 1 for all of them.
+   * The scheduler makes a plan, and the store commits a prefix of its decisions. `committedPart` is the fraction that
+   * is committed, from 0 to 1.
    */
   | ({ readonly kind: 'plan'; readonly committedPart: number } & PlanLimits)
 

@@ -10,7 +10,10 @@ import type { SchedulerUnit, Snapshot } from '../../../src/core/placement/types.
 import { gib, id, machine, unit } from './fixture.ts'
 
 const machineCount = 400
-/** Must exceed the number of rules: a part may check one unit on every machine, and each rule reads the unit once. */
+/**
+ * Must exceed the number of placement rules. Otherwise a part that checks one unit on every machine would exceed
+ * `readsMax`, because each rule reads the unit once per machine.
+ */
 const unitsPerMachine = 12
 /**
  * A part must make fewer reads than this. A pass over all units makes at least as many, so no part contains a

@@ -105,7 +105,8 @@ t.test(
       fc.property(snapshotArbitrary, ({ machines, rules, wanted, placed, needs }) => {
         const units = names.map((name, at) => {
           const own = rules[at] as PlacementRules
-          // The scheduler never gets combinations of rules that are refused at submit, as in fleet.
+          // Remove the combinations of rules that are refused at submit (as in fleet), because the scheduler never sees
+          // them.
           const machineOf = own.global ? [] : own.machineOf.filter((peer) => peer !== name)
           const replaces = own.global || own.conflicts.length > 0 ? [] : own.replaces
           return unit(name, { ...own, machineOf, replaces }, wanted[at], needs[at])

@@ -1,6 +1,6 @@
 /**
- * Units of higher priority take the capacity of others, but never in an endless cycle. A unit whose
- * `MachineOf=` names another unit is its dependent: it runs on the same machine.
+ * Units of higher priority take the capacity of others, but never in an endless cycle. A unit with `MachineOf=x` is a
+ * *dependent* of x, and *follows* x: it runs on the same machine.
  */
 import t from 'tap'
 import { unitName } from '../../../src/base/ids.ts'
@@ -29,7 +29,7 @@ t.test('a unit of higher priority is placed first and preempts units of lower pr
     units: [lowPriorityUnit, mid, high],
     placements: [],
   })
-  t.same(fresh.where, { 'z-high.service': [1] }, 'whatever their names')
+  t.same(fresh.where, { 'z-high.service': [1] }, 'priority wins over name order')
 
   const twoMachines = [machine(1), machine(2)]
   const before = applyPlan({

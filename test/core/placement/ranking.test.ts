@@ -105,7 +105,7 @@ t.test('a machine on which the unit failed recently is the last resort', async (
   const others = [unit('b.service'), unit('c.service')]
   const placements = others.map(({ name }) => ({ unit: name, machine: id(3) }))
   const snapshot = { machines: threeMachines, units: [crashed, ...others], placements }
-  t.same(applyPlan(snapshot).where['a.service'], [3], 'although other machines have fewer units')
+  t.same(applyPlan(snapshot).where['a.service'], [3], 'machine 3 wins despite having more units')
   t.match(
     placementReasons(snapshot, crashed).map(({ text }) => text),
     [

@@ -24,7 +24,7 @@ t.test(
     const [first, ...others] = placements
     const moving = { ...snapshot, placements: [{ ...first!, isMoving: true }, ...others] }
     const started = applyPlan(moving)
-    t.same(started.where['a.service'], [1, 2], 'both copies, until the new one runs')
+    t.same(started.where['a.service'], [1, 2], 'both copies stay until the new one runs')
     const withNewCopy = (isRunning: boolean) => ({
       ...started.after,
       placements: started.after.placements.map((each) =>
@@ -41,7 +41,7 @@ t.test(
 )
 
 t.test(
-  'a rebalance considers preferences and spread, and skips units that may not move',
+  'a rebalance considers preferences and spread, and skips units that must not move',
   async (t) => {
     const machines = [machine(1), machine(2, { disk: 'ssd' }), machine(3, { zone: 'b' })]
     const units = [
@@ -100,6 +100,6 @@ t.test('repeated rebalances do not move packed and spread units back and forth',
     'c.service is alone on its machine, and no packed unit moves there',
   )
   t.same(movesOf(1, 1, 1), ['c.service 2'])
-  t.same(movesOf(1, 2, 3), ['a.service 2'], 'packed units move together')
+  t.same(movesOf(1, 2, 3), ['a.service 2'], 'packed units end up on one machine')
   t.end()
 })

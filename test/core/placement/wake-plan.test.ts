@@ -32,25 +32,28 @@ t.test('only as many machines are woken as the waiting units fill', async (t) =>
   t.same(woken({ machines, units: needing(2, 2) }), [])
   t.same(woken({ machines, units: needing(2, 4) }), [2])
   t.same(woken({ machines, units: needing(2, 5) }), [2, 3])
-  t.same(woken({ machines, units: needing(5, 1) }), [], 'a unit that is too large for all')
+  t.same(woken({ machines, units: needing(5, 1) }), [], 'an oversized unit wakes nothing')
   const large = off(5, { capacity: { memoryBytes: 16 * gib, nanoCpus: 2e9 } })
   t.same(woken({ machines: [...machines, large], units: needing(2, 7) }), [5])
   const farm = range(2 * wakesMax).map((n) => off(n))
   t.equal(woken({ machines: farm, units: needing(4, 100) }).length, wakesMax)
 })
 
-t.test('held-back instances wake machines like the instance that waits', async (t) => {
-  const machines = range(4).map((n) => off(n))
-  const [like, ...names] = needing(4, 3).map(({ name }) => name)
-  const heldBack = [{ like: like!, names }]
-  t.same(woken({ machines, units: needing(4, 1) }, { heldBack }), [1, 2, 3])
-  t.same(woken({ machines, units: needing(5, 1) }, { heldBack }), [], 'too large for all')
-  t.same(woken({ machines }, { heldBack }), [], 'the instance was deleted meanwhile')
-  const inGroup = unit(like!, { group: 'row-1' }, true, { memoryBytes: 4 * gib })
-  t.same(woken({ machines, units: [inGroup] }, { heldBack }), [1], 'a group does not grow')
-})
+t.test(
+  'held-back job instances wake machines as if they were copies of the waiting instance',
+  async (t) => {
+    const machines = range(4).map((n) => off(n))
+    const [like, ...names] = needing(4, 3).map(({ name }) => name)
+    const heldBack = [{ like: like!, names }]
+    t.same(woken({ machines, units: needing(4, 1) }, { heldBack }), [1, 2, 3])
+    t.same(woken({ machines, units: needing(5, 1) }, { heldBack }), [], 'oversized ones wake none')
+    t.same(woken({ machines }, { heldBack }), [], 'the instance was deleted meanwhile')
+    const inGroup = unit(like!, { group: 'row-1' }, true, { memoryBytes: 4 * gib })
+    t.same(woken({ machines, units: [inGroup] }, { heldBack }), [1], 'a group member is not copied')
+  },
+)
 
-t.test('the rules of the units choose the machines', async (t) => {
+t.test('the placement rules of the waiting units decide which machines are woken', async (t) => {
   const machines = [off(1), off(2), off(3, { metadata: { gpu: 'yes' } })]
   const gpu = unit('gpu.service', { metadata: { gpu: ['yes'] } })
   t.same(woken({ machines, units: [unit('any.service'), gpu] }), [3], 'one machine takes both')
@@ -63,7 +66,7 @@ t.test('the rules of the units choose the machines', async (t) => {
   t.same(
     woken({ machines, units: [withVolume], volumes, placements }),
     [2],
-    'a unit that is still placed there',
+    'the machine is also woken if the unit is still placed there',
   )
 })
 
@@ -87,10 +90,14 @@ t.test('no machine is woken if capacity will be free soon', async (t) => {
   const machines = [off(1), { ...machine(2), engineDown: true } as const]
   t.same(woken({ machines, units }), [1])
   const whileStarting = planOf({ machines, units }, { starting: new Set([id(2)]) })
-  t.same(whileStarting, { wakes: [], reserved: new Set([id(2)]) }, 'an engine that still starts')
+  t.same(whileStarting, { wakes: [], reserved: new Set([id(2)]) }, 'a starting engine is awaited')
   const { name, needs } = needing(4, 2)[1]!
   const leaving = [{ unit: name, machine: id(2), needs }]
-  t.same(woken({ machines: [off(1), machine(2)], units, leaving }), [], 'a container that stops')
+  t.same(
+    woken({ machines: [off(1), machine(2)], units, leaving }),
+    [],
+    'a stopping unit is awaited',
+  )
 })
 
 t.test('a machine is woken for a fenced unit that must leave its machine', async (t) => {

@@ -9,7 +9,7 @@ t.test('the idle time starts again after use, and after a boot', async (t) => {
   t.same(times.idleMachines(['a', 'b', 'c'], 100, 1150), ['b', 'a'], 'c was off in between')
 })
 
-t.test('using a machine does not shorten its backoff', async (t) => {
+t.test('using a machine does not shorten the backoff after its failed power-off', async (t) => {
   const times = new IdleTimes()
   times.backOff('a', 0)
   times.markUsed('a', 10)

@@ -17,7 +17,7 @@ t.test(
   },
 )
 
-t.test('a shutdown is cancelled if the machine becomes a member, or on timeout', async (t) => {
+t.test('a shutdown is cancelled if the machine becomes a Raft member, or on timeout', async (t) => {
   const off = { state: 'off', cause: 'operator' } as const
   t.equal(stepOf({ ...off, state: 'draining' }, { isMember: true }), 'cancel')
   t.equal(stepOf(off, { isMember: true }), 'cancel')

@@ -30,7 +30,7 @@ t.test('an empty machine stays on if the cluster needs it, or if it would lose d
   t.match(withCondition('EngineReady', false), 'engine is down')
   t.match(withCondition('ReadonlyFilesystem', true), 'read-only')
   t.equal(withCondition('DiskPressure', true), undefined)
-  t.equal(why({ volume: 'data' }), undefined, 'a disk keeps an unused volume')
+  t.equal(why({ volume: 'data' }), undefined, 'an unused volume on a disk survives a power-off')
   t.match(why({ volume: 'data' }, { durable: false }), 'data would be deleted')
   t.match(why({ volume: 'data', usedVolume: 'data' }), 'uses its volume data')
   t.match(why({ upgrade: { state: 'running', absent: [] } }), 'upgrade')
@@ -50,7 +50,11 @@ t.test('the last Wake-on-LAN sender and the last boot node of a link stay on', a
   t.equal(why([neighbour]), undefined)
   t.match(why([machine('10.0.9.2')]), 'no other machine on 10.0.1.0/24')
   t.match(why([{ ...neighbour, status: 'lost' }]), 'no other machine')
-  t.match(why([{ ...neighbour, power }]), 'no other machine', 'a neighbour that shuts down')
+  t.match(
+    why([{ ...neighbour, power }]),
+    'no other machine',
+    'a neighbour that shuts down is no sender',
+  )
   const sleeper = machine('10.0.2.7', { status: 'lost', power })
   t.match(why([neighbour, sleeper]), 'no other machine on 10.0.2.0/24')
 

@@ -9,7 +9,7 @@ t.test('waking pauses after a whole batch has failed, then tries one machine', a
   t.equal(
     backoff.concurrentWakeupsMax(minutes(5)),
     Infinity,
-    'a single machine is replaced immediately',
+    'after a single failure, another machine may be woken immediately',
   )
   t.equal(backoff.recordFailure(0, minutes(5)), minutes(10))
   t.equal(backoff.recordFailure(0, minutes(5)), undefined, 'one batch causes one pause')

@@ -1,6 +1,6 @@
 /**
  * A whole Raft group in memory, with a network that loses, repeats, delays and reorders messages,
- * and disks that forget unsynced writes. Each seed gives one history. `Safety` checks every step.
+ * and disks that forget unsynced writes. The same seed always produces the same run. `Safety` checks every step.
  */
 import { assert } from '../../../src/base/assert.ts'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'

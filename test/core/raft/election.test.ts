@@ -80,7 +80,7 @@ t.test('a candidate with a majority does not lead before its own vote is durable
 t.test('in a joint configuration an election needs both majorities', async (t) => {
   const subject = new MemberWithScriptedPeers(joint([1, 4, 5], [1, 2, 3]))
   subject.campaign({ votesFrom: [4, 5] })
-  t.equal(subject.status.role, 'candidate', 'no majority of the outgoing voters')
+  t.equal(subject.status.role, 'candidate', 'it lacks a majority of the outgoing voters')
   subject.campaign({ votesFrom: [2, 4] })
   t.equal(subject.status.role, 'leader')
 })
@@ -89,7 +89,7 @@ t.test('a machine that lost its disk does not vote under its old member id', asy
   // Five voters. Voter 4 lost its disk and came back with id 6, which is in no configuration.
   const subject = new MemberWithScriptedPeers(restoredWithVoters(1, 2, 3, 4, 5))
   subject.campaign({ votesFrom: [2, 6] })
-  t.equal(subject.status.role, 'candidate', 'two of five voters, and one vote that does not count')
+  t.equal(subject.status.role, 'candidate', 'the vote of id 6 is ignored, so it has two of five')
   subject.receive({
     kind: 'voteResponse',
     from: id(3),
@@ -156,7 +156,7 @@ t.test('leadership is handed over within one round trip', async (t) => {
   leader.step({ kind: 'transfer', to })
   const [dropped] = cluster.propose(leader, 'too late')
   cluster.settle()
-  t.equal(cluster.leader?.id, to, 'no time had to pass')
+  t.equal(cluster.leader?.id, to, 'the transfer needed no timer')
   t.match(cluster.effects.find(({ effect }) => effect.kind === 'proposalDropped')?.effect, {
     proposalId: dropped,
     reason: 'transferring',

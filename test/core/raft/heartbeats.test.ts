@@ -63,7 +63,7 @@ t.test('a follower with unanswered appends gets heartbeats, as its disk may be s
   heartbeatsDuringWrites(subject, 50, [2, 3])
   const { 2: two, 3: three } = heartbeatsDuringWrites(subject, 300, [2])
   t.equal(two, 0)
-  t.ok((three ?? 0) >= 8, `${three} of 10`)
+  t.ok((three ?? 0) >= 8, `follower 3 got ${three} of 10 heartbeats`)
 })
 
 t.test('heartbeats resume within one heartbeat interval after the last write', async (t) => {
@@ -86,7 +86,7 @@ t.test('lost heartbeats for a read are repeated, even while writes continue', as
   heartbeatsDuringWrites(subject, 50, [2, 3])
   subject.member.step({ kind: 'readIndex', readId: readId(1) })
   const { 2: two } = heartbeatsDuringWrites(subject, 100, [2, 3])
-  t.ok((two ?? 0) >= 2, `${two} more`)
+  t.ok((two ?? 0) >= 2, `follower 2 got ${two} more heartbeats`)
 })
 
 t.test('sendCommitIndex sends a new commit index only once', async (t) => {
@@ -99,7 +99,7 @@ t.test('sendCommitIndex sends a new commit index only once', async (t) => {
   t.match(subject.last('append', 3), { commit, entries: [] })
   const sent = subject.sent.length
   subject.member.step({ kind: 'sendCommitIndex' })
-  t.equal(subject.sent.length, sent, 'once')
+  t.equal(subject.sent.length, sent, 'the second call sends nothing')
 })
 
 t.test('a committed membership change is announced immediately', async (t) => {
@@ -128,5 +128,5 @@ t.test('a busy leader keeps its quorum while no write becomes durable', async (t
       for (const packet of cluster.wire.splice(0)) cluster.deliverPacket(packet)
     }
   }
-  t.equal(leader.raft.status().role, 'leader', 'after a second, with an election timeout of 150 ms')
+  t.equal(leader.raft.status().role, 'leader', 'it still leads after 1 s, far beyond the timeout')
 })

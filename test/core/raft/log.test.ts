@@ -181,7 +181,7 @@ t.test(
     subject.campaign({ votesFrom: [2] })
     t.match(subject.status, { role: 'leader', term: 4, lastIndex: 3 })
     subject.receiveAccepted({ from: 2, match: 2 })
-    t.equal(subject.status.commit, 1, 'two of three hold entry 2, but it may still be lost')
+    t.equal(subject.status.commit, 1, 'two of three hold entry 2, but it could still be lost')
     subject.receiveAccepted({ from: 2, match: 3 })
     t.equal(subject.status.commit, 3, 'with an entry of this term it is safe')
   },
@@ -226,7 +226,7 @@ t.test('a follower that lost a whole window of messages catches up again', async
   const sender = { from: id(2), term: sent.term, session: sent.session }
   subject.receive({ kind: 'heartbeatResponse', ...sender, readRound: 0 })
   const probes = subject.sent.slice(sentBefore).filter((message) => message.kind === 'append')
-  t.match(probes, [{ entries: [], prevIndex: 4 }], 'one empty append, which the follower rejects')
+  t.match(probes, [{ entries: [], prevIndex: 4 }], 'the leader probes with one empty append')
   subject.receive({
     kind: 'appendRejected',
     ...sender,

@@ -48,7 +48,7 @@ export class TestMember {
   raft: Raft
   /** The texts of the applied entries, by index - 1. */
   appliedTexts: string[]
-  /** The log according to the append effects so far, durable or not. */
+  /** The in-memory log: all entries appended so far, durable or not. */
   memory: Entry[]
   /** Pending writes, oldest first. */
   unwritten: AppendEffect[] = []
@@ -163,12 +163,12 @@ export class TestMember {
     if (effect.hardState !== undefined) disk.hardState = effect.hardState
   }
 
-  /** Takes a snapshot now and drops its entries, except the last `keep`. */
+  /** Takes a snapshot now, and drops the log entries that it covers, except the last `keep`. */
   compact(keep: number): void {
     const snapshot = this.raft.appliedRef()
     if (snapshot === undefined || snapshot.index <= this.disk.snapshot.index) return
-    // As in a node, the snapshot is durable before `Raft` learns of it, and the disk keeps the same log
-    // entries as memory.
+    // As in a node, the snapshot is durable before `Raft` learns of it, and compaction drops the same entries from the
+    // disk and from memory. So skip it if the snapshot covers entries that are not on the disk yet.
     if (snapshot.index > (this.disk.entries.at(-1)?.index ?? 0)) return
     const upto = Math.max(0, snapshot.index - keep) as Index
     this.disk.snapshot = snapshot

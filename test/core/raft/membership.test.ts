@@ -153,7 +153,7 @@ t.test('a member with an outdated configuration does not become a candidate', as
   })
   // Unlike `member.step`, this carries out no effects, so the committed entry stays unapplied until `run`.
   subject.member.raft.step({ kind: 'campaign' })
-  t.equal(subject.status.role, 'follower', 'in its own configuration it would be the only voter')
+  t.equal(subject.status.role, 'follower', 'it waits, although it sees itself as the only voter')
   subject.member.run()
   subject.campaign()
   t.match(subject.status, { role: 'candidate', config: { voters: [1, 2] } })

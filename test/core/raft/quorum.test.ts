@@ -45,7 +45,7 @@ t.test(
       const votes = new Map(
         all.filter(() => random.chance(0.6)).map((each) => [each, random.chance(0.6)] as const),
       )
-      /** Whether the candidate wins if it gets all votes that have not arrived yet (`missing`), or none. */
+      /** Whether the candidate wins if the outstanding votes are all granted (`missing` is true) or all refused. */
       const wins = (missing: boolean): boolean =>
         [voters, outgoing].every((group) =>
           hasMajority(group, (voter) => votes.get(voter) ?? missing),

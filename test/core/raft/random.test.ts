@@ -1,5 +1,5 @@
 /**
- * Whole groups under random faults. For every seed the safety rules hold, and the group recovers
+ * Runs whole Raft groups under random faults. For every seed the safety rules hold, and the group recovers
  * afterwards.
  */
 import t from 'tap'

@@ -108,20 +108,23 @@ t.test('in a joint configuration a read needs both majorities', async (t) => {
   for (const follower of [2, 4]) subject.receiveAccepted({ from: follower, match: 2 })
   subject.member.step({ kind: 'readIndex', readId: readId(1) })
   for (const follower of [4, 5]) answerHeartbeat(subject, follower, 1)
-  t.same(answeredReads(subject), [], 'the outgoing voters may have another leader')
+  t.same(answeredReads(subject), [], 'the outgoing voters might have another leader')
   answerHeartbeat(subject, 2, 1)
   t.match(answeredReads(subject), [{ readId: 1, index: 2 }])
 })
 
-t.test('the last remaining voter does not read alone until the others have left', async (t) => {
-  const subject = new MemberWithScriptedPeers(joint([1], [1, 2, 3]))
-  subject.campaign({ votesFrom: [2] })
-  subject.receiveAccepted({ from: 2, match: 2 })
-  subject.member.step({ kind: 'readIndex', readId: readId(1) })
-  t.same(answeredReads(subject), [])
-  answerHeartbeat(subject, 2, 1)
-  t.match(answeredReads(subject), [{ readId: 1 }])
-})
+t.test(
+  'during a change to a single voter, a read still needs a majority of the outgoing voters',
+  async (t) => {
+    const subject = new MemberWithScriptedPeers(joint([1], [1, 2, 3]))
+    subject.campaign({ votesFrom: [2] })
+    subject.receiveAccepted({ from: 2, match: 2 })
+    subject.member.step({ kind: 'readIndex', readId: readId(1) })
+    t.same(answeredReads(subject), [])
+    answerHeartbeat(subject, 2, 1)
+    t.match(answeredReads(subject), [{ readId: 1 }])
+  },
+)
 
 t.test('reads that arrive together share one heartbeat round', async (t) => {
   const subject = new MemberWithScriptedPeers()
@@ -212,7 +215,11 @@ t.test("among three voters, a follower's read needs no heartbeat round", async (
   t.equal(leader.last('readResponse', 2)?.index, 2)
   t.same(requestRead(leader, 2), ['readResponse'])
   t.same(requestRead(leader, 2, term(1)), [], 'a request of an earlier term proves nothing')
-  t.same(requestRead(leader, 4), ['heartbeat'], 'nor does the request of a member without a vote')
+  t.same(
+    requestRead(leader, 4),
+    ['heartbeat'],
+    'the request of a non-voter needs a heartbeat round',
+  )
 })
 
 t.test("a follower's request does not confirm the reads of other members", async (t) => {
@@ -225,7 +232,7 @@ t.test("a follower's request does not confirm the reads of other members", async
   t.same(answeredReads(leader), [])
 })
 
-t.test("a follower's read needs a round unless two members are a quorum", async (t) => {
+t.test("a follower's read needs a heartbeat round unless two members are a quorum", async (t) => {
   for (const restored of [restoredWithVoters(1, 2, 3, 4, 5), joint([1, 4, 5], [1, 2, 3])]) {
     const leader = new MemberWithScriptedPeers(restored)
     leader.campaign({ votesFrom: [2, 4] })

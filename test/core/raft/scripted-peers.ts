@@ -1,4 +1,4 @@
-/** A single member. The test plays all other members, message by message. */
+/** A test harness with one real Raft member. The test simulates all other members, message by message. */
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { Index, MemberId, Term } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'

@@ -18,7 +18,10 @@ t.test('a follower that gets heartbeats needs no ticks until its election timeou
   cluster.nowMs += 1
   follower.step({ kind: 'tick', nowMs: cluster.nowMs })
   t.not(follower.raft.status().role, 'follower')
-  t.ok(follower.raft.needsNoTickUntilMs <= cluster.nowMs, 'a candidate repeats its requests')
+  t.ok(
+    follower.raft.needsNoTickUntilMs <= cluster.nowMs,
+    'a candidate needs ticks to repeat its requests',
+  )
 })
 
 t.test('a leader needs no ticks until its next heartbeat', async (t) => {

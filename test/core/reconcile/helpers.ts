@@ -40,7 +40,7 @@ export class TestMachine {
   nowMs = 1000
   bootId = 'boot-1'
   engineUp = true
-  /** Incremented on each engine restart. Undefined with live-restore. */
+  /** Incremented on each engine restart. Undefined simulates an engine with Docker's live-restore. */
   engineInstance: number | undefined
   containers: ObservedContainer[] = []
   readonly work = new Map<UnitName, Work>()
@@ -73,8 +73,8 @@ export class TestMachine {
   }
 
   /**
-   * Starts a new agent on the same machine. It remembers nothing. With `reported`, the store holds
-   * the reports of the previous agent.
+   * Starts a new agent on the same machine. It remembers nothing. If `reported` is true, the store still holds the unit
+   * states that the previous agent reported.
    */
   restartAgent(reported = true): void {
     const { bootId } = this
@@ -193,7 +193,7 @@ export class TestMachine {
     this.containers = this.containers.filter((each) => each.id !== id)
   }
 
-  /** `message`: why the pull failed. */
+  /** `message`: why the pull failed, or undefined if it succeeded. */
   recordPull(unit: string, message: string | undefined): void {
     const history = this.history.get(unit as UnitName) as UnitHistory
     this.history = new Map([

@@ -1,4 +1,7 @@
-/** Old containers stop out of turn if that lets the agent recreate their network. */
+/**
+ * A rolling update normally replaces one instance after the other. But if the settings of their Docker network have
+ * changed, the old containers stop together, so that the agent can recreate the network.
+ */
 import t from 'tap'
 import type { UnitRules } from '../../../src/core/reconcile/types.ts'
 import { summarize, TestMachine } from './helpers.ts'
@@ -16,7 +19,7 @@ class Shop extends TestMachine {
     this.settle()
   }
 
-  /** The images are already pulled. */
+  /** Places the instances with a new file, and marks their images as pulled. */
   deploy(hash: string, settings: string, more: Partial<UnitRules> = {}): void {
     const rules = { update, networks: networksWith(settings), ...more }
     for (const name of names) this.place(name, { hash, rules })
@@ -38,19 +41,25 @@ t.test('all instances stop when every container on the network has its new image
   t.equal(shop.removals.length, 3)
 })
 
-t.test('instances keep their turns while an unchanged unit uses the network', async (t) => {
-  const shop = new Shop()
-  shop.deploy('b', 'new')
-  t.same(shop.removals, ['remove web@1.service'])
-})
+t.test(
+  'instances are still replaced one by one while an unchanged unit uses the network',
+  async (t) => {
+    const shop = new Shop()
+    shop.deploy('b', 'new')
+    t.same(shop.removals, ['remove web@1.service'])
+  },
+)
 
-t.test('a unit that asks for other settings cannot hurry the update of others', async (t) => {
-  const shop = new Shop()
-  shop.unplace('db.service')
-  shop.place('other.service', { rules: { networks: networksWith('new') } })
-  shop.deploy('b', 'old')
-  t.same(shop.removals, ['remove web@1.service'])
-})
+t.test(
+  'a unit that wants other network settings does not make other instances stop together',
+  async (t) => {
+    const shop = new Shop()
+    shop.unplace('db.service')
+    shop.place('other.service', { rules: { networks: networksWith('new') } })
+    shop.deploy('b', 'old')
+    t.same(shop.removals, ['remove web@1.service'])
+  },
+)
 
 t.test('no instance stops before the leader has given one its turn', async (t) => {
   const shop = new Shop()

@@ -17,7 +17,7 @@ t.test('a placed unit is started once and reported as running', async (t) => {
     phase: 'pulling',
     message: 'busybox',
   })
-  t.same(machine.reconcile(), [], 'one action at a time')
+  t.same(machine.reconcile(), [], 'no second action starts while one is running')
   t.equal(machine.state('web.service'), 'activating/pulling')
   machine.work.clear()
   machine.run('web.service', {})
@@ -94,7 +94,7 @@ t.test('a placement older than one already seen is refused', async (t) => {
   const machine = new TestMachine()
   machine.place('web.service', { generation: 5, hash: 'hash-1' })
   machine.run('web.service', { generation: 8, hash: 'hash-2' })
-  t.same(machine.reconcile(), [], 'neither stopped nor started')
+  t.same(machine.reconcile(), [], 'nothing is stopped or started')
   t.match(machine.message('web.service'), /has seen a newer one/)
 })
 
@@ -146,35 +146,38 @@ t.test('a loaded unit is not started; a stopped unit starts again when launched'
   t.same(
     summarize(machine.settle()),
     ['start web.service'],
-    'the result of the earlier run no longer counts',
+    'the result of the earlier run does not prevent a new start',
   )
 })
 
-t.test('a leaving unit is released only after it is completely removed', async (t) => {
-  const machine = new TestMachine()
-  const isReleased = (): boolean =>
-    machine.lastResult?.unitStates.get('db.service' as UnitName)?.released === true
-  machine.place('db.service')
-  machine.settle()
-  machine.place('db.service', { desired: 'loaded', isLeaving: true })
-  const [removal] = machine.reconcile()
-  t.equal(removal?.kind, 'remove')
-  t.notOk(isReleased())
-  machine.exit(machine.idOf('db.service'), 0)
-  machine.work.set('db.service' as UnitName, { kind: 'remove' })
-  machine.reconcile()
-  t.notOk(isReleased(), 'its container is still being removed')
-  machine.engineUp = false
-  machine.work.clear()
-  machine.reconcile()
-  t.notOk(isReleased(), 'the engine does not answer')
-  machine.engineUp = true
-  machine.settle()
-  t.ok(isReleased())
-  machine.place('db.service', { desired: 'loaded' })
-  machine.reconcile()
-  t.notOk(isReleased(), 'a loaded unit that is not leaving is not released')
-})
+t.test(
+  'a unit that leaves the machine is reported as released only after its container is removed',
+  async (t) => {
+    const machine = new TestMachine()
+    const isReleased = (): boolean =>
+      machine.lastResult?.unitStates.get('db.service' as UnitName)?.released === true
+    machine.place('db.service')
+    machine.settle()
+    machine.place('db.service', { desired: 'loaded', isLeaving: true })
+    const [removal] = machine.reconcile()
+    t.equal(removal?.kind, 'remove')
+    t.notOk(isReleased())
+    machine.exit(machine.idOf('db.service'), 0)
+    machine.work.set('db.service' as UnitName, { kind: 'remove' })
+    machine.reconcile()
+    t.notOk(isReleased(), 'its container is still being removed')
+    machine.engineUp = false
+    machine.work.clear()
+    machine.reconcile()
+    t.notOk(isReleased(), 'the engine does not answer')
+    machine.engineUp = true
+    machine.settle()
+    t.ok(isReleased())
+    machine.place('db.service', { desired: 'loaded' })
+    machine.reconcile()
+    t.notOk(isReleased(), 'a loaded unit that is not leaving is not released')
+  },
+)
 
 t.test('a start that is no longer wanted is cancelled', async (t) => {
   const machine = new TestMachine()
@@ -186,7 +189,7 @@ t.test('a start that is no longer wanted is cancelled', async (t) => {
     'the unit is no longer placed here',
   )
   machine.place('web.service', { hash: 'hash-2' })
-  t.same(machine.reconcile(), [{ kind: 'cancel', unit: 'web.service' }], 'another hash')
+  t.same(machine.reconcile(), [{ kind: 'cancel', unit: 'web.service' }], 'the file has changed')
   machine.place('web.service')
   t.same(machine.reconcile(), [])
 })
@@ -271,11 +274,11 @@ t.test('labels that `docker commit` copied from another unit are ignored', async
     fenceGraceMs: 500,
     stop: { before: ['SIGHUP'], signal: 'SIGINT', graceMs: 1000 },
   })
-  // The engine merges labels in this way.
+  // Like Docker, let the labels of the container override those of the image.
   t.same(readLabels({ ...imageLabels, ...writeLabels(owner) }), owner)
 })
 
-t.test('labels are read back as written, and incomplete labels name no owner', async (t) => {
+t.test('labels are read back as written, and incomplete labels identify no owner', async (t) => {
   const owner = {
     clusterId: 'c'.repeat(32),
     unit: 'web@3.service' as UnitName,

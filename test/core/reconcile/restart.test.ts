@@ -97,7 +97,7 @@ t.test('an image that could not be pulled is pulled again under every policy', a
     const limited = { ...failure, timedOut: true }
     t.notOk(
       shouldRestart(limited, { restart, ignoreFailure: false }),
-      'unless a time limit of the unit ended the start',
+      'there is no retry if a time limit of the unit ended the start',
     )
   }
 })
@@ -121,13 +121,13 @@ t.test('a unit that fails repeatedly is restarted indefinitely, with backoff', a
   const pauses: number[] = []
   for (let failures = 0; failures < 12; failures += 1) {
     machine.exit(machine.idOf('web.service'), 1)
-    t.same(machine.reconcile(), [], 'not immediately')
+    t.same(machine.reconcile(), [], 'it does not restart immediately')
     t.equal(machine.state('web.service'), 'activating/auto-restart')
     t.match(machine.message('web.service'), /exit code 1/)
     const atMs = machine.lastResult?.nextReconcileMs ?? Infinity
     pauses.push(atMs - machine.nowMs)
     machine.nowMs = atMs - 1
-    t.same(machine.reconcile(), [], 'not a millisecond early')
+    t.same(machine.reconcile(), [], 'it does not restart a millisecond early')
     machine.nowMs = atMs
     // The container exits before any reconciliation sees it running.
     t.same(summarize(machine.reconcile()), ['start web.service'])
@@ -165,10 +165,10 @@ t.test('a crash loop is reported; a long run or a clean end resets the count', a
   runAndExit(1, 1000)
   t.equal(crashLoop(), 'run')
   runAndExit(0, 1000)
-  t.equal(crashLoop(), undefined, 'a clean end')
+  t.equal(crashLoop(), undefined, 'a clean end resets the count')
   for (let at = 0; at < 4; at += 1) runAndExit(1, 1000)
   runAndExit(1, 60_000)
-  t.equal(crashLoop(), undefined, 'a run of a minute')
+  t.equal(crashLoop(), undefined, 'a run of a minute resets the count')
   for (let at = 0; at < 4; at += 1) runAndExit(1, 1000)
   t.equal(crashLoop(), 'run')
 })
@@ -244,38 +244,45 @@ t.test('an exit caused by an engine restart does not count as a failure', async 
   machine.settle()
   for (let restart = 0; restart < 10; restart += 1) {
     machine.restartEngine()
-    t.same(summarize(machine.settle()), ['start web.service'], 'immediately')
+    t.same(summarize(machine.settle()), ['start web.service'], 'it starts again immediately')
   }
   t.equal(machine.lastResult?.unitStates.get('web.service' as UnitName)?.restarts, 0)
 })
 
-t.test('active (exited) outlives the container and the agent, until the next boot', async (t) => {
-  const machine = new TestMachine()
-  machine.place('net.service', { rules: { remainsAfterExit: true } })
-  machine.settle()
-  machine.exit(machine.idOf('net.service'), 0)
-  machine.settle()
-  machine.remove(machine.idOf('net.service'))
-  for (const agent of ['the same agent', 'a new agent', 'the next one']) {
-    t.same(machine.settle(), [], agent)
-    t.equal(machine.state('net.service'), 'active/exited')
+t.test(
+  'the state active (exited) survives container removal and agent restarts, but not a reboot',
+  async (t) => {
+    const machine = new TestMachine()
+    machine.place('net.service', { rules: { remainsAfterExit: true } })
+    machine.settle()
+    machine.exit(machine.idOf('net.service'), 0)
+    machine.settle()
+    machine.remove(machine.idOf('net.service'))
+    for (const agent of ['the same agent', 'a new agent', 'the next one']) {
+      t.same(machine.settle(), [], agent)
+      t.equal(machine.state('net.service'), 'active/exited')
+      machine.restartAgent()
+    }
+    machine.powerCycle()
+    t.same(
+      summarize(machine.settle()),
+      ['start net.service'],
+      'it runs again at boot, as in systemd',
+    )
+    machine.exit(machine.idOf('net.service'), 0)
+    machine.settle()
     machine.restartAgent()
-  }
-  machine.powerCycle()
-  t.same(summarize(machine.settle()), ['start net.service'], 'as with systemd at boot')
-  machine.exit(machine.idOf('net.service'), 0)
-  machine.settle()
-  machine.restartAgent()
-  machine.place('net.service', { generation: 9, rules: { remainsAfterExit: true } })
-  t.same(summarize(machine.settle()), ['start net.service'], 'the unit has a new placement')
-})
+    machine.place('net.service', { generation: 9, rules: { remainsAfterExit: true } })
+    t.same(summarize(machine.settle()), ['start net.service'], 'the unit has a new placement')
+  },
+)
 
 t.test('after a power cut, all units that are placed here start again', async (t) => {
   const machine = new TestMachine()
   machine.place('web.service')
   machine.settle()
   machine.powerCycle()
-  t.same(summarize(machine.settle()), ['start web.service'], 'even with Restart=no')
+  t.same(summarize(machine.settle()), ['start web.service'], 'it starts even with Restart=no')
   t.equal(machine.containers.length, 1)
 })
 

@@ -41,7 +41,7 @@ class Service extends TestMachine {
     )
   }
 
-  /** The file that each instance runs, or `-`. */
+  /** One character per instance: the hash of the file that it runs, or `-` if it is not running. */
   get files(): string {
     const owners = this.containers.flatMap(({ state, labels }) =>
       state === 'running' ? (readLabels(labels) ?? []) : [],
@@ -89,12 +89,15 @@ t.test('an update pauses at a failure, and a rollback restarts only that instanc
   )
 })
 
-t.test('an unhealthy container is replaced immediately, and holds the others back', async (t) => {
-  const service = new Service(1)
-  service.setHealth('web@3.service', 'unhealthy')
-  service.deploy('b')
-  t.equal(service.files, 'aaba')
-})
+t.test(
+  'an unhealthy container is replaced immediately, and the other instances wait for it',
+  async (t) => {
+    const service = new Service(1)
+    service.setHealth('web@3.service', 'unhealthy')
+    service.deploy('b')
+    t.equal(service.files, 'aaba')
+  },
+)
 
 t.test('an update never takes down more instances than its parallelism allows', async (t) => {
   // Instance changes, actions and clock advances are interleaved at random.

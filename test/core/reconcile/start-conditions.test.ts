@@ -87,7 +87,7 @@ t.test('the status message suggests how to restart a failed dependency', async (
   t.match(machine.message('web.service'), /has ended. Next: run "jangada start job.service"$/)
 })
 
-t.test('a unit keeps running and restarts when its dependency is gone', async (t) => {
+t.test('after its dependency is gone, a unit keeps running and can still restart', async (t) => {
   const machine = machineWith('started')
   machine.unplace('db.service')
   t.same(summarize(machine.settle()), ['remove db.service'])

@@ -17,7 +17,7 @@ const unitOf = (name: string, requires: string[], fields: Partial<DesiredUnit>) 
   }) as DesiredUnit
 
 t.test(
-  'a stop propagates through a loaded unit, unless a later launch has started that unit',
+  'a stop propagates along Requires= through a loaded unit, unless a dependent was launched after the stop',
   async (t) => {
     const stoppedUnits = (launchRevision: number): string[] =>
       propagateStops([
@@ -44,15 +44,18 @@ t.test('a stop does not wait for the image of an update', async (t) => {
   t.match(machine.reconcile(), [{ kind: 'remove' }])
 })
 
-t.test('a new agent does not mistake the stop for the end of the unit', async (t) => {
-  const machine = new TestMachine()
-  const id = machine.run(web, {})
-  machine.place(web, { stopReason })
-  machine.reconcile()
-  machine.work.set(web, { kind: 'remove' })
-  machine.reconcile()
-  machine.exit(id, 0)
-  machine.restartAgent()
-  machine.place(web)
-  t.same(summarize(machine.settle()), ['start web.service'])
-})
+t.test(
+  'a new agent does not mistake a propagated stop for a permanent exit of the unit',
+  async (t) => {
+    const machine = new TestMachine()
+    const id = machine.run(web, {})
+    machine.place(web, { stopReason })
+    machine.reconcile()
+    machine.work.set(web, { kind: 'remove' })
+    machine.reconcile()
+    machine.exit(id, 0)
+    machine.restartAgent()
+    machine.place(web)
+    t.same(summarize(machine.settle()), ['start web.service'])
+  },
+)

@@ -13,7 +13,7 @@ const items = [
   { key: 'd', createRevision: revision(4) },
 ]
 
-/** The maximum number of deletions, where it does not matter. */
+/** Passed as the maximum number of deletions in tests that need no such limit. */
 const noLimit = Infinity
 
 const latestRanges = (all: typeof items, count: number) =>
@@ -51,7 +51,7 @@ t.test('events about refused requests do not displace other events', async (t) =
 })
 
 t.test(
-  'when space is short, routine events such as unit.launched keep only their own quota',
+  'when space is short, routine events such as unit.launched are cut down to their own quota',
   async (t) => {
     const kinds = [
       'machine.lost',

@@ -1,4 +1,7 @@
-/** A worker writes facts about itself and nothing else, whatever it proposes. */
+/**
+ * Tests what a restricted worker (a machine that can never vote) may read and write in the store. Whatever it proposes,
+ * it can change only facts about itself.
+ */
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { type MachineId, machineId } from '../../../src/base/ids.ts'
@@ -136,9 +139,9 @@ t.test('a worker registers itself, and cannot give itself another role', (t) => 
     },
   }
   for (const [name, changes] of Object.entries(refused)) t.notOk(may(changes), name)
-  t.notOk(may({}, other), 'the record of another machine')
+  t.notOk(may({}, other), 'it cannot write the record of another machine')
   const unguarded = transaction([keyspace.machines.put(machineOf(worker), worker)])
-  t.notOk(mayWrite(worker, unguarded, localStore.store), 'without a comparison of the revision')
+  t.notOk(mayWrite(worker, unguarded, localStore.store), 'a write must compare the revision')
   t.end()
 })
 
@@ -152,8 +155,8 @@ t.test('only an operator gives a worker a restricted label', (t) => {
   const secure = { 'restricted.zone': 'secure' }
   const metadata = { ...machineOf(worker).metadata, ...secure }
   const overrides = { zone: 'a', ...secure }
-  t.notOk(may({ metadata }), 'the worker has given itself the label')
-  t.notOk(may({ metadata, overrides }), 'the worker says that an operator has set it')
+  t.notOk(may({ metadata }), 'the worker cannot give itself the label')
+  t.notOk(may({ metadata, overrides }), 'the worker cannot claim that an operator set it')
 
   localStore.put(
     keyspace.machines.put({ ...machineOf(worker), cpus: 2, metadata, overrides }, worker),
@@ -165,7 +168,7 @@ t.test('only an operator gives a worker a restricted label', (t) => {
 
   const removed = { zone: 'a', 'restricted.zone': null }
   localStore.put(keyspace.machines.put({ ...machineOf(worker), overrides: removed }, worker))
-  t.notOk(may({ metadata, overrides: removed }), 'an operator has removed the label')
+  t.notOk(may({ metadata, overrides: removed }), 'it cannot restore a removed label')
   t.end()
 })
 
@@ -185,13 +188,13 @@ t.test('a worker cannot sign an event with the name of another machine', (t) => 
     return mayWrite(worker, transaction([keyspace.events.put(event, 'k')]), localStore.store)
   }
   rename(other, 'two')
-  t.ok(maySign('one'), 'the name of its admission')
+  t.ok(maySign('one'), 'it may use the name that it was admitted with')
   t.notOk(maySign('two'))
-  t.notOk(maySign('three'), 'a name that it has not registered')
+  t.notOk(maySign('three'), 'it cannot use a name that it has not registered')
   rename(worker, 'three')
   t.ok(maySign('three'))
   rename(worker, 'two')
-  t.notOk(maySign('two'), 'not even after it has taken that name')
+  t.notOk(maySign('two'), 'renaming itself after the other machine does not help')
   t.end()
 })
 
@@ -204,7 +207,10 @@ t.test('a worker reports its events and volumes', (t) => {
     return keyspace.events.put(record, keyspace.eventKey(1, 'ab'))
   }
   t.ok(mayWrite(worker, transaction([event(worker)]), localStore.store))
-  t.notOk(mayWrite(worker, transaction([event(other)]), localStore.store), 'about another machine')
+  t.notOk(
+    mayWrite(worker, transaction([event(other)]), localStore.store),
+    'it cannot report an event about another machine',
+  )
   const forged = eventRecord(1, {
     kind: 'x',
     severity: 'info',
@@ -214,17 +220,18 @@ t.test('a worker reports its events and volumes', (t) => {
   })
   t.notOk(
     mayWrite(worker, transaction([keyspace.events.put(forged, 'k')]), localStore.store),
-    'in the name of a user',
+    'it cannot report an event in the name of a user',
   )
   localStore.put(event(worker))
   t.notOk(
     mayWrite(worker, transaction([event(worker)]), localStore.store),
-    'an event never changes',
+    'it cannot overwrite an event',
   )
   t.ok(may(volumeOf(worker, 'disk-1')))
   t.notOk(may(volumeOf(other, 'disk-1')))
-  // These are labels that an operator set before the machine registered. Its registration deletes them.
-  t.notOk(may({ kind: 'delete', key: keyspace.labels.key(worker) }), 'only when it registers')
+  // This key holds the labels that an operator set before the machine registered. The worker may delete it only as part
+  // of its registration.
+  t.notOk(may({ kind: 'delete', key: keyspace.labels.key(worker) }), 'a lone delete is refused')
   const [first, second] = [1, 2].map((at) =>
     keyspace.events.put(
       eventRecord(at, { kind: 'x', severity: 'info', message: '', machine: worker }),
@@ -232,7 +239,10 @@ t.test('a worker reports its events and volumes', (t) => {
     ),
   )
   t.ok(mayWrite(worker, transaction([first!]), localStore.store))
-  t.notOk(mayWrite(worker, transaction([first!, second!]), localStore.store), 'one event at a time')
+  t.notOk(
+    mayWrite(worker, transaction([first!, second!]), localStore.store),
+    'two events are refused',
+  )
   t.end()
 })
 
@@ -267,7 +277,7 @@ t.test('a worker reads its own units, but not users’ keys', (t) => {
   t.notOk(may({ key: '', rangeEnd: '\uffff' }))
   t.notOk(
     mayWatch(worker, { key: keyspace.units.key('web.service') }, store),
-    'the unit may move to another machine',
+    'it cannot watch its unit, which could move to another machine',
   )
   const guess = [{ target: 'value', key: 'password', is: '=', to: utf8('a') }] as const
   t.notOk(mayWrite(worker, transaction([], guess), store), 'a comparison is a read')

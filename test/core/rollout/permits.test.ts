@@ -75,7 +75,7 @@ const updated = (name: string, readyForMs: number) =>
     permits: [permit(name, 'new')],
   })
 
-t.test('instances take turns in the order of their numbers, each after the delay', async (t) => {
+t.test('instances are updated in numeric order, with the delay between them', async (t) => {
   t.same(outcomesOf([old('web@10'), old('web@2')]), ['starts', 'waits until web@2 is ready'])
   t.same(outcomesOf([updated('web@2', 4999), old('web@10')]), [
     'starts',
@@ -84,14 +84,21 @@ t.test('instances take turns in the order of their numbers, each after the delay
   t.same(outcomesOf([updated('web@2', 5000), old('web@10')]), ['starts', 'starts'])
 })
 
-t.test('an instance pauses the update after a crash loop, but not on a lost machine', async (t) => {
-  const onLostMachine = { ...updated('web@1', 0), instances: [] }
-  t.same(outcomesOf([onLostMachine, old('web@2')]), ['starts', 'starts'])
-  const crashed = { ...onLostMachine, isPlaced: false }
-  t.same(outcomesOf([crashed, old('web@2')]), ['waits until web@1 is ready', 'starts'])
-  const notUpdated = { ...crashed, permits: [permit('web@1', 'old')] }
-  t.same(outcomesOf([notUpdated, old('web@2')]), ['starts'], 'a rollback finds no old permit')
-})
+t.test(
+  'an updated instance pauses the update if it crash-looped, but not if its machine is lost',
+  async (t) => {
+    const onLostMachine = { ...updated('web@1', 0), instances: [] }
+    t.same(outcomesOf([onLostMachine, old('web@2')]), ['starts', 'starts'])
+    const crashed = { ...onLostMachine, isPlaced: false }
+    t.same(outcomesOf([crashed, old('web@2')]), ['waits until web@1 is ready', 'starts'])
+    const notUpdated = { ...crashed, permits: [permit('web@1', 'old')] }
+    t.same(
+      outcomesOf([notUpdated, old('web@2')]),
+      ['starts'],
+      'a crashed old version blocks nothing',
+    )
+  },
+)
 
 t.test('an unhealthy instance is updated first, and the healthy ones wait for it', async (t) => {
   const broken = old('web@2', state('old', { health: 'unhealthy' }))
@@ -99,7 +106,7 @@ t.test('an unhealthy instance is updated first, and the healthy ones wait for it
 })
 
 t.test(
-  'an instance without a permit takes its turn too, and a canary waits only for canaries',
+  'an instance without a start permit also waits for its turn, and a canary waits only for canaries',
   async (t) => {
     const returned = { ...old('web@2'), permits: [] }
     t.same(outcomesOf([updated('web@1', 0), returned]), ['starts', 'waits until web@1 is ready'])

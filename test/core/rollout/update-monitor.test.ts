@@ -29,7 +29,7 @@ t.test(
     t.match(
       monitor.observe([unit('a', { active: 'failed' }), unit('b')], 10_000),
       { kind: 'complete' },
-      'a later failure does not count',
+      'a failure after the monitoring time is ignored',
     )
   },
 )

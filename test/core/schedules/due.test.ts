@@ -29,21 +29,32 @@ function follow(
   return history
 }
 
-t.test('a schedule begins with its next time, and each time runs once', async (t) => {
-  t.same(follow('run-once', [10.1, 10.5, 11, 11, 11.1, 12.25]), { runs: [11, 12], missed: [] })
-})
+t.test(
+  'a new schedule first runs at the next scheduled time, and runs once for each time',
+  async (t) => {
+    t.same(follow('run-once', [10.1, 10.5, 11, 11, 11.1, 12.25]), { runs: [11, 12], missed: [] })
+  },
+)
 
 t.test('a leader that sees a new schedule late starts its first run', async (t) => {
   t.same(follow('skip', [11.1, 11.2, 12], 10.9), { runs: [11, 12], missed: [] })
   for (const wrongHour of [3, year]) {
-    t.same(follow('run-once', [11.1, 12], wrongHour), { runs: [12], missed: [] }, 'a wrong clock')
+    t.same(
+      follow('run-once', [11.1, 12], wrongHour),
+      { runs: [12], missed: [] },
+      'a wrong start time is ignored',
+    )
   }
 })
 
 t.test('the policy decides whether the latest missed run starts', async (t) => {
   t.same(follow('skip', [10.5, 13.5, 13.6, 14]), { runs: [14], missed: [[11, 13]] })
   t.same(follow('run-once', [10.5, 13.5, 13.6, 14]), { runs: [13, 14], missed: [[11, 12]] })
-  t.same(follow('skip', [10.5, 13.1]), { runs: [13], missed: [[11, 12]] }, 'within the grace time')
+  t.same(
+    follow('skip', [10.5, 13.1]),
+    { runs: [13], missed: [[11, 12]] },
+    'a run within the grace time starts',
+  )
 })
 
 t.test('a clock that goes back repeats no run', async (t) => {
@@ -54,7 +65,7 @@ t.test('a clock that goes back repeats no run', async (t) => {
   t.same(
     follow('run-once', [year - 0.5, year, 0.2, year + 0.5, year + 1]),
     { runs: [year, year + 1], missed: [] },
-    'a visit to 1970',
+    'a jump to 1970 and back repeats no run',
   )
 })
 
@@ -62,12 +73,12 @@ t.test('the schedule keeps running after the clock was ahead', async (t) => {
   t.same(
     follow('skip', [10.5, 11, 11 + year, 11.5, 12, 11 + year]).runs,
     [11, 11 + year, 12, 11 + year],
-    'and the run a year later is not lost',
+    'the run a year later is not lost',
   )
   t.same(follow('skip', [10.5, 11, 13, 11.5, 12, 13, 14]).runs, [11, 13, 12, 14])
 })
 
-t.test('no time runs twice while the clock jumps within a day', async () => {
+t.test('no scheduled run starts twice while the clock jumps within a day', async () => {
   const hours = fc.array(
     fc.integer({ min: 0, max: 96 }).map((quarters) => quarters / 4),
     { maxLength: 16, size: 'max' },

@@ -112,8 +112,8 @@ t.test('versions skipped by a read at an old revision count toward the bound too
 })
 
 t.test('a sweep of compacted revisions changes no response', async (t) => {
-  // In the first log, transactions sweep some of the compacted revisions. In the second, an open snapshot
-  // prevents all sweeping. The third is swept completely.
+  // A *sweep* frees the memory of compacted revisions. In the first store, transactions sweep some of them. In the
+  // second, an open snapshot prevents all sweeping. The third is swept completely.
   const logs = [new TestStore(), new TestStore(), new TestStore()] as const
   const responses = logs.map((log, n) => {
     fill(log, 25_000)
@@ -130,8 +130,8 @@ t.test('a sweep of compacted revisions changes no response', async (t) => {
       readRanges(log, get('k', 'l', compactRevision)),
     ]
   })
-  t.same(responses[1], responses[0], 'a snapshot holds the sweep back')
-  t.same(responses[2], responses[0], 'the sweep is complete')
+  t.same(responses[1], responses[0], 'an unswept store gives the same responses')
+  t.same(responses[2], responses[0], 'a fully swept store gives the same responses')
 })
 
 t.test('compacted keys that are not yet swept are examined a few times at most', async (t) => {

@@ -133,7 +133,7 @@ t.test('random bytes never crash the decoder', async () => {
 })
 
 t.test(
-  "a newer format is reported as such: skipping it would make this member's state differ",
+  'a newer format is not reported as malformed, because skipping it would make members diverge',
   async (t) => {
     t.same(decodeCommand(Uint8Array.of(2, 1, 0, 0)), { kind: 'newerFormat', format: 2 })
     t.match(decodeCommand(Uint8Array.of()), { kind: 'malformed' })

@@ -1,4 +1,4 @@
-/** Short notation for commands, and a store that counts its log positions by itself. */
+/** Short notation for commands, and a store wrapper that assigns the Raft log indexes itself. */
 import { index, revision, term } from '../../../src/base/ids.ts'
 import { utf8, fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { Store, type AppliedCommand } from '../../../src/core/store/store.ts'

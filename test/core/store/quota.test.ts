@@ -1,4 +1,4 @@
-/** Admission of commands to a nearly full store. The numbers are small enough to check by hand. */
+/** Tests which commands a nearly full store accepts. The numbers are small enough to check by hand. */
 import t from 'tap'
 import { term } from '../../../src/base/ids.ts'
 import {
@@ -10,7 +10,10 @@ import {
 import type { Command, Operation } from '../../../src/core/store/types.ts'
 import { compact, deletion, grant, TestStore, put, revoke, transaction } from './fixture.ts'
 
-/** The reserve is an eighth, so users have 70,000 bytes. Each key counts 256 bytes in addition to its value. */
+/**
+ * An eighth of the quota is reserved for system keys, so users have 70,000 bytes. Each key counts 256 bytes in addition
+ * to its value.
+ */
 const quotaBytes = 80_000
 const isUserData = (key: string): boolean => !key.startsWith('/sys/')
 
@@ -39,9 +42,9 @@ t.test('users can fill all but the reserve, and the system can still write', asy
   t.equal(systemReserveBytes(quotaBytes), 10_000)
   log.write(put('a', value(69_000)))
   t.ok(admits(log, [put('b', value(400))]))
-  t.notOk(admits(log, [put('b', value(600))]), 'beyond what users may use')
-  t.notOk(admits(log, [put('b', value(400)), put('c', value(400))]), 'too large together')
-  t.notOk(admits(log, [put('/sys/x', ''), put('b', value(600))]), 'a system key does not help')
+  t.notOk(admits(log, [put('b', value(600))]), 'a write beyond the user quota is refused')
+  t.notOk(admits(log, [put('b', value(400)), put('c', value(400))]), 'the sizes are added up')
+  t.notOk(admits(log, [put('/sys/x', ''), put('b', value(600))]), 'a system key unlocks nothing')
   t.ok(admits(log, [put('/sys/x', value(9000))]), 'the reserve is for the system')
   t.notOk(admits(log, [put('/sys/x', value(10_500))]), 'the reserve is bounded too')
   const large = transaction([put('/sys/x', value(70_000))])
@@ -57,7 +60,7 @@ t.test('a full store still admits commands that free space or need none', async 
   t.ok(admits(log, [deletion('a', 'z')]))
   t.ok(admits(log, [put('k', 'new')]), 'the new value has the same length')
   t.notOk(admits(log, [put('k', 'longer')]))
-  t.ok(admits(log, [put('a', value(70_000)), put('new', value(100))]), 'less in total')
+  t.ok(admits(log, [put('a', value(70_000)), put('new', value(100))]), 'the total shrinks')
   t.ok(admits(log, compact(0)))
   t.ok(admits(log, revoke('l')))
   t.notOk(admits(log, grant('l')))

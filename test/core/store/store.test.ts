@@ -306,7 +306,7 @@ t.test('a key belongs to the last lease that it was written with', async (t) => 
   t.same(eventsOf([testStore.apply(revoke('second')).batch!]), ['3: -a'])
 })
 
-t.test('a stored value does not keep its log entry in memory', async (t) => {
+t.test('a stored value holds no reference to the buffer of its log entry', async (t) => {
   const testStore = new TestStore()
   const buffer = new Uint8Array(1_000_000).fill(7)
   testStore.write({ kind: 'put', key: 'a', value: buffer.subarray(10, 20) })

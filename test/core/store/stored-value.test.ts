@@ -40,7 +40,7 @@ t.test('the store shares no bytes with a log segment or a reader', (t) => {
   t.end()
 })
 
-t.test('a snapshot holds every byte', (t) => {
+t.test('a snapshot preserves all 256 byte values', (t) => {
   const store = new Store()
   const then = [everyByte, long].map((value, at) => ({ kind: 'put', key: `${at}`, value }) as const)
   const command = {
@@ -58,7 +58,7 @@ t.test('a snapshot holds every byte', (t) => {
   t.end()
 })
 
-t.test('a long value does not keep the Buffer that it arrived in', async (t) => {
+t.test('a long value holds no reference to the Buffer that it arrived in', async (t) => {
   const stored = toStoredValue(Buffer.alloc(1_000_000).subarray(0, 5000))
   t.equal(storedValueBytes(stored).buffer.byteLength, 5000)
 })

@@ -6,7 +6,10 @@ import { isRotating, issuerChain, rotatedRecord } from '../../../src/core/trust/
 
 const first: CaCertificateRecord = { v: 1, certificatePem: 'CA 0', createdMs: 1 }
 
-/** Each certificate as text: `CA 2`, or `link 2 to 3` for the key of CA 3, signed by CA 2. */
+/**
+ * The CA record after `count` rotations. Certificates are placeholder texts: `CA 2` is a CA certificate, and `link 2 to
+ * 3` is a certificate for the key of CA 3, signed by CA 2.
+ */
 const afterRotations = (count: number): CaCertificateRecord =>
   Array.from({ length: count }).reduce<CaCertificateRecord>((record, _, at) => {
     const next = { certificatePem: `CA ${at + 1}`, linkPem: `link ${at} to ${at + 1}` }

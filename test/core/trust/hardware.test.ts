@@ -27,13 +27,16 @@ t.test('a copied disk in another machine is distinguished from a repaired machin
   t.end()
 })
 
-t.test('without a usable UUID the network cards decide, and nothing is guessed', (t) => {
-  t.equal(isOtherHardware(facts(zeros, card), facts(zeros, newCard)), true)
-  t.equal(isOtherHardware(facts(zeros, card), facts(zeros, newCard, card)), false)
-  t.equal(isOtherHardware(facts(undefined), facts(uuid, card)), false)
-  t.equal(isOtherHardware(facts(uuid, card), facts(undefined)), false)
-  t.end()
-})
+t.test(
+  'without a usable UUID the MAC addresses are compared, and without those the hardware counts as the same',
+  (t) => {
+    t.equal(isOtherHardware(facts(zeros, card), facts(zeros, newCard)), true)
+    t.equal(isOtherHardware(facts(zeros, card), facts(zeros, newCard, card)), false)
+    t.equal(isOtherHardware(facts(undefined), facts(uuid, card)), false)
+    t.equal(isOtherHardware(facts(uuid, card), facts(undefined)), false)
+    t.end()
+  },
+)
 
 t.test('without recorded hardware, the UUID is taken from the machine id', (t) => {
   const id = machineId(uuid.replaceAll('-', ''))

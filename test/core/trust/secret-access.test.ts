@@ -18,7 +18,7 @@ t.test('a machine reads a secret only for a unit that is placed on it and uses i
   t.equal(
     checkMachineMayReadSecret({ ...allowed, record: { name: 'db' } }),
     undefined,
-    'no patterns',
+    'a secret without unit patterns is not restricted',
   )
   const cases = [
     [{ isPlaced: false }, 'JGD_FORBIDDEN', 'not placed on this machine'],

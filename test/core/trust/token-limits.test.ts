@@ -62,7 +62,7 @@ t.test('no pattern lets a unit refer to units outside the limits of its token', 
 })
 
 t.test(
-  'a limited token may use only groups and networks matching its patterns, and no blobs',
+  'a limited token may use only groups and networks matching its patterns, and no uploaded files (blobs)',
   async (t) => {
     const problemOf = (group: string, more: object = {}) =>
       findLimitProblem({ units: ['a.service', 'a-*'] }, { ...unit({ group }), ...more })?.message
@@ -70,7 +70,10 @@ t.test(
     t.match(problemOf('b'), /the group b may have other units/)
     t.match(problemOf('a', { networks: ['a-back', 'b-back'] }), /the network b-back may have/)
     t.match(problemOf('a', { blobs: ['0'.repeat(64)] }), /a blob may hold the files of other units/)
-    t.ok(findLimitProblem({ machines: {} }, unit({ group: 'a' })), 'a token without unit names')
+    t.ok(
+      findLimitProblem({ machines: {} }, unit({ group: 'a' })),
+      'a token without unit patterns may use no group',
+    )
   },
 )
 

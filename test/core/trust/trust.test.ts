@@ -130,7 +130,7 @@ t.test('a formatted token parses back, and malformed text is rejected', async (t
   const api = { ...token, use: 'api' } as const
   const credentials = { id: token.id, secret: token.secret }
   t.same(parseBearer(formatBearer(api)), credentials)
-  t.same(parseBearer(formatToken(api)), credentials, 'curl with the whole token')
+  t.same(parseBearer(formatToken(api)), credentials, 'the whole token works as a bearer too')
   t.equal(parseBearer(text), undefined, 'a join token gives no access to the API')
 })
 
@@ -208,24 +208,27 @@ t.test('only one key can redeem a nonce, and it may retry if the response was lo
   t.same(
     decisionFor({ expiresMs: nowMs, redeemed }),
     { kind: 'repeated' },
-    'the machine polls past the expiry',
+    'a retry succeeds after the nonce has expired',
   )
   t.same(
     decisionFor({ expiresMs: nowMs, isKnownKey: true }),
     { kind: 'repeated' },
-    'the machine polls after the record was trimmed',
+    'a known key may retry after the record of the nonce was deleted',
   )
 })
 
-t.test('a token admits an unknown machine; with a nonce the policy decides', async (t) => {
-  t.match(decideAdmission(requestWithToken()), { kind: 'admit', roleCeiling: 'voter' })
-  const decisionFor = (policy: 'sticky' | 'approve' | 'auto') =>
-    decideAdmission(requestWithNonce({ proof: { kind: 'nonce', policy, mayVote: false } })).kind
-  t.same(
-    [decisionFor('sticky'), decisionFor('approve'), decisionFor('auto')],
-    ['wait', 'wait', 'admit'],
-  )
-})
+t.test(
+  'a token admits an unknown machine; with a boot nonce, the admission policy decides',
+  async (t) => {
+    t.match(decideAdmission(requestWithToken()), { kind: 'admit', roleCeiling: 'voter' })
+    const decisionFor = (policy: 'sticky' | 'approve' | 'auto') =>
+      decideAdmission(requestWithNonce({ proof: { kind: 'nonce', policy, mayVote: false } })).kind
+    t.same(
+      [decisionFor('sticky'), decisionFor('approve'), decisionFor('auto')],
+      ['wait', 'wait', 'admit'],
+    )
+  },
+)
 
 t.test('after one approval by an operator, a machine rejoins automatically', async (t) => {
   const waiting = pendingRecord(undefined, applicant, nowMs)
@@ -269,13 +272,13 @@ t.test('a machine that boots without its disk does not claim another disk', asyn
   t.same(
     grantDisk(nextAdmission, inMemory, disks, disksAllowedForAll),
     ownDiskOnly,
-    'nor at the next boot',
+    'it claims none at the next boot either',
   )
   const approved = joinedAdmission({ state: 'approved', diskPermission: {} })
   t.same(
     grantDisk(approved, before, disks, defaultDiskPolicy),
     { diskPermission: {} },
-    'unless approved',
+    'after a new approval, it may use another disk',
   )
 })
 

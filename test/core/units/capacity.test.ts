@@ -13,7 +13,7 @@ t.test('labels set how much of a machine may be reserved', async (t) => {
   t.same(
     more,
     { memoryBytes: 24 * gib, nanoCpus: 32e9 },
-    'more than the machine has, if the labels say so',
+    'labels can set more capacity than the machine has',
   )
   t.same(capacityWith({ 'capacity.memory': '0', 'capacity.cpus': '0%' }), {
     memoryBytes: 0,

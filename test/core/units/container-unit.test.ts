@@ -147,7 +147,7 @@ t.test('a line is checked at submit as far as its values are known', async (t) =
   t.same(
     refusalsOfRun('$FLAGS --nonsense', file),
     [],
-    'nothing is known after a word that may hold flags',
+    'nothing is checked after a variable that could expand to flags',
   )
   t.match(refusalsOfRun('--nonsense $FLAGS', file), [
     /--nonsense: Docker 20.10 does not have this flag/,
@@ -236,7 +236,7 @@ t.test('stop commands and timeouts determine how a container is stopped', async 
   t.same(stop('ExecStop=docker kill -s 9 web'), kill)
   t.same(stop('ExecStop=docker rm -f web'), kill)
 
-  t.test('SIGTERM follows the last command, unless KillMode=none', async (t) => {
+  t.test('SIGTERM is sent after the last ExecStop= command, unless KillMode=none', async (t) => {
     const afterHup = { before: ['SIGHUP'], signal: 'SIGTERM', graceMs: 90_000 }
     t.same(stop('ExecStop=docker kill -s HUP web'), afterHup)
     const noKill = { before: [], signal: 'SIGHUP', graceMs: 90_000 }
@@ -323,7 +323,7 @@ t.test('combinations of rules that fleet refuses at submit are refused', async (
     'an empty value resets the key',
   )
   const short = parseContainerUnit('web.service', withFleet('MachineID=6d60378e'))
-  t.equal(short.ok && short.spec.placement.machineId, '6d60378e', 'the short form of fleet')
+  t.equal(short.ok && short.spec.placement.machineId, '6d60378e', 'a short id works, as in fleet')
 })
 
 t.test('values in [X-Fleet] are read by the rules of fleet, not those of systemd', async (t) => {

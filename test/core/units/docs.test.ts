@@ -13,7 +13,7 @@ import {
 } from './doc-rows.ts'
 import { containerOf, refusals, specOf, withService } from './helpers.ts'
 
-t.test('the table of keys and the parser know the same keys', async (t) => {
+t.test('the table lists exactly the keys that the parser accepts', async (t) => {
   t.same(
     keyRows.map(([section, key]) => `${section}.${key}`).toSorted(),
     Object.entries(acceptedKeys)

@@ -48,8 +48,8 @@ const readFields = new Set(
 )
 
 /**
- * The words in placement, reconcile and node code. A field counts as read only if this code names it. Code that only
- * passes on the whole object, such as `spec.placement`, does not count.
+ * All words in the source of placement, reconcile and node. A field is considered read only if its name appears there.
+ * Code that only passes on the whole object, such as `spec.placement`, does not count.
  */
 const namedWords = new Set(
   otherSources

@@ -23,7 +23,7 @@ const warnings = (text: string, name = 'web.service'): readonly string[] =>
 
 const serviceFile = (...lines: readonly string[]): string => ['[Service]', ...lines].join('\n')
 
-t.test('keys that concern the docker client are left out with a warning', async (t) => {
+t.test('keys that would affect only the docker client are ignored with a warning', async (t) => {
   for (const key of ignoredKeys['Service'] ?? []) {
     const text = withService(`${key}=1`)
     t.same(refusals(text), [], key)
@@ -48,34 +48,45 @@ t.test('a unit file that older releases cannot read needs the feature `fleetUnit
   t.same(featuresOf('[Unit]\nAfter=srv.mount\n' + withService()), ['hostUnits'])
 })
 
-t.test('a docker run line inside a shell or env is read as the line itself', async (t) => {
-  const plain = containerOf(
-    specOf(
-      serviceFile(
-        'Environment=A=1',
-        'ExecStart=docker run --name web -e X=${A} -p 80:80 b:1 run -v',
+t.test(
+  'a docker run line inside a shell or env gives the same container as the bare line',
+  async (t) => {
+    const plain = containerOf(
+      specOf(
+        serviceFile(
+          'Environment=A=1',
+          'ExecStart=docker run --name web -e X=${A} -p 80:80 b:1 run -v',
+        ),
       ),
-    ),
-  )
-  for (const line of [
-    `/bin/sh -c "docker run --name web -e X=$A -p 80:80 b:1 run -v"`,
-    `/bin/sh -c 'exec /usr/bin/docker run --name web -e "X=$A" -p 80:80 b:1 run -v 2>&1'`,
-    `/usr/bin/env docker run --name web -e X=\${A} -p 80:80 b:1 run -v`,
-    `/usr/bin/env bash -c "docker run --name web -e 'X=\${A}' -p 80:80 b:1 run -v"`,
-    `/bin/bash -ex -c "sleep 3 && docker run --name web -e X=$$A -p 80:80 b:1 run -v || true"`,
-    `/opt/bin/systemd-docker --cgroups name=systemd run --name web -e X=\${A} -p 80:80 b:1 run -v`,
-  ]) {
-    const text = serviceFile('Environment=A=1', `ExecStart=${line}`)
-    t.same(refusals(text), [], line)
-    t.same(containerOf(specOf(text)), plain, line)
-  }
-  const quoted = serviceFile(
-    'Environment="A=two words"',
-    `ExecStart=/bin/sh -c 'docker run -h $HOSTNAME b "$A" $A "a\\\\$b" \\'$A\\' a\\\\ b %p'`,
-  )
-  t.same(containerOf(specOf(quoted)).Cmd, ['two words', 'two', 'words', 'a$b', '$A', 'a b', 'web'])
-  t.equal(containerOf(specOf(quoted)).Hostname, 'alpha')
-})
+    )
+    for (const line of [
+      `/bin/sh -c "docker run --name web -e X=$A -p 80:80 b:1 run -v"`,
+      `/bin/sh -c 'exec /usr/bin/docker run --name web -e "X=$A" -p 80:80 b:1 run -v 2>&1'`,
+      `/usr/bin/env docker run --name web -e X=\${A} -p 80:80 b:1 run -v`,
+      `/usr/bin/env bash -c "docker run --name web -e 'X=\${A}' -p 80:80 b:1 run -v"`,
+      `/bin/bash -ex -c "sleep 3 && docker run --name web -e X=$$A -p 80:80 b:1 run -v || true"`,
+      `/opt/bin/systemd-docker --cgroups name=systemd run --name web -e X=\${A} -p 80:80 b:1 run -v`,
+    ]) {
+      const text = serviceFile('Environment=A=1', `ExecStart=${line}`)
+      t.same(refusals(text), [], line)
+      t.same(containerOf(specOf(text)), plain, line)
+    }
+    const quoted = serviceFile(
+      'Environment="A=two words"',
+      `ExecStart=/bin/sh -c 'docker run -h $HOSTNAME b "$A" $A "a\\\\$b" \\'$A\\' a\\\\ b %p'`,
+    )
+    t.same(containerOf(specOf(quoted)).Cmd, [
+      'two words',
+      'two',
+      'words',
+      'a$b',
+      '$A',
+      'a b',
+      'web',
+    ])
+    t.equal(containerOf(specOf(quoted)).Hostname, 'alpha')
+  },
+)
 
 t.test('lines that need a shell are refused with a suggested alternative', async (t) => {
   const refusalOfScript = (script: string): string =>
@@ -119,7 +130,7 @@ t.test('the first of two ExecStart= lines is checked as well', async (t) => {
   t.match(refusals(withTwoCommands), [/^3: .*only one ExecStart=/])
 })
 
-t.test('cleanup before and after the container is left out or done by the agent', async (t) => {
+t.test('cleanup before and after the container is ignored or done by the agent', async (t) => {
   const harmless = [
     'ExecStartPre=/bin/sh -c "docker rm -f web || true"',
     `ExecStartPre=-/bin/bash -c '/usr/bin/docker kill web >/dev/null 2>&1'`,
@@ -170,7 +181,7 @@ t.test(
   },
 )
 
-t.test("a command about several containers applies only to the unit's own", async (t) => {
+t.test("a command about several containers applies only to the unit's own container", async (t) => {
   const text = withService('ExecStop=docker stop -t 7 web helper')
   t.match(specOf(text).steps, [{ phase: 'stop', action: { kind: 'stop', graceMs: 7000 } }])
   t.match(warnings(text), [/^3: .*docker stop helper: this line has no effect/])
@@ -296,29 +307,36 @@ t.test(
   },
 )
 
-t.test('every machine has the addresses that CoreOS kept in /etc/environment', async (t) => {
-  const line = 'ExecStart=docker run -p ${COREOS_PRIVATE_IPV4}:80:80 b ${COREOS_PUBLIC_IPV4}'
-  const spec = specOf(serviceFile('EnvironmentFile=/etc/environment', line))
-  const published = (text: string | null): unknown => {
-    const { HostConfig, Cmd } = containerOf(spec, { '/etc/environment': text })
-    return [HostConfig?.PortBindings?.['80/tcp']?.[0]?.HostIp, Cmd?.[0]]
-  }
-  t.same(published(null), ['10.0.0.7', '10.0.0.7'], 'without the file')
-  t.same(published('COREOS_PRIVATE_IPV4=\nCOREOS_PUBLIC_IPV4=\n'), ['10.0.0.7', '10.0.0.7'])
-  t.same(published('COREOS_PUBLIC_IPV4=192.0.2.1\n'), ['10.0.0.7', '192.0.2.1'])
-  t.same(containerOf(specOf(serviceFile(line))).Cmd, ['10.0.0.7'], 'no file is named')
-  const passed = specOf(serviceFile('ExecStart=docker run --env-file=/etc/environment b'))
-  t.same(containerOf(passed, { '/etc/environment': null }).Env, [
-    'COREOS_PRIVATE_IPV4=10.0.0.7',
-    'COREOS_PUBLIC_IPV4=10.0.0.7',
-  ])
-  const own = serviceFile(
-    'Environment=COREOS_PUBLIC_IPV4=192.0.2.2',
-    'EnvironmentFile=/etc/environment',
-  )
-  const { Cmd } = containerOf(specOf(`${own}\n${line}`), { '/etc/environment': 'A=1' })
-  t.same(Cmd, ['192.0.2.2'], 'the value in the unit takes precedence')
-})
+t.test(
+  'the address variables from /etc/environment of CoreOS are set on every machine',
+  async (t) => {
+    const line = 'ExecStart=docker run -p ${COREOS_PRIVATE_IPV4}:80:80 b ${COREOS_PUBLIC_IPV4}'
+    const spec = specOf(serviceFile('EnvironmentFile=/etc/environment', line))
+    const published = (text: string | null): unknown => {
+      const { HostConfig, Cmd } = containerOf(spec, { '/etc/environment': text })
+      return [HostConfig?.PortBindings?.['80/tcp']?.[0]?.HostIp, Cmd?.[0]]
+    }
+    t.same(published(null), ['10.0.0.7', '10.0.0.7'], 'they are set without the file')
+    t.same(published('COREOS_PRIVATE_IPV4=\nCOREOS_PUBLIC_IPV4=\n'), ['10.0.0.7', '10.0.0.7'])
+    t.same(published('COREOS_PUBLIC_IPV4=192.0.2.1\n'), ['10.0.0.7', '192.0.2.1'])
+    t.same(
+      containerOf(specOf(serviceFile(line))).Cmd,
+      ['10.0.0.7'],
+      'EnvironmentFile= is not needed',
+    )
+    const passed = specOf(serviceFile('ExecStart=docker run --env-file=/etc/environment b'))
+    t.same(containerOf(passed, { '/etc/environment': null }).Env, [
+      'COREOS_PRIVATE_IPV4=10.0.0.7',
+      'COREOS_PUBLIC_IPV4=10.0.0.7',
+    ])
+    const own = serviceFile(
+      'Environment=COREOS_PUBLIC_IPV4=192.0.2.2',
+      'EnvironmentFile=/etc/environment',
+    )
+    const { Cmd } = containerOf(specOf(`${own}\n${line}`), { '/etc/environment': 'A=1' })
+    t.same(Cmd, ['192.0.2.2'], 'the value in the unit takes precedence')
+  },
+)
 
 /** With an empty `X`, `-p ${X}:80:80` would publish the port on all addresses of the machine. */
 t.test('an empty variable cannot make a flag more permissive', async (t) => {

@@ -57,8 +57,8 @@ export function containerOf(
 }
 
 /**
- * Parses `docker run` arguments into a container, or returns why they are refused. Every file that is read contains
- * `NAME=value`.
+ * Parses `docker run` arguments into a container, or returns why they are refused. Any file that the arguments refer to
+ * is faked, with the content `NAME=value`.
  */
 export function dockerRun(words: readonly string[]): ContainerSpec | readonly string[] {
   const result = parseDockerRun(words, {

@@ -49,7 +49,7 @@ t.test('a unit names its secrets in a docker run line or a [Container] section',
     secrets: [{ name: 'db', path: '/run/secrets/password' }],
   })
   const parsed = parseContainerUnit('web.service', quadlet)
-  t.ok(parsed.ok && parsed.features.includes('secrets'), 'every member must know the flag')
+  t.ok(parsed.ok && parsed.features.includes('secrets'), 'it needs the feature `secrets`')
   t.same(refusals(unit('--secret a --secret b,target=a')), [
     '2: --secret: two secrets have the target /run/secrets/a',
   ])

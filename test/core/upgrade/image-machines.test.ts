@@ -40,15 +40,18 @@ t.test('a machine reboots only when it can boot the new image', async (t) => {
   t.equal(findBootObstacle({ id: 'n1', startsFromDisk: true }, manifest, [node], []), undefined)
 })
 
-t.test('a reboot waits for capacity, but not for a unit that can run nowhere else', async (t) => {
-  const refused = (kind: string) => ({ verdict: 'refused', obstacle: { kind } }) as const
-  t.notOk(mustMoveBeforeReboot([refused('volume'), refused('conflict')]))
-  t.ok(mustMoveBeforeReboot([refused('conflict'), refused('memoryBytes')]))
-  t.ok(
-    mustMoveBeforeReboot([{ verdict: 'placed', obstacle: undefined }]),
-    'the replacement does not run yet',
-  )
-})
+t.test(
+  'a reboot waits for a unit that lacks capacity elsewhere, but not for one that can run nowhere else',
+  async (t) => {
+    const refused = (kind: string) => ({ verdict: 'refused', obstacle: { kind } }) as const
+    t.notOk(mustMoveBeforeReboot([refused('volume'), refused('conflict')]))
+    t.ok(mustMoveBeforeReboot([refused('conflict'), refused('memoryBytes')]))
+    t.ok(
+      mustMoveBeforeReboot([{ verdict: 'placed', obstacle: undefined }]),
+      'the replacement does not run yet',
+    )
+  },
+)
 
 t.test('a reboot waits while a fault blocks a move, unless the unit has a volume', async (t) => {
   const mustMove = (target: SchedulerUnit, other: Partial<SchedulerMachine>): boolean => {

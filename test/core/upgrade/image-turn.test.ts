@@ -65,7 +65,7 @@ t.test(
     t.match(
       nextTurnStep({ ...rebooting, report: rebooted.report }),
       { kind: 'wait' },
-      'it has not registered yet',
+      'it waits until the rebooted machine has registered',
     )
     t.match(nextTurnStep({ ...rebooting, waitedMs: rebootMsMax }), { reason: 'n2 does not reboot' })
   },
@@ -101,7 +101,7 @@ t.test(
     t.same(
       nextTurnStep({ ...withoutUnit, placedUnits: [] }),
       { kind: 'complete' },
-      'an operator has stopped the unit',
+      'it does not wait for a unit that an operator has stopped',
     )
     t.same(
       nextTurnStep({ ...withoutUnit, turn: { stage: 'drain' } }),

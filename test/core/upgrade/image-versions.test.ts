@@ -34,7 +34,10 @@ t.test('a machine boots the new image only once its turn has come', async (t) =>
   t.notOk(bootsNextImage(atItsTurn, undefined, machine), 'an operator has deleted the image')
   const upgraded = { ...machine, rootImage: upgrade.to.sha256 }
   t.ok(bootsNextImage({ ...upgrade, state: 'failed' }, next, upgraded))
-  t.notOk(bootsNextImage({ ...upgrade, to: upgrade.from }, next, upgraded), 'during a rollback')
+  t.notOk(
+    bootsNextImage({ ...upgrade, to: upgrade.from }, next, upgraded),
+    'a rollback boots the old image',
+  )
 })
 
 t.test('repeating an upgrade with the same file keeps the previous image', async (t) => {
@@ -61,5 +64,8 @@ t.test('an upgrade cannot change only the kernel arguments', async (t) => {
     code: 'JGD_IMAGE_FORMAT',
   })
   t.doesNotThrow(() => requireUpgradeTarget({ ...next, bootArguments: 'quiet' }, old))
-  t.doesNotThrow(() => requireUpgradeTarget(old, old), 'some machines may lack the current image')
+  t.doesNotThrow(
+    () => requireUpgradeTarget(old, old),
+    'the current image is a valid target, as some machines might lack it',
+  )
 })

@@ -30,28 +30,38 @@ const worker = (id: string, changes: Partial<UpgradeMachine> = {}): UpgradeMachi
   ...changes,
 })
 
-t.test('image upgrades keep the missed binary, and a binary upgrade ends it', async (t) => {
-  const missed = { to: binary.to, attempt: binary.attempt, source: 'a', absent: ['b'] }
-  t.same(image.missedBinary, missed)
-  t.same(revertUpgrade(image, conditions, 2).missedBinary, missed)
-  t.same(start(completeUpgrade(image, 2), '3', 'other').missedBinary, missed)
-  t.equal(start(completeUpgrade(image, 2), '3').missedBinary, undefined)
-  t.equal(start({ ...binary, absent: [] }, '2', 'jangada').missedBinary, undefined)
-})
-
-t.test('a machine that is replacing its binary keeps its turn in the next upgrades', async (t) => {
-  const later = start({ ...binary, machine: 'b' }, '2', 'jangada')
-  t.equal(later.missedBinary?.machine, 'b')
-  t.equal(start(completeUpgrade(later, 2), '3').machine, 'b')
-})
+t.test(
+  'image upgrades remember a binary that absent machines missed, and the next binary upgrade forgets it',
+  async (t) => {
+    const missed = { to: binary.to, attempt: binary.attempt, source: 'a', absent: ['b'] }
+    t.same(image.missedBinary, missed)
+    t.same(revertUpgrade(image, conditions, 2).missedBinary, missed)
+    t.same(start(completeUpgrade(image, 2), '3', 'other').missedBinary, missed)
+    t.equal(start(completeUpgrade(image, 2), '3').missedBinary, undefined)
+    t.equal(start({ ...binary, absent: [] }, '2', 'jangada').missedBinary, undefined)
+  },
+)
 
 t.test(
-  'a machine gets the missed binary between turns, while the others are healthy',
+  'a machine that is replacing its binary stays the current machine in later upgrades',
+  async (t) => {
+    const later = start({ ...binary, machine: 'b' }, '2', 'jangada')
+    t.equal(later.missedBinary?.machine, 'b')
+    t.equal(start(completeUpgrade(later, 2), '3').machine, 'b')
+  },
+)
+
+t.test(
+  'a machine gets the missed binary only while the others are healthy and none is being upgraded',
   async (t) => {
     const next = (changes: Partial<UpgradeRecord>, a = worker('a'), b = worker('b')) =>
       nextForMissedBinary({ ...image, ...changes }, image.missedBinary!, [a, b])?.id
     t.equal(next({}), 'b')
-    t.equal(next({}, worker('a'), worker('b', { isSkipped: true })), 'b', 'it needs no image')
+    t.equal(
+      next({}, worker('a'), worker('b', { isSkipped: true })),
+      'b',
+      'even a skipped machine gets it',
+    )
     t.equal(next({}, worker('a'), worker('b', { status: 'lost' })), undefined)
     t.equal(next({ state: 'paused' }), undefined)
     const draining = { machine: 'a', turn: { stage: 'drain' } } as const

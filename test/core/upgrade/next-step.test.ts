@@ -66,7 +66,7 @@ t.test('the upgrade waits while any machine is unhealthy', async (t) => {
   t.match(
     step(changed(second, { isEngineReachable: false })),
     { kind: 'upgrade' },
-    'it was down before',
+    'an engine that was already down before the upgrade does not block it',
   )
   // The operator has continued without this machine. It still counts as a voter.
   const withoutThird = { ...running, absent: [third.id] }
@@ -110,7 +110,7 @@ t.test('a machine that does not boot the image is not rebooted, but must be heal
 })
 
 t.test(
-  'after a complete upgrade, only a machine listed as absent gets another turn when it reboots',
+  'after a complete upgrade, only a machine listed as absent is upgraded again when it reboots',
   async (t) => {
     const to = { sha256: 'a'.repeat(64) }
     const record = { v: 1, machine: 'n1', ...to, bootId: 'first', atMs: 1 } as const

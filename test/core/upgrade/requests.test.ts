@@ -58,7 +58,7 @@ t.test(
   },
 )
 
-t.test('pause and resume', async (t) => {
+t.test('only an unfinished upgrade can be paused and resumed', async (t) => {
   const paused = pauseUpgrade(upgrade)
   t.match(paused, { state: 'paused' })
   const resumed = resumeUpgrade(paused, { ...conditions, lost: ['b'.repeat(32)] })
@@ -116,19 +116,26 @@ t.test(
     const late: UpgradeRecord = { ...duringReboot, state: 'done', absent: [rebooting] }
     t.match(pauseUpgrade(late), { state: 'paused', turn })
     t.throws(() => start(late, third), { message: /is in progress/ })
-    t.ok(start({ ...late, absent: [] }, third), 'the machine has left the cluster')
+    t.ok(start({ ...late, absent: [] }, third), 'a machine that has left blocks nothing')
   },
 )
 
-t.test('a new target keeps the turn of a machine that may be replacing its binary', async (t) => {
-  const machine = 'd'.repeat(32)
-  const replacing: UpgradeRecord = { ...upgrade, machine }
-  t.match(revertUpgrade(replacing, conditions, 2), { machine })
-  t.match(start(pauseUpgrade(replacing), third), { machine })
-  t.match(start({ ...replacing, state: 'done', absent: [machine] }, third), { machine })
-  for (const state of ['failed', 'done'] as const)
-    t.equal(start({ ...replacing, state }, third).machine, undefined, `not when it is ${state}`)
-})
+t.test(
+  'with a new target release, a machine that might be replacing its binary stays the current machine',
+  async (t) => {
+    const machine = 'd'.repeat(32)
+    const replacing: UpgradeRecord = { ...upgrade, machine }
+    t.match(revertUpgrade(replacing, conditions, 2), { machine })
+    t.match(start(pauseUpgrade(replacing), third), { machine })
+    t.match(start({ ...replacing, state: 'done', absent: [machine] }, third), { machine })
+    for (const state of ['failed', 'done'] as const)
+      t.equal(
+        start({ ...replacing, state }, third).machine,
+        undefined,
+        `a ${state} upgrade resets it`,
+      )
+  },
+)
 
 t.test(
   'after a paused rollback, the bad release does not become the next rollback target',

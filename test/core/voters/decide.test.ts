@@ -66,7 +66,7 @@ t.test('from one voter to three: two learners first, then both in one change', (
   t.end()
 })
 
-t.test('a machine that may not vote is never asked to start a member', (t) => {
+t.test('a machine that is not allowed to vote is never added as a learner', (t) => {
   const machines = [machine(1), machine(2, { eligible: false }), machine(3, { eligible: false })]
   t.match(decideVoters(viewOf([1], machines)), { kind: 'none', why: /too few machines may vote/ })
   t.end()
@@ -117,7 +117,7 @@ t.test('a wiped machine becomes a new member immediately', (t) => {
 })
 
 t.test(
-  'no voter is removed while its replacement restarts or was just asked to start a member',
+  'no voter is removed while its replacement restarts or was just asked to become a learner',
   (t) => {
     const members = [...three.members, member(12, 4)]
     const withoutN3 = [machine(1), machine(2), machine(3, { status: 'left' })]
@@ -209,21 +209,24 @@ t.test('a leader excluded from voting first transfers its leadership', (t) => {
   t.match(
     decideVoters(view),
     { kind: 'transfer', to: memberId(3) },
-    'to the member that has caught up furthest',
+    'it transfers to the member that has caught up furthest',
   )
   t.match(decideVoters({ ...view, self: memberId(3) }), change([4], [1]))
   t.end()
 })
 
-t.test('a standby replaces a leader without a disk, and no other machine starts a member', (t) => {
-  const machines = [machine(1, { durable: false }), ...[2, 3, 4, 5, 6].map((n) => machine(n))]
-  const view = viewOf([1, 2, 3], machines, {
-    learners: ids(4),
-    members: [1, 2, 3, 4].map((n) => member(n, n)),
-  })
-  t.match(decideVoters(view), { kind: 'transfer', to: 2 })
-  t.end()
-})
+t.test(
+  'a standby replaces a leader without a disk, and no other machine becomes a learner',
+  (t) => {
+    const machines = [machine(1, { durable: false }), ...[2, 3, 4, 5, 6].map((n) => machine(n))]
+    const view = viewOf([1, 2, 3], machines, {
+      learners: ids(4),
+      members: [1, 2, 3, 4].map((n) => member(n, n)),
+    })
+    t.match(decideVoters(view), { kind: 'transfer', to: 2 })
+    t.end()
+  },
+)
 
 t.test('when an operator excludes the only voter, another machine first becomes a voter', (t) => {
   const machines = [machine(1, { preference: 'worker' }), machine(2)]

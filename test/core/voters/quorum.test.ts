@@ -108,7 +108,7 @@ t.test('a follower’s lag is the age of its oldest missing entry', (t) => {
   t.same(
     times.behind(1000, 5),
     { ms: 900, isLowerBound: true },
-    'a lower bound, because nothing earlier was recorded',
+    'the lag is a lower bound, because nothing earlier was recorded',
   )
   for (let at = 6; at <= 2000; at += 1) times.record(at * 100, at * 10)
   t.same(times.behind(200_000, 0).isLowerBound, true)

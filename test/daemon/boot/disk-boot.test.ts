@@ -16,7 +16,10 @@ const { manifest } = fakeSystemImage({
 })
 const binary = nodeBinary(utf8('binary'))
 
-/** A netbooted machine that runs `binary`. `stored` has the binary of each slot that it has written. */
+/**
+ * A netbooted machine that runs `binary`. `stored` lists the digest of each binary that it has written to a boot slot
+ * (a copy of the system on its disk).
+ */
 function makeMachine(t: Test) {
   const stateDirectory = t.testdir()
   const stored: string[] = []
@@ -48,7 +51,7 @@ function makeMachine(t: Test) {
   return { updates, stored, setTrial }
 }
 
-t.test('a binary is stored in a boot slot only when its trial is confirmed', async (t) => {
+t.test('a binary is stored in a boot slot only after its trial run is confirmed', async (t) => {
   const { updates, stored, setTrial } = makeMachine(t)
   await setTrial('trial')
   await updates.update()
@@ -58,7 +61,7 @@ t.test('a binary is stored in a boot slot only when its trial is confirmed', asy
   t.same(stored, [binary.sha256])
 })
 
-t.test('the trial of another binary does not delay the slot', async (t) => {
+t.test('the trial run of another binary does not delay writing the boot slot', async (t) => {
   const { updates, stored, setTrial } = makeMachine(t)
   await setTrial('trial', 'a'.repeat(64))
   await updates.update()

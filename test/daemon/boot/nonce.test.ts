@@ -24,7 +24,7 @@ t.test('a running machine gets a new nonce from its boot node', async (t) => {
   t.equal(await requestBootNonce(boot, silent, '7XK2'), nonceWith('b'))
   t.equal(requests[0]?.pathname, '/boot/script.ipxe')
   t.same(Object.fromEntries(requests[0]?.searchParams ?? []), { mac, uuid, serial: '7XK2' })
-  t.equal(await requestBootNonce(boot, silent, '7XK2'), undefined, 'the script only waits')
+  t.equal(await requestBootNonce(boot, silent, '7XK2'), undefined, 'a wait script has no nonce')
   scripts.push(`kernel http://n2/vmlinuz jangada.nonce=${nonceWith('c')} BOOTIF=01`)
   const stoppedNode = { ...boot, binaryUrl: 'http://127.0.0.1:1/', servers: [`127.0.0.1:${port}`] }
   t.equal(

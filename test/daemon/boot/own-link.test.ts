@@ -58,6 +58,6 @@ t.test(
       [true, false],
     )
     stop.abort()
-    t.ok(served.at(-1)?.aborted, 'the node stops')
+    t.ok(served.at(-1)?.aborted, 'serving ends when the node stops')
   },
 )

@@ -24,9 +24,9 @@ const waitFor = (what: string, isTrue: () => Promise<boolean> | boolean): Promis
   until(clock, { what, timeoutMs: 60_000 }, async () => ((await isTrue()) ? true : undefined))
 
 /**
- * The clock of an agent. While the clock is held, time stands still and timers of more than 100 ms take a minute. This
- * tolerates a fencer that starts or responds slowly on a busy computer. A deadline then counts from when the request is
- * sent. The clock starts out held.
+ * The clock of an agent. `hold()` freezes it: time stands still, and timers of more than 100 ms take a minute. So the
+ * client does not time out if the fencer starts or responds slowly on a busy computer, and none of the time until a
+ * deadline is used up before the request is sent. The clock starts out frozen.
  */
 function holdableClock(): Clock & { hold(): void; release(): void } {
   let heldAtMs: number | undefined = clock.monotonicMs()
@@ -40,7 +40,7 @@ function holdableClock(): Clock & { hold(): void; release(): void } {
   }
 }
 
-/** Creates a container's cgroup where this kernel keeps it; cgroup versions 1 and 2 differ. */
+/** Creates a cgroup like that of a container, and moves `pid` into it. Tries the locations of cgroup v1 and v2. */
 async function createCgroup(pid: number): Promise<{ id: string; remove: () => Promise<void> }> {
   const id = randomBytes(32).toString('hex')
   for (const mount of ['/sys/fs/cgroup/pids', '/sys/fs/cgroup']) {

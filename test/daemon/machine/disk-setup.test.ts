@@ -72,12 +72,12 @@ class Machine {
     })
   }
 
-  /** The cluster allows a disk. */
+  /** Sets up the disk with the cluster's permission to use an empty disk, or to erase the disk `eraseDiskId`. */
   useDisk(eraseDiskId?: string): Promise<DiskReport> {
     return this.#setUp({ ...this.member, ...(eraseDiskId ? { eraseDiskId } : {}) })
   }
 
-  /** The cluster allows only the disk that has the state of this machine. */
+  /** Sets up the disk with permission to use only the disk that already has the state of this machine. */
   useOwnDisk(): Promise<DiskReport> {
     return this.#setUp({ ...this.member, ownDiskOnly: true })
   }
@@ -99,7 +99,7 @@ class Machine {
 const isMounted = (directory: string): boolean =>
   readFileSync('/proc/self/mountinfo', 'utf8').includes(` ${directory} `)
 
-/** Reads the seventh field of the kernel's block device statistics. */
+/** The number of sectors written to the disk: the seventh field of the kernel's block device statistics. */
 const sectorsWritten = ({ name }: EmptyDisk): number =>
   Number(readFileSync(`/sys/block/${name}/stat`, 'utf8').trim().split(/\s+/)[6])
 
@@ -306,23 +306,26 @@ t.test('the next boot completes an interrupted copy of a new key', async (t) => 
   t.same(await identityOf(machine), identity)
 })
 
-t.test('with a new mainboard, a power cut after a renewal does not lose the disk', async (t) => {
-  const { machine, disk } = makeUsedDisk(t)
-  const facts = await machine.host.facts()
-  const smbiosUuid = '4c4c4544-0000-1000-8000-000000000001'
-  const changed = { ...facts, smbiosUuid, macs: ['00:00:00:00:00:01', ...facts.macs] }
-  machine.host = { ...machine.host, facts: async () => changed }
-  await machine.boot()
-  for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, machine.at('disk'))
-  await writeCertificate(directoryDisk(machine.at('state')), 'renewed')
-  const copy = crash(t, machine, disk)
-  // Simulate that the directory's block was written to the disk, while the new file's inode is only in the journal.
-  const [from, to] = [`/dev/${disk.name}p3`, `/dev/${copy.name}p3`]
-  const block = run('debugfs', '-R', 'bmap /state 0', from)
-  run('dd', `if=${from}`, `of=${to}`, 'bs=4096', 'count=1', `skip=${block}`, `seek=${block}`)
-  t.match(await machine.boot(), { problem: undefined })
-  t.match(await identityOf(machine), { certificatePem: 'renewed' })
-})
+t.test(
+  'with a new mainboard, a power cut after a certificate renewal does not lose the disk',
+  async (t) => {
+    const { machine, disk } = makeUsedDisk(t)
+    const facts = await machine.host.facts()
+    const smbiosUuid = '4c4c4544-0000-1000-8000-000000000001'
+    const changed = { ...facts, smbiosUuid, macs: ['00:00:00:00:00:01', ...facts.macs] }
+    machine.host = { ...machine.host, facts: async () => changed }
+    await machine.boot()
+    for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, machine.at('disk'))
+    await writeCertificate(directoryDisk(machine.at('state')), 'renewed')
+    const copy = crash(t, machine, disk)
+    // Simulate that the directory's block was written to the disk, while the new file's inode is only in the journal.
+    const [from, to] = [`/dev/${disk.name}p3`, `/dev/${copy.name}p3`]
+    const block = run('debugfs', '-R', 'bmap /state 0', from)
+    run('dd', `if=${from}`, `of=${to}`, 'bs=4096', 'count=1', `skip=${block}`, `seek=${block}`)
+    t.match(await machine.boot(), { problem: undefined })
+    t.match(await identityOf(machine), { certificatePem: 'renewed' })
+  },
+)
 
 t.test('a power cut does not leave a new key with the old certificate', async (t) => {
   const { machine } = makeUsedDisk(t)

@@ -14,18 +14,21 @@ const fastForwardClock: Clock = {
 }
 const { signal } = new AbortController()
 
-/** Without a quorum, nobody can admit the machine. */
+/** A join attempt that ends only when it is cancelled, because without a quorum nobody can admit the machine. */
 const waitForEver = (ended: AbortSignal): Promise<string> =>
   new Promise((_resolve, reject) => {
     ended.addEventListener('abort', () => reject(new Error('cancelled')), { once: true })
   })
 
-t.test('a voter whose disk is late does not wait for a quorum that needs its vote', async (t) => {
-  let searches = 0
-  const search = async (): Promise<boolean> => ++searches === 3
-  t.equal(await joinUnlessDiskAppears(waitForEver, search, fastForwardClock, signal), undefined)
-  t.equal(searches, 3)
-})
+t.test(
+  'a voter whose disk appears late stops trying to join, since the quorum needs its vote',
+  async (t) => {
+    let searches = 0
+    const search = async (): Promise<boolean> => ++searches === 3
+    t.equal(await joinUnlessDiskAppears(waitForEver, search, fastForwardClock, signal), undefined)
+    t.equal(searches, 3)
+  },
+)
 
 t.test('the search for a disk stops once the machine joins or is refused', async (t) => {
   let isSearching = false

@@ -11,7 +11,7 @@ t.test('a state directory in memory does not survive a restart', async (t) => {
   t.equal(isOnDisk([root, docker, disk].join('\n'), directory), false)
   t.equal(isOnDisk([root, docker, disk, state].join('\n'), directory), true)
   const covered = '60 22 0:40 / /var/lib/jangada rw shared:5 - tmpfs tmpfs rw'
-  t.equal(isOnDisk([root, state, covered].join('\n'), directory), false, 'the last mount counts')
+  t.equal(isOnDisk([root, state, covered].join('\n'), directory), false, 'the last mount wins')
   t.equal(isOnDisk('1 0 254:1 / / rw shared:1 - ext4 /dev/vda1 rw', directory), true)
   t.equal(isOnDisk('', directory), false)
 })

@@ -1,5 +1,6 @@
 /**
- * A blank machine on another subnet boots through a router with ISC's DHCP relay, and joins the cluster.
+ * A blank machine (one without an operating system) on another subnet boots through a router with ISC's DHCP relay, and
+ * joins the cluster.
  *
  *     npm run test:long -- behind-router      (as root)
  *
@@ -39,7 +40,7 @@ const boot = { bootLink: 'eth0', bootHosts: ['n1'], kernelArguments }
 await bringUpCluster(rack, { ...boot, admission: 'sticky' })
 await importImage(rack, 'n1')
 
-/** The switch of the rack is also the default gateway of the hosts. */
+/** The network namespace of the rack's switch serves as the router. It is also the default gateway of the hosts. */
 const router = `jgd-${process.pid}-router`
 execFileSync('ip', ['netns', 'attach', router, String(rack.spec.switch.pid)])
 t.teardown(() => execFileSync('ip', ['netns', 'del', router]))

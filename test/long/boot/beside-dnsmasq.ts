@@ -1,6 +1,7 @@
 /**
- * The router of an office assigns all addresses with dnsmasq. Blank machines with each kind of firmware boot beside it
- * and join the cluster, although neither the router nor the cluster has a setting for the other.
+ * The router of an office assigns all addresses with dnsmasq. Blank machines (without an operating system) with each
+ * kind of firmware boot on the same network and join the cluster. Neither the router nor the cluster is configured for
+ * the other.
  *
  *     npm run test:long -- beside-dnsmasq      (as root)
  *
@@ -49,6 +50,6 @@ for (const { name, mac, uuid, firmware } of rack.spec.blanks) {
     })
     t.comment(await jangada(rack, 'n1', 'boots', mac))
     t.match(await readFile(leaseFile, 'utf8'), `${mac} ${address} `, 'dnsmasq gave it its address')
-    t.notMatch(await jangada(rack, 'n1', 'leases', 'ls'), mac, 'the cluster gave it none')
+    t.notMatch(await jangada(rack, 'n1', 'leases', 'ls'), mac, 'the cluster gave it no address')
   })
 }

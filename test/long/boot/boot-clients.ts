@@ -35,8 +35,8 @@ const packageNames =
   'isc-dhcp-relay isc-dhcp-client dhcpcd-base u-boot-qemu grub-efi-amd64-bin'.split(' ')
 
 /**
- * Clients change files such as /etc/resolv.conf. So each has copies of its own, in a mount namespace that it cannot leave.
- * The first argument is the directory for these copies.
+ * Clients change files such as /etc/resolv.conf. This script gives a client its own copies of them, in a private mount
+ * namespace. The first argument is the directory for these copies.
  */
 const withOwnFiles = `set -e
 cp -a /etc "$1/etc"
@@ -130,7 +130,8 @@ const firmware: Readonly<Record<string, Firmware>> = {
     arguments: async (_place, mac) => firmwareArguments('bios', { mac, serialFile: '' }).flat(),
     lastFile: 'vmlinuz',
   },
-  // QEMU has no vendor's PXE ROM. Another iPXE takes its place: it starts the node's loader, and offers it UNDI.
+  // QEMU has no vendor's PXE ROM. A stock iPXE takes its place: it starts the node's boot loader, and provides the UNDI
+  // network driver for it.
   'BIOS, undionly.kpxe': {
     arguments: async (_place, mac) => [
       ...['-machine', 'pc,graphics=off', '-device', `e1000,netdev=lan,mac=${mac},romfile=`],

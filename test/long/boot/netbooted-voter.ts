@@ -1,6 +1,6 @@
 /**
- * A blank machine with an empty disk boots over the network and becomes a voter. After a power cut it boots
- * over the network again, as the same member and with its container data intact.
+ * A machine with an empty disk and no operating system boots over the network and becomes a voter. After a power cut it
+ * boots over the network again, as the same member and with its container data intact.
  *
  *     npm run test:long -- netbooted-voter      (as root)
  */

@@ -1,6 +1,7 @@
 /**
- * A Debian live system is built from packages, packed into an image and imported. A profile selects it for a blank
- * machine, which boots it over the network and does not join the cluster.
+ * A Debian live system is built from packages, packed into an image and imported. A profile (the boot settings for a
+ * group of machines) selects the image for a machine without an operating system. The machine boots it over the network
+ * and does not join the cluster.
  *
  *     npm run test:long -- other-system      (as root)
  */

@@ -1,7 +1,7 @@
 /**
  * All machines of a cluster lose power at the same time. A netbooted machine with a disk comes back first, while
- * no boot node answers. It starts from its disk with its last address, and continues as soon as the other node
- * runs.
+ * no boot node answers. It boots from its disk with its previous address, and becomes ready again as soon as the other
+ * node runs.
  *
  *     npm run test:long -- total-power-loss [--firmware bios|uefi|secure-boot]      (as root)
  */
@@ -57,7 +57,7 @@ const machineOf = async () => {
   return machines.find((machine) => machine.id === id)
 }
 
-/** The record says `ready` until the cluster notices that the machine is off. Only a new boot id proves a start. */
+/** The record says `ready` until the cluster notices that the machine is off. Only a new boot id proves a reboot. */
 const bootIdOf = async (): Promise<string> => {
   const record = await retryJangada(rack, 'n1', 'kv', 'get', machineRecords.key(id))
   return (JSON.parse(record) as MachineRecord).bootId

@@ -1,6 +1,6 @@
 /**
- * A machine with UEFI runs its boot script when its boot node loses power. It gets its kernel from another node.
- * dnsmasq assigns the addresses, so the two nodes need no common store.
+ * A boot node loses power while a UEFI machine is running the boot script from it. The machine then gets its kernel
+ * from another node. dnsmasq assigns the addresses, so the two nodes need no common store.
  *
  *     npm run test:long -- uefi-node-loss      (as root)
  */

@@ -1,11 +1,12 @@
 /**
- * A laptop boots three blank machines with empty disks, and is then unplugged permanently. The three machines keep their
- * units running and boot a fourth machine. Then all machines lose power at once, and the cluster recovers unattended.
+ * A laptop boots three blank machines (with empty disks and no operating system), and is then unplugged permanently.
+ * The three machines keep their units running and boot a fourth machine. Then all machines lose power at once, and the
+ * cluster recovers unattended.
  *
  *     npm run test:long -- unplug-the-laptop [SLOWDOWN]      (as root)
  *
- * The clocks of the rack run SLOWDOWN times slower than real time (default: 5), because four emulated machines share the
- * processors of one computer. See `src/tools/rack/slow-clock.ts`.
+ * The clocks of the test cluster run SLOWDOWN times slower than real time (default: 5), because four emulated machines
+ * share the processors of one computer. See `src/tools/rack/slow-clock.ts`.
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -23,7 +24,7 @@ import { until } from '../../../src/tools/rack/until.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(3_600_000)
-/** Four emulated machines share the processors of this computer. */
+/** The timeout is long, because four emulated machines share the processors of this computer. */
 const wait = { timeoutMs: 1_200_000, pollMs: 1000 }
 
 const slowdown = Number(process.argv[2] ?? 5)
@@ -75,7 +76,7 @@ const fetchFirst = `
   })
   process.stdout.write(await Promise.any(answers))`
 
-/** Waits until a racked machine knows a leader and reports a status that satisfies `accepts`. */
+/** Waits until one of the three machines knows a leader and reports a status that satisfies `accepts`. */
 const waitForStatus = async (
   what: string,
   accepts: (status: StatusReport) => boolean,
@@ -157,7 +158,8 @@ await t.test('after a power cut of all machines, the cluster is back by itself',
     say(what)
   }
   await waitForStatus('the unit runs on all three again', runsOnAll)
-  // This machine does not use its disk. Its firmware keeps trying until the three serve network boot again.
+  // This machine does not use its disk. Its firmware keeps trying until the other three machines serve network boot
+  // again.
   const what = 'the fourth machine has joined again'
   await until(rack.clock, { what, ...wait }, async () => {
     const boots = (await readFile(serialLog(rack.spec, fourth.name), 'utf8')).split(

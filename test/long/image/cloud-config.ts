@@ -1,6 +1,6 @@
 /**
- * A blank machine boots the system image, joins, and applies the cloud-config of its profile. Then the test logs in
- * with an SSH key from the cloud-config.
+ * A machine without an operating system boots the system image, joins, and applies the cloud-config of its boot
+ * profile. Then the test logs in with an SSH key from the cloud-config.
  *
  *     npm run test:long -- cloud-config      (as root)
  */
@@ -20,7 +20,7 @@ const wait = { timeoutMs: 1_200_000, pollMs: 500 }
 
 await runScript('build-image.mjs')
 const cluster = { bootLink: 'eth0', admission: 'auto' } as const
-// Without the slowdown, cloud-init exceeds its one-minute timeout on an emulated machine.
+// `slowdown` makes the clocks run slower. Without it, cloud-init exceeds its one-minute timeout on an emulated machine.
 const rack = await startRack(t, { hosts: 1, blanks: 1, cluster, slowdown: 3 })
 const [blank] = rack.spec.blanks
 if (blank === undefined) throw new Error('the rack has no blank machine')

@@ -1,7 +1,7 @@
 /**
  * Boots virtual machines from their own disks with BIOS, UEFI, and UEFI with Secure Boot. Nothing answers on the
  * network, and their clocks are years behind. A shell script replaces the `jangada` binary, because
- * only the start is tested.
+ * only booting is tested.
  *
  *     npm run test:long -- disk-start [--image FILE]      (as root)
  */

@@ -1,7 +1,7 @@
 /**
  * Boots virtual machines without a disk from the system image over a network. dnsmasq gives them
  * addresses, and this script serves the boot files. A shell script replaces the agent, because only
- * the image is tested: its engine must run a container, and a binary with a wrong digest must not
+ * the image is tested: its Docker must run a container, and a binary with a wrong digest must not
  * start.
  *
  *     node scripts/run.mjs test/long/image/image-boot.ts [IMAGE]      (as root)

@@ -1,6 +1,7 @@
 /**
- * Units on a machine that has booted the system image. The hosts of a rack share this computer's kernel, so only here
- * do they certainly run with Debian's kernel, cgroup v2, and Docker's cgroup driver for systemd.
+ * Tests units on a virtual machine that has booted the system image. The hosts of other test clusters share this
+ * computer's kernel, so only this test is sure to run units with Debian's kernel, cgroup v2, and Docker's systemd
+ * cgroup driver.
  *
  *     npm run test:long -- netbooted-units      (as root)
  */
@@ -22,7 +23,8 @@ const host = 'n1'
 
 await runScript('build-image.mjs')
 const cluster = { bootLink: 'eth0', admission: 'sticky', kernelArguments } as const
-// Without the slowdown, an emulated machine misses heartbeats, and its fencer stops units.
+// `slowdown` below makes the clocks run slower. Without it, an emulated machine misses heartbeats, and its fencer stops
+// units.
 const blanks = [{ memoryMb: 2048, cpus: 1, diskBytes: 8 * 2 ** 30 }]
 const rack = await startRack(t, { hosts: 1, blanks, cluster, slowdown: 3 })
 await importImage(rack, host)
@@ -93,10 +95,14 @@ await t.test("Docker's data stays on the disk", async (t) => {
   t.equal(
     await fileSystemAfter([...events, settle].join(' && ')),
     '/dev/vda3',
-    'after late events of udev',
+    'it is still on the disk after late udev events',
   )
   const restart = 'umount /var/lib/docker; systemctl start docker'
-  t.equal(await fileSystemAfter(restart), '/dev/vda3', 'after somebody has unmounted it')
+  t.equal(
+    await fileSystemAfter(restart),
+    '/dev/vda3',
+    'it is on the disk again after a manual unmount',
+  )
 })
 
 await t.test(

@@ -1,6 +1,6 @@
 /**
- * Stand-ins for the base images of the examples, because a rack reaches neither a registry nor a mirror. They already have
- * everything that the example's Dockerfile installs. Nothing is installed on this computer.
+ * Stand-ins for the base images of the examples, because a test cluster reaches neither a registry nor a mirror. The
+ * stand-ins already have everything that the example's Dockerfile installs. Nothing is installed on this computer.
  */
 import { copyFile, mkdir, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -50,8 +50,8 @@ export async function debianWithPackages(
 }
 
 /**
- * Returns a directory with the files that make `debianWithPackages` stand in for the image `node`: the running Node, npm, and in
- * `/app` the packages of `examples/NAME/package.json`.
+ * Returns a directory with the running Node, npm, and in `/app` the packages of `examples/NAME/package.json`. Together
+ * with `debianWithPackages`, it stands in for the image `node`.
  */
 export async function nodeWithPackages(name: string): Promise<string> {
   const manifest = path.join(examplesDirectory, name, 'package.json')

@@ -1,4 +1,4 @@
-/** A blank machine, as in the rack, on a separate LAN. */
+/** A virtual machine without an operating system, like those of `jangada rack`, but on a separate LAN. */
 import { once } from 'node:events'
 import { qemuArguments } from '../../../src/tools/rack/blank.ts'
 import { start, type Lan } from './lan.ts'

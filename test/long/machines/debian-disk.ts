@@ -20,7 +20,7 @@ import { addModules } from '../../../src/tools/image/root.ts'
 const copyMsMax = 5 * 60_000
 /** The file is sparse: only used blocks take space. */
 const diskSize = '4G'
-/** Increase this when the same entries would produce a different disk. */
+/** Part of the cache key. Increase it when a code change produces a different disk from the same `diskEntries`. */
 const recipeVersion = 1
 
 /** The mount point of the second disk, which holds the files for the machine. */
@@ -193,7 +193,7 @@ export async function mediaDisk(
     await runCommand('cp', ['-a', from, path.join(tree, name)], { timeoutMs: copyMsMax })
   }
   const disk = path.join(into, 'media.squashfs')
-  // The files are already compressed, or are read only once.
+  // No compression: the files are already compressed, or are read just once.
   const stored = ['-noI', '-noD', '-noF', '-noX', '-quiet', '-no-progress', '-noappend']
   await runCommand('mksquashfs', [tree, disk, ...stored], { timeoutMs: copyMsMax })
   await removeTree(tree)

@@ -1,4 +1,4 @@
-/** Builds the Dockerfile of `examples/load-test` on a rack. */
+/** Builds the Dockerfile of `examples/load-test` on the hosts of a test cluster. */
 import path from 'node:path'
 import { examplesDirectory, hostNames } from '../../../src/tools/rack/demo/expected-state.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'

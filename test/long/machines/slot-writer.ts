@@ -1,6 +1,7 @@
 /**
- * Runs in the virtual machine of `boot-slots.ts`: writes OS versions to the boot slots in a loop, until the power
- * is cut. It also writes unrelated files concurrently, because other processes share the file system in production.
+ * Runs in the virtual machine of `boot-slots.ts`: writes OS versions to the disk's A/B boot slots in a loop, until the
+ * power is cut. It also writes unrelated files concurrently, because other processes share the file system in
+ * production.
  *
  *     slot-writer.ts FIRST-VERSION DIRECTORY-WITH-KERNEL-AND-INITRAMFS
  */

@@ -285,8 +285,9 @@ await t.test('an admitted machine becomes ready and gets units', async (t) => {
   await host.runOrThrow(`jangada admit ${blankId}`)
   await waitFor('the blank machine is ready', bootMsMax, () => isMachineReady(blankId))
   printStep('the blank machine is admitted and ready')
-  // Only states from the machine's own agent count. While an emulated processor starts an engine, a heartbeat
-  // may be so late that the machine counts as lost, and then the leader reports the state of its units.
+  // Wait for the message about the missing image, which only the machine's own agent reports. Any other state could
+  // come from the leader: while an emulated processor starts Docker, a heartbeat may be so late that the machine is
+  // declared lost, and then the leader reports the state of its units.
   const triedUnits = await waitFor('the machine tries to start units', unitsMsMax, async () => {
     const { units } = await json<UnitsResponse>('units')
     const rows = units.filter(
@@ -295,8 +296,8 @@ await t.test('an admitted machine becomes ready and gets units', async (t) => {
     return rows.length === 2 ? rows : undefined
   })
   const [waitingUnit, agent] = triedUnits.toSorted((a, b) => a.name.localeCompare(b.name))
-  t.equal(agent?.name, 'node-agent.service', 'the global unit')
-  t.match(waitingUnit?.name, /^db-[ab]\.service$/, 'the unit that waited for a second machine')
+  t.equal(agent?.name, 'node-agent.service', 'it gets the global unit')
+  t.match(waitingUnit?.name, /^db-[ab]\.service$/, 'it gets the unit that was waiting')
   for (const { name, active, sub, message } of triedUnits) {
     printStep(`${name} on the blank machine: ${active} (${sub}): ${message}`)
   }

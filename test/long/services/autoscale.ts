@@ -1,6 +1,6 @@
 /**
- * Autoscaling up and down on three hosts. A Compose service follows the CPU load of real requests, and a template
- * follows a number that a web server with a password publishes.
+ * Autoscaling up and down on three hosts. A Compose service scales with the CPU load of real requests, and a template
+ * scales with a number from a password-protected URL.
  *
  *     npm run test:long -- autoscale      (as root; the results are in docs/bench/autoscale.md)
  */
@@ -41,7 +41,7 @@ const lastRound = async (target: string): Promise<AutoscalerRow['lastRound']> =>
   (JSON.parse(await jangada(rack, 'n2', 'autoscale', 'show', target, '--json')) as AutoscalerRow)
     .lastRound
 
-/** Prints how long it has waited. */
+/** Waits until `condition` is true, and prints how long that took. */
 async function waitUntil(what: string, condition: () => Promise<boolean>): Promise<void> {
   const beganMs = rack.clock.monotonicMs()
   const wait = { what, timeoutMs: 240_000, pollMs: 1000 }
@@ -73,32 +73,35 @@ await t.test('a service grows under CPU load, and shrinks after it', async (t) =
   await rack.sh('n1', ['systemctl', 'stop', 'load'])
   await waitUntil('web has shrunk', async () => (await countOf('shop-web@')) === 1)
   const { projects } = JSON.parse(await shop.run('jangada compose ls --json'))
-  t.equal(projects[0].number, 1, 'scaling has made no revision')
+  t.equal(projects[0].number, 1, 'scaling created no project revision')
   await print('events', '--unit', 'shop-web@.service')
   await print('autoscale', 'set', ...settings, '--dry-run')
   const preview = await jangada(rack, 'n3', 'autoscale', 'set', ...settings, '--dry-run', '--json')
   t.ok(JSON.parse(preview).replay.changes.length > 0, 'the dry run finds the load in the history')
 })
 
-await t.test('a template follows a URL, and keeps its instances while the URL fails', async (t) => {
-  const inQueue = (script: string) => shop.run(`jangada compose exec -T queue sh -c '${script}'`)
-  await new UnitClient(rack, 'n1').submit('worker@.service', unitFile(''))
-  await inQueue('echo 25 >/q/length')
-  const settings = `--min 0 --max 6 --per-instance 10 --down-after ${downAfterSeconds}s`
-  const url = 'http://ann:secret@127.0.0.1:8081/length'
-  await shop.run(`echo ${url} | jangada autoscale set worker@ --url - ${settings}`)
-  await waitUntil('three workers run', async () => (await countOf('worker@')) === 3)
-  await inQueue('rm /q/length')
-  let firstFailureMs = Infinity
-  await waitUntil('the URL has failed for two windows', async () => {
-    const nowMs = rack.clock.monotonicMs()
-    const hasFailed = (await lastRound('worker@'))?.reason.includes('HTTP 404') === true
-    if (hasFailed) firstFailureMs = Math.min(firstFailureMs, nowMs)
-    return nowMs - firstFailureMs > 2000 * downAfterSeconds
-  })
-  await print('autoscale')
-  t.equal(await countOf('worker@'), 3)
-  await inQueue('echo 0 >/q/length')
-  await waitUntil('no worker runs', async () => (await countOf('worker@')) === 0)
-  await print('events', '--unit', 'worker@.service')
-})
+await t.test(
+  'a template scales by a URL, and keeps its instances while the URL fails',
+  async (t) => {
+    const inQueue = (script: string) => shop.run(`jangada compose exec -T queue sh -c '${script}'`)
+    await new UnitClient(rack, 'n1').submit('worker@.service', unitFile(''))
+    await inQueue('echo 25 >/q/length')
+    const settings = `--min 0 --max 6 --per-instance 10 --down-after ${downAfterSeconds}s`
+    const url = 'http://ann:secret@127.0.0.1:8081/length'
+    await shop.run(`echo ${url} | jangada autoscale set worker@ --url - ${settings}`)
+    await waitUntil('three workers run', async () => (await countOf('worker@')) === 3)
+    await inQueue('rm /q/length')
+    let firstFailureMs = Infinity
+    await waitUntil('the URL has failed for two windows', async () => {
+      const nowMs = rack.clock.monotonicMs()
+      const hasFailed = (await lastRound('worker@'))?.reason.includes('HTTP 404') === true
+      if (hasFailed) firstFailureMs = Math.min(firstFailureMs, nowMs)
+      return nowMs - firstFailureMs > 2000 * downAfterSeconds
+    })
+    await print('autoscale')
+    t.equal(await countOf('worker@'), 3)
+    await inQueue('echo 0 >/q/length')
+    await waitUntil('no worker runs', async () => (await countOf('worker@')) === 0)
+    await print('events', '--unit', 'worker@.service')
+  },
+)

@@ -80,7 +80,7 @@ await t.test('the Docker provider finds three replicas on three machines', async
 })
 
 await t.test(
-  'a plain project on the same network is found after a restart of the node',
+  'a non-Swarm project on the same network is found after a restart of the node',
   async (t) => {
     const before = (await shop.containers()).map(({ containerId }) => containerId)
     await restartNode(rack, 'n2', 'KILL')

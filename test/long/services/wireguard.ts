@@ -1,7 +1,8 @@
 /**
  * Two virtual machines with Debian's kernel configure the overlay with the node's own code, under the hardening of
- * systemd/jangada.service and with a strict reverse path filter. The test plays the store. On each machine, a network
- * namespace stands in for a container. The LAN's own namespace is the client, the eavesdropper and the forger.
+ * systemd/jangada.service and with a strict reverse path filter. The test supplies the records that normally come from
+ * the store. On each machine, a network namespace stands in for a container. The LAN's own namespace is the client, the
+ * eavesdropper and the forger.
  *
  *     npm run test:long -- wireguard      (as root; the results are in docs/bench/wireguard.md)
  */
@@ -166,7 +167,10 @@ const endpoint: EndpointRecord = {
   ports: [{ protocol: 'tcp', port: 8080, target: 80 }],
 }
 
-/** Passes the report of each machine to the other one. Resolves with the report of n2. */
+/**
+ * Passes each machine's WireGuard setup (its public key, or why it has none) to the other machine. Resolves with the
+ * setup of n2.
+ */
 async function exchangeKeys(): Promise<ProgramResult['setup']> {
   const [first, second] = await Promise.all([runTestProgram(n1), runTestProgram(n2)])
   // A hostile third machine reports a low-order point as its key, with which no handshake can succeed.
@@ -203,7 +207,7 @@ async function eavesdrop(seconds?: number) {
   const tcpdump = start([...lan.commandPrefix, 'tcpdump', ...options], ['ignore', 'ignore', 'pipe'])
   await once(tcpdump.stderr as NodeJS.ReadableStream, 'data')
   const hasArrived = (await getFromContainer('secret', seconds)) === `${marker}\n`
-  // Once tcpdump has written this last packet, it has written all others.
+  // Send a ping as an end marker. Once tcpdump has written it, the capture has all earlier packets.
   await until(
     clock,
     { what: 'the capture is complete', timeoutMs: stepMsMax, pollMs: 200 },

@@ -88,9 +88,8 @@ function startWrites(store: MemberStore): { readonly stop: () => Promise<number>
 }
 
 /**
- * Measures the processor time of each turn of the event loop, including garbage collection. Unlike
- * the delay, it does not depend on other processes. The measurement itself keeps one processor
- * busy.
+ * Measures the processor time of each turn of the event loop, including garbage collection. Unlike the event loop
+ * delay, this time does not depend on other processes. The measurement itself keeps one processor busy.
  */
 class LoopTurns {
   #isMeasuring = true

@@ -30,11 +30,14 @@ const outageMs = 15_000
 const pollMs = 500
 /** The number of retries for a host whose engine does not respond in time. */
 const powerOnRetries = 4
-/** The next host is lost only when this many hosts are online, so that the cluster keeps its majority. */
+/**
+ * The test takes the next host down only when at least this many hosts are online, so that the cluster keeps its
+ * majority.
+ */
 const onlineMin = 4
 /** Long, because two slow cores start only about four containers a second. */
 const settleTimeoutMs = 600_000
-/** No unit may move for this time at the end. */
+/** At the end, the test checks for this long that no unit moves. */
 const stableMs = 20_000
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`)

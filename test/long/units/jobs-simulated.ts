@@ -1,6 +1,6 @@
 /**
- * Runs a job over many rows in simulated time, while machines and leaders come and go. Every row must get exactly one
- * result.
+ * Runs a job in simulated time, while machines fail and leaders change. The job runs once for each row of a large
+ * table. Every row must get exactly one result.
  *
  *     npm run test:long -- jobs-simulated nodes [--machines 50] [--rows 10000] [--seed N]
  *     npm run test:long -- jobs-simulated controller [--machines 2000] [--rows 1000000] [--seed N]

@@ -80,7 +80,7 @@ t.test(
   },
 )
 
-t.test('each container gets the name of its unit, its generation and its machine', async (t) => {
+t.test('a container gets its unit, generation and machine as environment variables', async (t) => {
   const fixture = new AgentFixture()
   const specs: unknown[] = []
   const { engine } = fixture
@@ -313,11 +313,11 @@ t.test('a container starts only after the sleep in its ExecStartPre=', async (t)
   fixture.agent.start()
   await fixture.until('it sleeps', () => fixture.state('web.service')?.message === 'sleeps for 3 s')
   await fixture.untilState('web.service', 'active/running')
-  t.ok(fixture.time.nowMs - beganMs >= 3000, 'in simulated time')
+  t.ok(fixture.time.nowMs - beganMs >= 3000, 'the start took at least as long as the sleep')
   t.equal(fixture.state('web.service')?.restarts, 0)
 })
 
-t.test('stale placements stop no unit', async (t) => {
+t.test('a stale list of placements does not stop a running unit', async (t) => {
   const fixture = new AgentFixture()
   const staleList: { revision?: number } = {}
   const { store } = fixture
@@ -334,7 +334,7 @@ t.test('stale placements stop no unit', async (t) => {
   fixture.agent.start()
   fixture.place('web.service', [...sleepUnitLines, 'TimeoutStopSec=1'])
   await fixture.untilState('web.service', 'active/running')
-  // Before the unit was placed, the list was empty.
+  // From now on, the store returns the empty list of placements from before the unit was placed.
   staleList.revision = Number(fixture.state('web.service')?.generation) - 1
   const firstWatch = endWatch
   endWatch = new AbortController()

@@ -1,6 +1,7 @@
 /**
- * `Fencing=stop` on three hosts with real engines and a real fencer. The containers themselves record when
- * they ran, on the one clock that all hosts of a rack share.
+ * `Fencing=stop` on three hosts with real engines and a real fencer (the process that kills such units when their
+ * machine loses contact with the cluster). The containers themselves record when they ran, on the one clock that all
+ * test hosts share.
  */
 import t from 'tap'
 import { readFile, writeFile } from 'node:fs/promises'
@@ -19,8 +20,8 @@ t.setTimeout(300_000)
 const hosts = ['n1', 'n2', 'n3']
 
 /**
- * A container writes a line every 30 ms, with the current time and its own start time. The start time groups the
- * lines of one run, however long a busy computer pauses the container.
+ * A container writes a line every 30 ms, with the current time and its own start time. The start time identifies the
+ * run, so that a long pause on a busy computer does not look like a second run.
  */
 const writeTrace = (trace: string): string =>
   `read run _ </proc/uptime; while sleep 0.03; do read now _ </proc/uptime; echo $$now $$run >>/trace/${trace}; done`
@@ -67,7 +68,7 @@ async function runsOf(name: string, among = hosts): Promise<Run[]> {
   return [...runs.values()].toSorted((a, b) => a.from - b.from)
 }
 
-/** Pairs of runs on different hosts that overlapped, since `since`. */
+/** The pairs of runs of the fenced unit that overlapped on different hosts. Ignores runs that ended before `since`. */
 async function overlaps(since: number): Promise<string[]> {
   const runs = (await runsOf('fenced')).filter(({ to }) => to >= since)
   return runs.flatMap((a, at) =>
@@ -82,7 +83,7 @@ async function overlaps(since: number): Promise<string[]> {
 const now = async (): Promise<number> =>
   Number((await readFile('/proc/uptime', 'utf8')).split(' ')[0])
 
-/** Resolves with a run of the unit on a host in `among`, once it has written again. */
+/** Resolves with a run of the unit on a host in `among`, once that run has written a new trace line. */
 async function waitForRun(what: string, name: string, among = hosts): Promise<Run> {
   const since = await now()
   return waitFor(
@@ -134,7 +135,7 @@ await t.test(
   },
 )
 
-await t.test('the agent of the unit’s host hangs', async (t) => {
+await t.test('the agent hangs: the fenced unit never runs twice', async (t) => {
   const since = await now()
   await failAndRecover(
     (host) => pauseService(rack, host, 'jangada'),
@@ -143,21 +144,24 @@ await t.test('the agent of the unit’s host hangs', async (t) => {
   t.same(await overlaps(since), [])
 })
 
-await t.test('the engine hangs, the agent is killed, and the host is cut off', async (t) => {
-  const since = await now()
-  await failAndRecover(
-    async (host) => {
-      await pauseService(rack, host, 'docker')
-      await rack.cut(host)
-      await rack.signalService(host, 'jangada', 'KILL')
-    },
-    async (host) => {
-      await rack.signalService(host, 'docker', 'CONT')
-      await rack.reconnect(host)
-    },
-  )
-  t.same(await overlaps(since), [])
-})
+await t.test(
+  'a hung engine, a killed agent and a partition together cause no overlap',
+  async (t) => {
+    const since = await now()
+    await failAndRecover(
+      async (host) => {
+        await pauseService(rack, host, 'docker')
+        await rack.cut(host)
+        await rack.signalService(host, 'jangada', 'KILL')
+      },
+      async (host) => {
+        await rack.signalService(host, 'docker', 'CONT')
+        await rack.reconnect(host)
+      },
+    )
+    t.same(await overlaps(since), [])
+  },
+)
 
 await t.test('the whole host is frozen: after the thaw the old container is killed', async (t) => {
   const { old, faultAt, endedAt } = await failAndRecover(

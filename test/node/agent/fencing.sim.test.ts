@@ -1,7 +1,8 @@
 /**
- * `Fencing=stop` in simulated clusters. Whatever the fault, a second copy of the unit never starts while the first
- * one runs; the invariant `never twice` checks this. In the end, exactly one copy runs. A unit without
- * `Fencing=stop` is never stopped.
+ * `Fencing=stop` in simulated clusters. The fencer, a process beside the agent, stops such a unit when its machine
+ * loses contact with the cluster. Whatever the fault, a second copy of the unit never starts while the first one runs;
+ * the invariant `never twice` checks this. In the end, exactly one copy runs. Fencing never stops a unit without
+ * `Fencing=stop`.
  */
 import t from 'tap'
 import { deadlines } from '../../../src/core/liveness/deadlines.ts'
@@ -120,7 +121,7 @@ t.test('a short partition does not stop or move the unit', async (t) => {
   await cluster.runFor(longMs)
   t.ok(
     original.engine.running.some(({ id }) => id === originalContainer?.id),
-    'the same container',
+    'the same container still runs',
   )
 })
 
@@ -258,7 +259,7 @@ t.test(
     await cluster.runFor(longMs)
     t.ok(
       original.engine.running.some(({ id }) => id === originalContainer?.id),
-      'the same container',
+      'the same container still runs',
     )
   },
 )
@@ -282,7 +283,7 @@ t.test('restarting all agents while a voter is off does not stop the unit', asyn
   await cluster.runFor(longMs)
   t.equal(runningMachine.fencer.kills, 0)
   const isTheSame = runningMachine.engine.running.some(({ id }) => id === originalContainer?.id)
-  t.ok(isTheSame, 'the same container')
+  t.ok(isTheSame, 'the same container still runs')
 })
 
 t.test('if agent and fencer crash together, the restarted agent stops the unit', async (t) => {
@@ -359,7 +360,7 @@ t.test(
   },
 )
 
-t.test('the fencer guards a container that has started before the engine lists it', async (t) => {
+t.test('the fencer stops a running container that the engine has not listed yet', async (t) => {
   const cluster = await startCluster(3, 3)
   const machine = nonLeaders(cluster)[0]!
   const here = `MachineID=${machine.id}`
@@ -370,7 +371,7 @@ t.test('the fencer guards a container that has started before the engine lists i
   }
   await startUnit(cluster, fencedUnit, unitFile(`${here}\nFencing=stop`))
   t.ok(await cluster.runUntil(hasOneCopy(cluster), timeoutMs))
-  // Another placement makes the agent reconcile with its old list.
+  // Another placement makes the agent reconcile with its old container list, which lacks the new container.
   await startUnit(cluster, unfencedUnit, unitFile(here))
   await cluster.runFor(200)
   cluster.network.partition([machine.host], otherHosts(cluster, machine))

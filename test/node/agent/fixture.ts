@@ -70,7 +70,7 @@ export class AgentFixture {
   /** The state directory. */
   readonly disk = new SimulatedDisk(new SeededRandom(8))
   readonly files = new Map<string, string>()
-  /** File systems of the machine. Undefined if the kernel does not report them. */
+  /** The mount points of the machine. Undefined if the kernel does not report them. */
   mountPoints: readonly string[] | undefined
   readonly reservedPorts: number[] = []
   /** While true, every access to the disk of the container engine hangs. */

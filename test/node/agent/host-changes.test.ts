@@ -90,7 +90,7 @@ t.test('in data-mounts.json, many jobs do not evict the entry of a stopped unit'
   t.same([units[0], units[1].unit], [db, 'web.service'])
 })
 
-t.test('the rows of a job share one entry, which has the mounts of all of them', async (t) => {
+t.test('in data-mounts.json, the instances of a job share one entry for all mounts', async (t) => {
   const fixture = new AgentFixture()
   fixture.mountPoints = ['/', '/data', '/srv']
   fixture.agent.start()
@@ -119,7 +119,7 @@ t.test(
   },
 )
 
-t.test('without data-mounts.json, a unit starts without its disk', async () => {
+t.test('removing data-mounts.json lets a waiting unit start without its disk', async () => {
   const fixture = await afterReboot('-v /data/db:/var/lib/db', ['/', '/data'])
   fixture.mountPoints = ['/']
   await fixture.restartAgent()

@@ -1,4 +1,7 @@
-/** Host units on three hosts with real systemd, real engines, a real fencer, and etcd's own client. */
+/**
+ * Host units are units that the machine's systemd runs instead of a container. These tests use three hosts with real
+ * systemd, real engines, a real fencer, and etcd's own client.
+ */
 import t from 'tap'
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -67,7 +70,7 @@ const runningNames = ['docker', 'ps', '--format', '{{.Names}}']
 
 /**
  * Docker lists a dead container until its network is removed (findings/docker-lists-a-dead-container-as-running.sh).
- * An inspection waits for that removal, but not for a container that still runs.
+ * So run `docker inspect` first: it blocks until that removal is done, and returns at once for a running container.
  */
 async function readRunningNames(host: string): Promise<string> {
   await rack.exec(host, ['sh', '-c', 'docker ps --quiet | xargs -r docker inspect'])
@@ -200,7 +203,11 @@ await t.test(
     await waitForOutput(host, ['jangada', 'logs', 'linked'], /\sattached/)
     await jangada(rack, 'n1', 'destroy', 'linked')
     await restartNode(rack, host, 'TERM')
-    t.match(await waitForRow('script.service', /^active/), { containerId }, 'the same run')
+    t.match(
+      await waitForRow('script.service', /^active/),
+      { containerId },
+      'the script was not restarted',
+    )
     t.equal(await readRunningNames(host), 'attached\ndetached\n')
     await retryJangada(rack, 'n1', 'destroy', 'script')
     t.equal(await readRunningNames(host), '')
@@ -241,7 +248,7 @@ await t.test(
     await waitForOutput(old, ['systemctl', 'show', '--property=LoadState', 'only'], /not-found/)
     t.ok(
       Math.max(...(await timesOn(old))) < Math.min(...(await timesOn(next))),
-      'the two never overlapped',
+      'the two copies never ran at the same time',
     )
     t.equal(await readRunningNames(old), '')
 

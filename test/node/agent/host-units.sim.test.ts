@@ -1,4 +1,8 @@
-/** Host units in simulated clusters: permissions, placement, failover, fencing, and dependencies on containers. */
+/**
+ * Host units in simulated clusters: permissions, placement, failover, fencing, and dependencies on containers. A host
+ * unit is a unit that the machine's systemd runs instead of a container. A sidekick, as in fleet, is a helper unit that
+ * is bound to another unit.
+ */
 import t from 'tap'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
@@ -69,7 +73,7 @@ t.test(
     await setDesiredState(cluster, 'agent.service', 'loaded')
     t.equal(await stateOf(cluster, 'agent.service'), 'inactive/dead', 'it can be stopped')
     await setDesiredState(cluster, 'agent.service', 'launched')
-    t.equal(await stateOf(cluster, 'agent.service'), 'active/running', 'so a restart works')
+    t.equal(await stateOf(cluster, 'agent.service'), 'active/running', 'it can be started again')
     await setDesiredState(cluster, 'agent.service', 'inactive')
     await t.rejects(setDesiredState(cluster, 'agent.service', 'launched'), /host units are off/)
   },
@@ -224,7 +228,7 @@ t.test(
 )
 
 t.test(
-  'a timer makes its container service a host unit, which the agent does not start',
+  'a container service with a timer runs as a host unit, and only systemd starts it',
   async (t) => {
     const cluster = await startWithHostUnits()
     await startUnit(cluster, 'backup.timer', '[Timer]\nOnCalendar=daily\n')
@@ -264,7 +268,7 @@ t.test(
   },
 )
 
-t.test('a unit that changes its kind never runs as both', async (t) => {
+t.test('a unit that switches between container and host unit never runs as both', async (t) => {
   const cluster = await startWithHostUnits()
   const copies = (): number[] => [
     machinesRunning(cluster, 'web.service').length,
@@ -286,7 +290,7 @@ t.test('a unit that changes its kind never runs as both', async (t) => {
   }
 })
 
-t.test('a host unit never replaces a unit of the machine', async (t) => {
+t.test('a host unit never replaces a systemd unit that the machine already has', async (t) => {
   const cluster = await startWithHostUnits()
   for (const { systemd } of cluster.machines) systemd.machineUnits.add('ssh.service')
   await startUnit(cluster, 'ssh.service', daemon())
@@ -422,7 +426,7 @@ for (const [appKind, appFile] of Object.entries(kinds)) {
   }
 }
 
-t.test('a container that starts after the stop of its sidekick starts it again', async (t) => {
+t.test('starting a container also starts the stopped sidekick that it requires', async (t) => {
   const cluster = await startWithHostUnits()
   await startUnit(
     cluster,
@@ -439,7 +443,7 @@ t.test('a container that starts after the stop of its sidekick starts it again',
   t.equal(await stateOf(cluster, 'web.service'), 'active/running')
 })
 
-t.test('the stop of a job that has ended does not stop the unit that requires it', async (t) => {
+t.test('stopping a finished oneshot unit does not stop the unit that requires it', async (t) => {
   const cluster = await startWithHostUnits()
   await startUnit(cluster, 'prepare.service', job)
   await startUnit(
@@ -453,7 +457,7 @@ t.test('the stop of a job that has ended does not stop the unit that requires it
   t.equal(runsOf(cluster, 'prepare.service'), 1)
 })
 
-t.test('jobs do not run again when a user restarts a unit that they require', async (t) => {
+t.test('oneshot units do not run again when a user restarts a related unit', async (t) => {
   const cluster = await startWithHostUnits()
   const here = `MachineID=${cluster.machines[0]!.id}`
   const file = `${job}[X-Fleet]\n${here}\n`
@@ -474,16 +478,16 @@ t.test('jobs do not run again when a user restarts a unit that they require', as
   t.equal(
     runsOf(cluster, 'migrate.service'),
     1,
-    'although its end was not recorded before the stop',
+    'it ran once, although its exit was not recorded before db.service stopped',
   )
   t.equal(
     runsOf(cluster, 'prepare.service'),
     1,
-    'although the container that requires it was stopped',
+    'it ran once, although the container that requires it was stopped',
   )
 })
 
-t.test('a job that a host unit requires runs once', async (t) => {
+t.test('a oneshot unit that a host unit requires runs only once', async (t) => {
   const cluster = await startWithHostUnits()
   await startUnit(
     cluster,
@@ -515,7 +519,8 @@ t.test(
 t.test('a sidekick stays stopped after its service has ended permanently', async (t) => {
   const cluster = await startWithHostUnits()
   await startUnit(cluster, 'web.service', '[Service]\nExecStart=/bin/true\n')
-  // systemd itself would start the service again for a sidekick that starts just as the service ends.
+  // Wait until the service has ended. If the sidekick started just as the service ends, systemd itself would start the
+  // service again.
   await cluster.runUntil(() => runsOf(cluster, 'web.service') === 1, timeoutMs)
   await cluster.runFor(100)
   await startUnit(
@@ -529,7 +534,7 @@ t.test('a sidekick stays stopped after its service has ended permanently', async
 })
 
 t.test(
-  'only a container that was submitted with the permission for host units is found by scripts',
+  'scripts can find a container by name only if it was submitted with the host-units permission',
   async (t) => {
     const cluster = await startCluster(3, 3)
     const labelOf = async (unit: string): Promise<string | undefined> => {

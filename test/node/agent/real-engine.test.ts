@@ -137,7 +137,7 @@ await t.test('placed units run, as `docker ps` confirms', async (t) => {
   t.notMatch(await rack.sh('n1', [...policy, ...ids]), /always|unless|failure/)
 })
 
-await t.test('a container knows its unit, and its output can be read', async (t) => {
+await t.test('a container gets the JANGADA_ variables, and its output can be read', async (t) => {
   place('say.service', "busybox:jangada sh -c 'env; echo printed; sleep 1000'")
   await untilSubState('say.service', 'active/running')
   const { generation } = agent.unitStates().find(({ unit }) => unit === 'say.service') ?? {}
@@ -426,7 +426,7 @@ t.test('the VOLUME of an image survives a crash and an update, but not a destroy
 
   unplace(unit)
   deploy('1.1')
-  t.match(await append('returned'), /updated\nreturned$/, 'a new placement on the same machine')
+  t.match(await append('returned'), /updated\nreturned$/, 'it survives a new placement')
   unplace(unit)
   store.put({ kind: 'delete', key: keyspace.units.key(unit) })
   deploy('1.1')

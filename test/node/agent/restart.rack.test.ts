@@ -28,7 +28,7 @@ const [follower = '', other = ''] = hosts.filter((name) => name !== leader)
 const client = new UnitClient(rack, other)
 const onlyOn = (host: string): string => `MachineMetadata=hostname=${host}`
 
-/** The registry begins to send the image of this unit and stops in the middle. */
+/** The pull of this unit's image never ends, because the registry stalls halfway. */
 const stalled = unitFile('', { image: `127.0.0.1:${registryPort}/stalled/app`, flags: '' })
 /** This container ignores SIGTERM until the file /release exists, so its stop lasts as long as the test needs. */
 const stubborn = unitFile(onlyOn(follower), {

@@ -26,7 +26,7 @@ import {
 
 t.setTimeout(240_000)
 
-// The import of the library takes real time, for which the simulation does not wait.
+// Load the cron library now. Its import takes real time, and the simulation would not wait for that.
 await parseCalendar({ cron: '@daily', timeZone: 'UTC' })
 
 type Payload = ReturnType<typeof alertmanagerPayload>
@@ -60,7 +60,10 @@ async function replaceLeader(cluster: SimulatedCluster): Promise<void> {
   await cluster.runUntil(() => machine.process?.server !== undefined, limitMs)
 }
 
-/** The job `full` leaves a failed instance, and `stuck` leaves waiting ones. They must not raise alerts about units. */
+/**
+ * The job `full` leaves a failed instance, and `stuck` leaves waiting ones. These instances must not raise alerts about
+ * units.
+ */
 async function causeProblemsOfJobs(cluster: SimulatedCluster): Promise<void> {
   await request(cluster, 'PATCH', '/v1/settings', { settings: { 'results-quota-mib': '1' } })
   const large = { kind: 'write', path: '/results/large', text: 'x'.repeat(2 ** 20) } as const
@@ -81,7 +84,7 @@ async function causeProblemsOfJobs(cluster: SimulatedCluster): Promise<void> {
   await startJob(cluster, 'stuck', { file, table: range(3) })
 }
 
-/** Causes one problem for each rule. `lost` loses power, and `sick` has the other problems of machines. */
+/** Causes one problem for each alert rule. `lost` loses power, and `sick` gets all other machine problems. */
 async function causeProblems(
   cluster: SimulatedCluster,
   sick: SimulatedMachine,
@@ -103,7 +106,7 @@ async function causeProblems(
       'alice',
     ),
   )
-  // It takes three clocks to tell which one is wrong.
+  // Let the clock skew be detected first, because it takes all three clocks to tell which one is wrong.
   await cluster.runFor(45_000)
   lost.losePower()
 }
@@ -190,7 +193,7 @@ t.test('a new leader continues the retries, after a rotation of the CA too', asy
 
   await replaceLeader(cluster)
   await destroyUnit(cluster, 'homeless.service')
-  // After two rotations, no voter has the key for which the receivers were first sealed.
+  // After two rotations, no voter has the key with which the receivers' settings were first encrypted.
   for (const _ of [1, 2]) {
     await request(cluster, 'POST', '/v1/ca/rotation', { force: true })
     await cluster.runFor(5000)
@@ -200,7 +203,7 @@ t.test('a new leader continues the retries, after a rotation of the CA too', asy
   t.match(receivers[0], { name: 'down', waiting: 2, failure: 'HTTP 503', deliveredMs: null })
   const failed = attemptsAt(cluster, 'down')
   t.equal(new Set(failed.map(({ from }) => from)).size, 2, 'both leaders have tried')
-  t.equal(new Set(failed.map(({ id }) => id)).size, 1, 'the resolution waits for its alert')
+  t.equal(new Set(failed.map(({ id }) => id)).size, 1, 'only the first notification is retried')
 
   cluster.receivers.respond = () => ({ kind: 'accepted' })
   await cluster.runUntil(() => acceptedBy(cluster, 'down').length === 2, limitMs)
@@ -232,7 +235,7 @@ t.test('alerts fire and are resolved although the leader changes every minute', 
     for (let terms = 0; terms < 3 && !isSent(); terms += 1) {
       await replaceLeader(cluster)
       await cluster.runUntil(isSent, 58_000)
-      // The leader records the response.
+      // Give the leader time to record the response.
       await cluster.runFor(1000)
     }
   }
@@ -243,7 +246,7 @@ t.test('alerts fire and are resolved although the leader changes every minute', 
   const beganMs = cluster.time.nowMs
   await changeLeadersUntil(1)
   t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`])
-  t.ok(cluster.time.nowMs - beganMs > 70_000, 'no clock has shortened the hold time')
+  t.ok(cluster.time.nowMs - beganMs > 70_000, 'clock skew did not make the alert fire early')
   await destroyUnit(cluster, 'homeless.service')
   await changeLeadersUntil(2)
   t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`, `resolved ${problem}`])
@@ -299,7 +302,8 @@ t.test('the last voter reports the loss of the quorum by itself', async (t) => {
 t.test('a voter that restarts neither repeats nor forgets the loss of the quorum', async (t) => {
   const cluster = await startCluster(3)
   for (const name of ['up', 'late']) await addWebhook(cluster, name)
-  // A member that restarts without a quorum does not know that the last entry of its log is committed.
+  // A member that restarts without a quorum does not know that the last entry of its log is committed. Write another
+  // entry, so that the receivers are not in the last one.
   await write(cluster, putKey('/later', ''))
   await cluster.runFor(1000)
   const survivor = nonLeaders(cluster)[0]!
@@ -359,9 +363,9 @@ t.test('a restarted node reports a full disk again before its alert can be resol
       conditions.some(({ type }) => type === 'DiskFillingUp'),
     )
   sick.engine.imageStore.otherInodes = 920_000
-  t.ok(await cluster.runUntil(isReported, limitMs), 'before the restart')
+  t.ok(await cluster.runUntil(isReported, limitMs), 'it is reported before the restart')
   sick.crash()
   sick.startIfStopped()
   await cluster.runFor(keepFiringMs - 10_000)
-  t.ok(isReported(), 'after the restart')
+  t.ok(isReported(), 'it is reported again after the restart')
 })

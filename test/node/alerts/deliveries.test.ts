@@ -16,7 +16,7 @@ import { clock, makeNode } from '../api/fixture.ts'
 const unavailable = { kind: 'unavailable', reason: 'HTTP 503' } as const
 const accepted = { kind: 'accepted' } as const
 
-/** With `skipsPauses`, every pause ends at once. Otherwise no pause ends. */
+/** With `skipsPauses`, every pause between retries ends at once. Otherwise no pause ends. */
 async function startLeader(
   t: Test,
   respond: (title: string) => SendResult | Promise<SendResult>,
@@ -63,7 +63,7 @@ async function until(condition: () => Promise<boolean> | boolean): Promise<void>
   while (!(await condition())) await new Promise(setImmediate)
 }
 
-t.test('a notification is given up after about six hours, with an event', async (t) => {
+t.test('the leader gives up on a notification after about six hours, and logs it', async (t) => {
   const leader = await startLeader(t, () => unavailable, { skipsPauses: true })
   leader.notify('first')
   await until(async () => (await leader.waiting()) === 0)

@@ -1,4 +1,4 @@
-/** The file with the last loss of the quorum, on a disk that fills up. */
+/** Tests the file in which a voter records the most recent loss of quorum, also on a full disk. */
 import t from 'tap'
 import { clusterId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
@@ -24,15 +24,18 @@ function openFile(disk: SimulatedDisk, id = cluster): IncidentFile {
   return new IncidentFile({ clusterId: id, disk: disk.mount(), clock, log: quietLog })
 }
 
-t.test('on a full disk, the file keeps a firing alert, and loses a resolved one', async (t) => {
-  const disk = new SimulatedDisk(new SeededRandom(1))
-  await openFile(disk).write(firing)
-  disk.capacityBytes = 0
-  await openFile(disk).write(firing)
-  t.same(await openFile(disk).read(), firing)
-  await openFile(disk).write({ ...firing, resolvedMs: 1 })
-  t.equal(await openFile(disk).read(), undefined, 'the next loss of the quorum is reported')
-})
+t.test(
+  'on a full disk, a firing alert stays recorded, and a resolved one is dropped',
+  async (t) => {
+    const disk = new SimulatedDisk(new SeededRandom(1))
+    await openFile(disk).write(firing)
+    disk.capacityBytes = 0
+    await openFile(disk).write(firing)
+    t.same(await openFile(disk).read(), firing)
+    await openFile(disk).write({ ...firing, resolvedMs: 1 })
+    t.equal(await openFile(disk).read(), undefined, 'no old incident can hide the next quorum loss')
+  },
+)
 
 t.test('a machine that has joined another cluster ignores the file', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))

@@ -35,7 +35,10 @@ const tlsOrigin = `https://${address}:7381`
 const plain = overCurl(rack, 'n2', `http://${address}:7380`)
 const tls = overCurl(rack, 'n2', tlsOrigin)
 
-/** Repeats a call until `isExpected` accepts its response. A response that differs from the document ends the wait. */
+/**
+ * Repeats a call until `isExpected` accepts its response. Rejects at once if a response does not match the OpenAPI
+ * document.
+ */
 async function callUntil(
   id: string,
   call: Call,

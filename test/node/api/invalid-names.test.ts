@@ -1,4 +1,7 @@
-/** The router accepts any text for a parameter of a path, also one that cannot be part of a key in the store. */
+/**
+ * The router accepts any text as a path parameter, even text that is invalid in a store key. So each handler must cope
+ * with such names.
+ */
 import t from 'tap'
 import { makeNode } from './fixture.ts'
 

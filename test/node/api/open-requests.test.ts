@@ -121,7 +121,7 @@ t.test('a request whose token is revoked before its last byte arrives does nothi
   const caCertificatePem = node.init.files.caCertificatePem
   const { text: bearer, record } = await createToken(node.context, caCertificatePem, request)
   const tokensBefore = (await node.ask('GET', '/v1/tokens')).value.tokens.length
-  // The body is read only after the token was accepted.
+  // The server reads the body only after it has accepted the token, so this revocation comes after that check.
   async function* slowBody(): AsyncGenerator<Uint8Array> {
     yield utf8('{"role":"admin"')
     await deleteToken(node.context, record.id)

@@ -1,4 +1,7 @@
-/** What privileged and limited tokens may do, on every route of the API. */
+/**
+ * What privileged and limited tokens may do, on every route of the API. A privileged token may give a unit access to
+ * its host. A limited token has access only to some units or machines.
+ */
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { events, volumes } from '../../../src/core/records/keyspace.ts'
@@ -20,7 +23,7 @@ type TokenPermissions = Partial<
   Pick<TokenRecord, 'privileged' | 'hostUnits' | 'units' | 'machines'>
 >
 
-/** Sends requests with a new token. */
+/** Creates a token, and returns a function that sends requests with it. */
 async function clientWith(
   node: Node,
   scope: TokenRecord['scope'],
@@ -37,7 +40,7 @@ async function clientWith(
   const as = { listener: 'tls', bearer: text } as const
   return (method: string, path: string, body?: unknown, more = {}): Promise<TestResponse> =>
     path === '/v1/events/watch'
-      ? // The stream sends all past events, and ends because its client has gone.
+      ? // The stream sends all past events, and then ends because the client is already disconnected.
         node.ask(method, `${path}?after=0`, body, { ...as, disconnectSignal: AbortSignal.abort() })
       : node.ask(method, path, body, { ...as, ...more })
 }
@@ -124,7 +127,7 @@ t.test('any deploy token may start and stop a privileged unit, but not change it
   t.equal(
     (await deploy('PUT', '/v1/units/web.service', { file: withHostMount })).status,
     200,
-    'the same file',
+    'it may submit the same file again',
   )
   const other = { file: unitFile('-v /etc:/data busybox true'), replace: true }
   t.equal(codeOf(await deploy('PUT', '/v1/units/web.service', other)), 'JGD_FORBIDDEN')
@@ -132,7 +135,7 @@ t.test('any deploy token may start and stop a privileged unit, but not change it
   t.equal(harmless.status, 200, 'a file without host mounts may replace it')
 })
 
-t.test('a new instance of a privileged template counts as a new file', async (t) => {
+t.test('a new instance of a privileged template needs a privileged token', async (t) => {
   const node = await withMachines()
   const deploy = await clientWith(node, 'deploy')
   await node.ask('PUT', '/v1/units/web@.service', { file: unitFile('-v /srv/%i:/d busybox true') })
@@ -152,7 +155,11 @@ t.test('a command in a privileged unit needs a privileged token', async (t) => {
     return client('POST', '/v1/units/web.service/exec', undefined, { upload: upload() })
   }
   t.match((await exec({})).value.error, { code: 'JGD_FORBIDDEN', message: /may not run commands/ })
-  t.equal(codeOf(await exec({ privileged: true })), 'JGD_NOT_FOUND', 'it is on no machine')
+  t.equal(
+    codeOf(await exec({ privileged: true })),
+    'JGD_NOT_FOUND',
+    'the token is accepted, but the unit is on no machine',
+  )
 
   const proxy = unitFile('busybox true', '[X-Fleet]\nOverlayNetwork=a\nClusterSocket=/d.sock\n')
   await node.ask('PUT', '/v1/units/web.service', { file: proxy, replace: true, ...launched })
@@ -225,7 +232,11 @@ t.test('a token limited to machines submits only units that cannot run elsewhere
   t.equal((await submit('MachineMetadata=disk=ssd')).status, 201)
   t.equal((await submit('Priority=10', true)).status, 403)
   await node.ask('PUT', '/v1/units/web.service', { file: plain, replace: true })
-  t.equal((await client('DELETE', '/v1/units/web.service')).status, 403, 'it may run anywhere now')
+  t.equal(
+    (await client('DELETE', '/v1/units/web.service')).status,
+    403,
+    'the unit may now run anywhere, so it is outside the limits of the token',
+  )
 })
 
 t.test('a limited token reads the metrics of its own units and machines only', async (t) => {
@@ -247,7 +258,11 @@ t.test('a limited token reads the metrics of its own units and machines only', a
   }
   t.same(await readableWith({}), scopes)
   t.same(await readableWith({ units: ['web@*'] }), [...machines, ...web])
-  t.same(await readableWith({ units: ['web@.service'] }), machines, 'not the instances')
+  t.same(
+    await readableWith({ units: ['web@.service'] }),
+    machines,
+    'the name of a template does not cover its instances',
+  )
   t.same(await readableWith({ machines: { disk: ['ssd'] } }), ['/machines/n1', '/units/db.service'])
   const client = await clientWith(node, 'monitor', { machines: { disk: ['ssd'] } })
   t.equal((await client('GET', `/v1/machines/${ids.n1}/metrics/history`)).status, 200)

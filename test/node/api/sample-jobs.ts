@@ -6,7 +6,7 @@ import { jobs, jobStatuses, units } from '../../../src/core/records/keyspace.ts'
 import { firstAttempt, unitOf } from '../../../src/node/jobs/instance-units.ts'
 import { clock, type Node, unitFile } from './fixture.ts'
 
-/** A job over a range of `total` rows. */
+/** Writes a job that runs once for each number from 1 to `total`. */
 export function putJob(
   { store }: Node,
   name: string,
@@ -25,7 +25,7 @@ export function putJob(
   return job
 }
 
-/** Returns the name of the instance's unit. */
+/** Writes the unit that runs one row of the job's table, and returns its name. */
 export function putInstance({ store }: Node, job: JobRecord, row: number, values = {}): string {
   const name = instanceName(job.name, row)
   const instance = firstAttempt(job, '1.1', [{ row, values }])

@@ -20,7 +20,10 @@ interface Sender extends ApiClient {
 
 /** Keyed by the listener and the routes. */
 const apps = new Map<string, Promise<FastifyInstance>>()
-/** The senders of the open requests, by the header `x-client`. `app.inject` can pass on only text. */
+/**
+ * The senders of the open requests, by the id in their header `x-client`. The id is needed because `app.inject` can
+ * pass only text, not objects.
+ */
 const senders = new Map<string, Sender>()
 let requestCount = 0
 
@@ -75,7 +78,10 @@ interface ApiFinder {
   readonly ofClient: (client: ApiClient) => Api
 }
 
-/** An API with the routes of `first`. It passes each call to an API that must have the same `routeListOf`. */
+/**
+ * An API with the routes of `first`. It passes each call to the API that `ofRequest` or `ofClient` returns, which must
+ * have the same routes (`routeListOf`).
+ */
 export function forwardingApi(first: Api, { ofRequest, ofClient }: ApiFinder): Api {
   const groups = first.groups.map((group, groupIndex): RouteGroup => {
     const groupFor = (request: object): RouteGroup => ofRequest(request).groups[groupIndex]!

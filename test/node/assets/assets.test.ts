@@ -112,7 +112,7 @@ t.test('a refused import leaves nothing behind', async (t) => {
     throw new Error('the connection was lost')
   }
   await t.rejects(assets.importImage(broken(), good.sha256), { message: /connection was lost/ })
-  // An upgrade relies on this, to refuse an image after its upload.
+  // An error after the last byte still cancels the import. An upgrade relies on this to refuse an uploaded image.
   async function* refusedAtEnd(): AsyncIterable<Uint8Array> {
     yield* good.read()
     throw new JangadaError('JGD_CONFLICT', 'another upgrade has begun')
@@ -176,7 +176,7 @@ t.test('a copy from another node resumes where it was interrupted', async (t) =>
   t.ok((await bytesOf(await openAssets(disk), rootFile.sha256)).equals(root))
 })
 
-t.test('an image is refused if it would leave no room for the log', async (t) => {
+t.test('an image is refused if it would leave no room for the Raft log', async (t) => {
   const medium = new SimulatedDisk(new SeededRandom(1), { capacityBytes: 256 * 1024 * 1024 })
   const assets = await openAssets(medium.mount())
   const image = await smallImage(t.testdir(), contents)

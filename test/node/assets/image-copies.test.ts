@@ -87,11 +87,15 @@ t.test('a node that is not a boot node can be told to store all images', async (
   copies.storeAllImages()
   await access.transact({ compare: [], then: [put], otherwise: [] })
   await time.runFor(10_000)
-  t.match(await assets.image('jangada'), { sha256: image.sha256 }, 'it waits for the newer image')
+  t.match(
+    await assets.image('jangada'),
+    { sha256: image.sha256 },
+    'the old image stays until the newer one is copied',
+  )
   t.equal(disk.names('assets/sha256').length, 3)
 })
 
-t.test('an image that was imported without a quorum is announced later', async (t) => {
+t.test('an image that was imported without a quorum is recorded in the store later', async (t) => {
   const { assets, copies, isListed, setQuorum, time } = await startNode()
   setQuorum(false)
   const refused = copies.import(archive(), image.sha256)
@@ -130,7 +134,7 @@ t.test('an old import does not replace a newer image when its node comes back', 
   )
 })
 
-t.test('an image imported while the node was stopped is announced when it starts', async (t) => {
+t.test('an image imported while the node was stopped is recorded when it starts', async (t) => {
   const { assets, copies, isListed, time } = await startNode()
   await assets.importImage(archive(), image.sha256)
   await copies.start()

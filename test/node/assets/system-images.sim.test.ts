@@ -158,7 +158,7 @@ t.test('during an upgrade, each boot node has the binaries of both versions', as
   t.ok(await cluster.runUntil(isCopied, 30_000))
 })
 
-t.test('a netbooted worker can download only the image of its profile for its disk', async (t) => {
+t.test('a netbooted worker may download only the image that its boot profile sets', async (t) => {
   const { cluster, nodes } = await startWithBootNodes(15)
   const own = imageWith(7, 5_000_000)
   const otherFiles = {

@@ -106,7 +106,11 @@ t.test('entries are found by time, token and unit, the newest last', async (t) =
   t.same(await readTimes({ limit: 2 }), [30, 40])
   t.same(await readTimes({ sinceMs: 20, untilMs: 30 }), [20, 25, 30])
   t.same(await readTimes({ callerId: 'b2' }), [40])
-  t.same(await readTimes({ unit: 'web.service' }), [10, 20, 30], 'not the key of the same name')
+  t.same(
+    await readTimes({ unit: 'web.service' }),
+    [10, 20, 30],
+    'a kv key with the name of the unit does not match',
+  )
 })
 
 t.test('the last-used time of a token survives a restart', async (t) => {

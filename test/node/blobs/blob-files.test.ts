@@ -6,7 +6,7 @@ import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 
 const mebibyte = 2 ** 20
 
-t.test('many concurrent small uploads leave enough free space for the log', async (t) => {
+t.test('many concurrent small uploads leave enough free space for the Raft log', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1), { capacityBytes: 260 * mebibyte })
   const files = new BlobFiles(disk.mount(), newSha256)
   async function* upload(byte: number): AsyncGenerator<Uint8Array> {

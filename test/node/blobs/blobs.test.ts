@@ -140,7 +140,7 @@ t.test('a former member hands a blob over to the members that have replaced it',
   t.same(cluster.holders, ['a', 'b', 'c'])
   const { connectionCount } = cluster
   await cluster.time.runFor(10 * minuteMs)
-  t.equal(cluster.connectionCount, connectionCount, 'then it asks no more')
+  t.equal(cluster.connectionCount, connectionCount, 'it stops after the handover')
 })
 
 t.test('a worker reads only the blobs of the units that are placed on it', async (t) => {
@@ -153,7 +153,7 @@ t.test('a worker reads only the blobs of the units that are placed on it', async
   t.same(cluster.holders, ['b'], 'the worker keeps no copy')
 })
 
-t.test('a worker keeps a pack as long as a record names it as the holder', async (t) => {
+t.test('a worker keeps a blob of job results while a record lists it as the holder', async (t) => {
   const cluster = new Cluster()
   cluster.members = ['a']
   await cluster.upload('a')
@@ -163,14 +163,14 @@ t.test('a worker keeps a pack as long as a record names it as the holder', async
   cluster.store.put(jobPacks.put({ ...pack, done: [], failed: [] }, 'load', digest))
   await cluster.time.runFor(20 * minuteMs)
   t.same(cluster.holders, ['a', worker])
-  t.ok(cluster.connectionCount < 10, 'it seldom asks')
+  t.ok(cluster.connectionCount < 10, 'it opens few connections')
   const fromMember = cluster.node(worker).blobs.read(digest, readText, cluster.stop.signal, ['a'])
-  await t.rejects(fromMember, { code: 'JGD_FORBIDDEN' }, 'the offer has ended')
+  await t.rejects(fromMember, { code: 'JGD_FORBIDDEN' }, 'its read access has ended')
 
   cluster.store.put({ kind: 'delete', key: jobPacks.key('load', digest) })
   cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: false }
   await cluster.time.runFor(10 * minuteMs)
-  t.same(cluster.holders, ['a', worker], 'only a quorum can release it')
+  t.same(cluster.holders, ['a', worker], 'it is not deleted without a quorum')
   cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: true }
   await cluster.time.runFor(minuteMs)
   t.same(cluster.holders, [])
@@ -185,7 +185,7 @@ t.test('each machine can have only one blob.listHeld call in progress', async (t
 })
 
 t.test(
-  'a blob that no revision has used for an hour is removed, but only with a quorum',
+  'a blob that no project revision has used for an hour is removed, but only with a quorum',
   async (t) => {
     const cluster = new Cluster()
     await cluster.upload('a')
@@ -241,7 +241,7 @@ t.test('all members keep the table of a schedule that has no job', async (t) => 
   t.same(cluster.holders, ['a', 'b', 'c'])
 })
 
-t.test('a client that is told that a blob exists has another hour to deploy it', async (t) => {
+t.test('checking that a blob exists keeps it for another hour', async (t) => {
   for (const asked of ['a', 'b']) {
     const cluster = new Cluster()
     await cluster.upload('a')

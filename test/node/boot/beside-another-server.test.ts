@@ -1,4 +1,7 @@
-/** Boot nonces for machines whose addresses come from another DHCP server. */
+/**
+ * A boot node gives a boot nonce (a secret for joining the cluster) only to a machine that is booting. These tests
+ * check how it identifies such machines when their addresses come from another DHCP server.
+ */
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { option } from '../../../src/core/netboot/dhcp/options.ts'
@@ -85,9 +88,17 @@ t.test(
     t.equal((await send(renewal, { address, port: 68 }))[0]?.messageType, 'ack')
     const otherNode = { ...renewal, extraOptions: [serverIdOption('10.77.0.10')] }
     await send(otherNode, { address, port: 68 })
-    t.equal(boots.machineAt(ip(address), bindings), undefined, 'a container can send a renewal')
+    t.equal(
+      boots.machineAt(ip(address), bindings),
+      undefined,
+      'a renewal does not identify a machine, because a container can send one',
+    )
     const choice = [requestedIpOption(address), serverIdOption('10.77.0.10')]
     await send({ type: 'request', client: ipxe, extraOptions: choice }, unconfigured)
-    t.equal(boots.machineAt(ip(address), bindings)?.mac, mac, 'it has chosen the cluster after all')
+    t.equal(
+      boots.machineAt(ip(address), bindings)?.mac,
+      mac,
+      'the machine is identified again once it picks the offer of this node',
+    )
   },
 )

@@ -26,7 +26,7 @@ t.test('a single write is committed at once, and the writes after it are batched
     )
   }
   const first = bind(11)
-  // The first transaction begins.
+  // Let the first transaction begin.
   await Promise.resolve()
   const second = bind(12)
   t.equal(await first, true)

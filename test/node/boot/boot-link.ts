@@ -1,4 +1,4 @@
-/** Boot links for tests. */
+/** Creates boot links (the network interfaces on which a node boots machines) for tests. */
 import { effectiveSettings } from '../../../src/core/netboot/subnet-settings.ts'
 import type { SubnetSettings } from '../../../src/core/netboot/subnet-settings.ts'
 import { assertPresent } from '../../../src/base/assert.ts'

@@ -29,7 +29,7 @@ export interface ClientsResult {
 }
 
 /**
- * iPXE sends a request at these times, and gives up at the time at which it would otherwise retry again. No other
+ * iPXE sends a request at these times, and gives up at `giveUpMs`, when the next retry would be due. No other
  * firmware gives up earlier.
  */
 const triesAtMs = [0, 1000, 3000, 7000]

@@ -1,4 +1,7 @@
-/** A boot node on a link where another DHCP server comes and goes. */
+/**
+ * A boot node on a link where another DHCP server comes and goes. In `full` mode the node assigns the addresses. In
+ * `proxy` mode it leaves that to the other server, and supplies only the boot options.
+ */
 import t from 'tap'
 import type { Test } from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
@@ -112,7 +115,7 @@ t.test(
     disk.losePower()
     const { detector: last, time: lastTime } = await start()
     await lastTime.runFor(10_000)
-    t.equal(last.mode, 'full', 'so the next start does not wait for it')
+    t.equal(last.mode, 'full', 'the next start does not wait for the router')
   },
 )
 
@@ -124,7 +127,7 @@ t.test(
     detector.reportServer(ip('10.77.0.1'), mac)
     t.same(events, [])
     await time.runFor(10_000)
-    t.same(events, ['alarm 10.77.0.1'], 'the server answers only its own clients')
+    t.same(events, ['alarm 10.77.0.1'], 'a server that ignores probes is reported')
     detector.reportServer(ip('10.77.0.11'), mac)
     await time.runFor(10_000)
     t.equal(events.length, 1, 'no second alarm: 10.77.0.11 is a boot node of this cluster')

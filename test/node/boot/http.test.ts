@@ -47,7 +47,7 @@ t.test('GRUB gets the same responses as iPXE, as a GRUB script', async (t) => {
   t.match(script, /^if linux '\(http,10\.77\.0\.10:7380\)\/boot\/1+\/vmlinuz\?nonce=N1[^']+' /m)
   t.match(script, `'jangada.nonce=N1.525400123456.`)
   t.same(stages(), ['has its boot script'])
-  // iPXE repeats its DHCP request, and GRUB cannot.
+  // iPXE would repeat its DHCP request here. GRUB cannot, so its script reports a failure.
   t.match(await text(await makeBootNode({ boots: bootsOf(false) }).ask(grub)), "set next='failed'")
   const unknown = await makeBootNode().ask({ ...grub, remoteAddress: '10.77.0.151' })
   t.match(await text(unknown), "set next='failed'", 'the node has forgotten the address')
@@ -113,7 +113,7 @@ t.test('without a quorum, a machine with its state on a disk starts from it', as
   t.notMatch(
     await text(await makeBootNode().ask({})),
     startsDisk,
-    'with a quorum it boots as before',
+    'with a quorum it boots over the network',
   )
 })
 
@@ -143,7 +143,7 @@ t.test('a machine starts from its own disk when its profile says so', async (t) 
   nowMs = 60_000
   t.match(await text(await ask({})), 'jangada.nonce=', 'the disk failed to boot')
   nowMs = 3_600_000
-  t.notMatch(await text(await ask({})), 'nonce', 'it has run for an hour')
+  t.notMatch(await text(await ask({})), 'nonce', 'an hour later, the disk is tried again')
   profile = { ...profile, image: undefined }
   t.notMatch(await text(await ask({})), 'nonce', 'without an image, the disk is the only option')
 })
@@ -208,7 +208,7 @@ t.test('a machine is asked for its serial number when a profile depends on it', 
     ['mac', mac],
     ['serial', ''],
   ])
-  t.match(await text(await ask({ query })), 'jangada.nonce=', 'the machine has no serial number')
+  t.match(await text(await ask({ query })), 'jangada.nonce=', 'an empty serial is accepted')
 })
 
 t.test('a machine without a boot in progress gets neither a nonce nor files', async (t) => {
@@ -218,7 +218,7 @@ t.test('a machine without a boot in progress gets neither a nonce nor files', as
     t.equal((await ask({ path: name })).status, 403, name)
   }
   const unbound = await makeBootNode().ask({ path: kernelPath, remoteAddress: '10.77.0.151' })
-  t.equal(unbound.status, 403, 'a host without a binding')
+  t.equal(unbound.status, 403, 'a host without a DHCP binding is refused')
 })
 
 t.test(
@@ -271,7 +271,7 @@ t.test('files are served whole, in part, or as their size only', async (t) => {
   const outside = await ask({ path: kernelPath, headers: { range: 'bytes=10-' } })
   t.equal(outside.status, 416)
   t.equal(outside.headers['content-range'], 'bytes */10')
-  // shim writes two slashes.
+  // shim, the Secure Boot loader, requests a path with a double slash.
   t.equal(await text(await ask({ path: '/boot//grubx64.efi' })), 'the loader')
   t.equal(await text(await ask({ path: '/grub/grub.cfg' })), 'its configuration')
   t.equal(await text(await ask({ path: `/boot/${digestOf('b')}/jangada` })), 'the agent')
@@ -286,12 +286,12 @@ t.test('the old connection is reset when a machine reboots during a download', a
   await reader.next()
   downloads.observe('52:54:00:12:34:57' as Mac, { kind: 'discover', client: 'pxe' })
   downloads.observe(mac, { kind: 'discover', client: 'os' })
-  t.equal(resets, 0, 'the initramfs requests its address again')
+  t.equal(resets, 0, 'a DHCP request from the initramfs is not a reboot')
   downloads.observe(mac, { kind: 'discover', client: 'uefi-http' })
   t.equal(resets, 1)
   await reader.return?.()
   downloads.observe(mac, { kind: 'discover', client: 'pxe' })
-  t.equal(resets, 1, 'the download has ended')
+  t.equal(resets, 1, 'a finished download is not reset')
 })
 
 t.test('the boot timeline shows a partial download if the client disconnects', async (t) => {
@@ -331,7 +331,7 @@ t.test('ranges are read as in RFC 9110', (t) => {
     t.equal(readRange(bad, 10), undefined, 'ignored')
   }
   for (const bad of ['bytes=10-', 'bytes=-0']) t.equal(readRange(bad, 10), 'unsatisfiable')
-  t.equal(readRange('bytes=0-', 0), 'unsatisfiable', 'of an empty file')
+  t.equal(readRange('bytes=0-', 0), 'unsatisfiable', 'an empty file has no valid range')
   t.end()
 })
 
@@ -352,7 +352,7 @@ t.test('the binary is also served compressed, if a compressed copy exists', asyn
   t.equal(await text(await ask({ path: `${binaryPath}.zst` })), 'small')
   t.match(await ask({ path: `${binaryPath}.zst`, method: 'HEAD' }), { status: 200, body: '' })
   const otherBinary = await ask({ path: `/boot/${digestOf('1')}/jangada.zst`, method: 'HEAD' })
-  t.equal(otherBinary.headers['content-length'], '6', 'the binary of another node')
+  t.equal(otherBinary.headers['content-length'], '6', 'binaries of other nodes are served too')
   for (const other of ['2', '9']) {
     t.equal((await ask({ path: `/boot/${digestOf(other)}/jangada.zst` })).status, 404, 'no binary')
   }
@@ -385,7 +385,7 @@ t.test(
     t.equal(
       (await running.ask({ path: '/boot/report/no-memory' })).status,
       403,
-      'a running machine',
+      'a machine that is not booting cannot report',
     )
     t.same(running.stages(), [])
   },

@@ -9,7 +9,7 @@ import { addAddress, connectClient, makeNamespace, serverAddress } from './names
 
 export const officeServer = '10.77.0.1'
 
-/** An image that is enough for boot loaders. Its kernel does not start. */
+/** A fake system image. Boot loaders can download it, but its kernel does not start. */
 export const imageFiles = {
   vmlinuz: 'no kernel',
   'initrd.img': 'the initramfs',

@@ -77,7 +77,7 @@ t.test('a machine gets its address, its loader and its script', { skip }, async 
   const again = await lease(cable, script, '-r', address)
   t.equal(again, first, 'after a restart it gets the same address')
   const other = await lease(cable, script, '-r', '10.77.0.99')
-  t.equal(other, first, 'and no other, whatever it requests')
+  t.equal(other, first, 'it gets that address even if it requests another one')
 
   const base = `http://${serverAddress}:7380/boot`
   const get = (url: string) => cable.runOnClient('busybox', 'wget', '-q', '-O', '-', url)
@@ -175,6 +175,6 @@ t.test('100,000 damaged packets to each port do not stop the boot node', { skip 
   t.ok(haveEnoughArrived(), 'a hundred thousand have arrived at each port')
   t.ok((counters['jangada_dhcp_packets_dropped_total bad-options'] ?? 0) > 1000)
   t.ok((counters['jangada_tftp_packets_dropped_total malformed'] ?? 0) > 1000)
-  t.doesNotThrow(() => process.kill(node.pid, 0), 'the same process')
+  t.doesNotThrow(() => process.kill(node.pid, 0), 'the process is still alive')
   t.equal(await lease(cable, script), first, 'it still serves, and the address is still bound')
 })

@@ -42,7 +42,7 @@ t.test(
       { mac, complete: true },
       'it gets its script and its kernel',
     )
-    t.match(screen(), /10\.77\.0\.[45]\d/, 'with an address from dnsmasq')
+    t.match(screen(), /10\.77\.0\.[45]\d/, 'its address comes from dnsmasq')
   },
 )
 

@@ -57,7 +57,7 @@ t.test(
     t.match(
       await send(directAddress, relay),
       [{ messageType: 'nak' }],
-      'it requests the address of the other subnet',
+      'a request for its address on the other subnet is refused',
     )
     t.equal(await lease({}), direct)
   },
@@ -70,7 +70,11 @@ t.test('an unconfigured relay is reported once', async (t) => {
   for (let round = 0; round < 3; round += 1) {
     t.same(await sendDiscover('10.77.0.1', '10.5.0.1'), [])
     t.same(await sendDiscover('10.6.0.1', '10.6.0.1'), [])
-    t.same(await sendDiscover('10.77.0.1', '10.77.0.1'), [], 'the node also receives it directly')
+    t.same(
+      await sendDiscover('10.77.0.1', '10.77.0.1'),
+      [],
+      'a relay on the link of the node is ignored',
+    )
   }
   t.same(events, [
     '10.77.0.1 relays for 10.5.0.1, 10.5.0.0/24',

@@ -67,7 +67,7 @@ export const simulatedCluster: BootCluster = {
   bootDriveCount: () => 0,
 }
 
-/** Timers never fire. */
+/** A clock that advances only when `wait` is called. Its timers never fire. */
 function shiftableClock(): { readonly clock: Clock; readonly wait: (ms: number) => void } {
   let nowMs = 1_700_000_000_000
   const clock = {

@@ -93,7 +93,10 @@ function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): 
   }
 }
 
-/** Reads the bindings in the store as `mac address`. Asserts that each has both of its records. */
+/**
+ * Reads the bindings in the store as `mac address`. A binding is the address of a network card. Asserts that it is
+ * stored under both keys: by machine and by address.
+ */
 function readBindings(t: Test, { store }: LocalStore): string[] {
   const list = (kind: typeof bindingsByMachine | typeof bindingsByAddress): string[] => {
     const response = store.range(kind.range)
@@ -132,7 +135,7 @@ t.test('a binding has two keys in the store, and every node reads it', async (t)
   t.same(
     await second.bindings.bind({ mac, isNetbootClient: false, subnet }),
     binding,
-    'and creates no new binding',
+    'the second node creates no new binding',
   )
   const late = makeBootNode(t, cluster.access)
   await runLoopTurns()
@@ -353,7 +356,7 @@ t.test(
     await runLoopTurns()
     for (const { range } of [bindingsByAddress, bindingsByMachine]) {
       const { items } = await cluster.access.range(range, 'local')
-      t.equal(items.length, 256 + 3, 'the newest free bindings stay, and those in use')
+      t.equal(items.length, 256 + 3, 'the newest free bindings and those in use stay')
     }
     t.equal(bindings.lookup(macOf(1), wideLink), undefined)
     for (const kept of [mac, macOf(2), macOf(3)]) t.ok(bindings.lookup(kept, wideLink))
@@ -564,7 +567,7 @@ t.test('addresses in records that only a newer build can read are not given out'
   }
 })
 
-t.test('50 blank machines still get addresses after 50 BMCs have got theirs', async (t) => {
+t.test('50 netbooting machines still get addresses after 50 BMCs have got theirs', async (t) => {
   const cluster = localStore()
   const { bindings } = makeBootNode(t, cluster.access)
   await runLoopTurns()
@@ -687,7 +690,7 @@ t.test(
 const macNumber = (number: number): Mac =>
   `52:54:00:01:${[number >> 8, number & 0xff].map((byte) => byte.toString(16).padStart(2, '0')).join(':')}` as Mac
 
-/** One machine with all these network cards, admitted by an operator. */
+/** Writes the record of one machine that an operator has admitted, and that has all these network cards. */
 async function admit(access: LocalAccess, macs: readonly Mac[]): Promise<void> {
   const id = '0123456789abcdef0123456789abcdef'
   const record: AdmissionRecord = {

@@ -33,7 +33,7 @@ const machine = (
 })
 
 t.test(
-  'a booting machine gets the address of this node first, then the machines most likely to answer',
+  'the join addresses list this node first, then the machines most likely to answer',
   async (t) => {
     const { access } = localStore()
     const stop = new AbortController()
@@ -71,10 +71,10 @@ t.test(
       for (let turn = 0; turn < 20; turn += 1) await new Promise((done) => setImmediate(done))
     }
     await putFiles(files.slice(1))
-    t.same(otherBootNodes('10.99.0.2'), [], 'a file is missing there')
+    t.same(otherBootNodes('10.99.0.2'), [], 'a node that lacks a file is left out')
     await putFiles(files)
-    t.same(otherBootNodes('10.99.0.2'), ['10.99.0.1'], 'only nodes on the same link')
-    t.same(otherBootNodes('10.99.0.1'), [], 'not this node itself')
+    t.same(otherBootNodes('10.99.0.2'), ['10.99.0.1'], 'only nodes on the same link are listed')
+    t.same(otherBootNodes('10.99.0.1'), [], 'this node itself is left out')
     t.same(cluster.joinAddresses(), ['10.77.0.2:7381', '10.77.0.4:7381', '10.77.0.1:7381'])
     const servers = cluster.bootNodeAddresses().map(formatIpv4)
     t.ok(
@@ -83,7 +83,7 @@ t.test(
     )
     t.ok(
       servers.includes('10.98.0.1'),
-      'nor is a machine that answers from its address on a boot link',
+      'a machine that answers from its address on a boot link is not a foreign server',
     )
     t.notOk(servers.includes('10.77.0.1'), 'a machine without boot links may run another server')
     const profile = await cluster.profileFor({ mac, uuid, serial: undefined })

@@ -72,8 +72,12 @@ t.test(
     t.same(await request('a'), [[1]])
     t.same(await request('a'), [[1]], 'a retransmitted request starts no new transfer')
     connections[0]?.receive(ack(1))
-    t.same(await request('a'), ['closed', [1]], 'the same file from the beginning')
-    t.same(await request('b'), ['closed', 'closed', [1]], 'another file')
+    t.same(await request('a'), ['closed', [1]], 'a new request for the same file starts over')
+    t.same(
+      await request('b'),
+      ['closed', 'closed', [1]],
+      'a request for another file ends the old transfer',
+    )
   },
 )
 

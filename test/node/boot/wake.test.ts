@@ -12,7 +12,7 @@ t.test(
   { skip: cannotMakeNamespaces },
   async (t) => {
     const cable = await makeCable(t)
-    // A machine that sleeps has no address.
+    // The receiver has no IP address, like a machine that is asleep.
     const received = cable.runOnClient(
       process.execPath,
       '-e',
@@ -33,7 +33,7 @@ t.test(
       const options = ['--input-type=module', '-e', send]
       return (await promisify(execFile)('nsenter', [...inNodeNamespace, ...options])).stdout
     }
-    // The receiver might not have opened its port yet.
+    // Send repeatedly, because the receiver might not have opened its port yet.
     const results: string[] = []
     void received.then(({ output }) => results.push(output.trim()))
     while (results.length === 0) t.same(JSON.parse(await sendPackets()), [['eth0'], []])

@@ -1,4 +1,6 @@
-/** Views of many records: they are read in parts, and they can be paused. */
+/**
+ * A view is an in-memory copy of the records of one kind. It loads a long list in parts, and its updates can be paused.
+ */
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
@@ -83,10 +85,10 @@ t.test('a view returns each key that changed, a few at a time', (t) => {
     [put(1, 2), { kind: 'delete', key: crashItem(4, 1).key, revision: revision(2) }],
     revision(2),
   )
-  t.same(take(), keysOf(1, 3, 4), 'the rest of the list, and what has changed since')
+  t.same(take(), keysOf(1, 3, 4), 'it returns the rest of the list and the later changes')
   t.same(take(), [])
   view.reset(items(2, 3), revision(3))
-  t.same(take(), keysOf(0, 1, 2, 3), 'including keys that are missing from the new list')
+  t.same(take(), keysOf(0, 1, 2, 3), 'keys that are missing from the new list count as changed')
   view.markAllChanged()
   t.same(take(), keysOf(0, 1))
   t.end()

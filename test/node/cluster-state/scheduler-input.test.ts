@@ -82,7 +82,10 @@ const inGroup = (name: string, flags = '', desired: UnitRecord['desired'] = 'lau
   hash: `${name} ${flags}`,
 })
 
-/** The verifier's findings for a plan that places `web.service` on `target`. The placement and the volume are on `id`. */
+/**
+ * The rule violations that the verifier finds in a plan that places `web.service` on `target`. The placement and the
+ * volume of `other`, if any, are on the machine `id`.
+ */
 function findings(
   target: string,
   other: UnitRecord,

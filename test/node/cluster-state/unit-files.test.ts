@@ -64,7 +64,10 @@ t.test('instances share a parsed file only if their names cannot affect it', asy
   t.same(parse('app@1.service', 'MachineOf=db@%i.service').rules?.machineOf, ['db@1.service'])
   t.same(parse('app@2.service', 'MachineOf=db@%i.service').rules?.machineOf, ['db@2.service'])
   t.ok(parse('app@2.service', 'MachineOf=app@1.service').rules)
-  t.notOk(parse('app@1.service', 'MachineOf=app@1.service').rules, 'a unit cannot follow itself')
+  t.notOk(
+    parse('app@1.service', 'MachineOf=app@1.service').rules,
+    'MachineOf= cannot name the unit itself',
+  )
 })
 
 t.test(
@@ -89,7 +92,7 @@ t.test('the scheduler sees neither templates nor files with unknown sections', a
 /** More units than earlier versions could cache. Those versions re-parsed every file whenever units were listed. */
 const count = 10_500
 
-t.test('a list parses each file once, however many there are, and in time slices', async (t) => {
+t.test('listing units parses each file once, in time slices, however many there are', async (t) => {
   const store = new LocalStore()
   const many = Array.from({ length: count }, (_, at) => unit(`u-${at}.service`))
   for (let at = 0; at < count; at += 500) {

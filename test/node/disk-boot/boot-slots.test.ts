@@ -59,7 +59,7 @@ function versionIn(disk: SimulatedDisk, slot: string): SlotVersion | undefined {
   return isComplete ? version : undefined
 }
 
-t.test('a new version takes the slot that is not in use, and the old one stays', async (t) => {
+t.test('a new OS version goes into the unused A/B boot slot, and the old one stays', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const slots = bootSlots(disk.mount())
   t.equal(await slots.state(), undefined)

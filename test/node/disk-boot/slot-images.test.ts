@@ -34,7 +34,7 @@ const admission: AdmissionRecord = {
   decidedMs: 0,
 }
 
-t.test('a machine stores only a version of the image that its profile names', async (t) => {
+t.test('a machine stores only a version of the image that its boot profile selects', async (t) => {
   const store = new LocalStore()
   store.put(machine(ids.n1, 'n1'), admissions.put(admission, ids.n1))
   const findAmong = async (...others: readonly ReturnType<typeof imageOf>[]) => {
@@ -51,5 +51,9 @@ t.test('a machine stores only a version of the image that its profile names', as
   t.equal(await findAmong(current), 'jangada-next')
 
   store.isReachable = false
-  await t.rejects(findAmong(current), { code: 'JGD_ASSET_MISSING' }, 'an upgrade asks again')
+  await t.rejects(
+    findAmong(current),
+    { code: 'JGD_ASSET_MISSING' },
+    'an unreachable store gives an error that an upgrade retries',
+  )
 })

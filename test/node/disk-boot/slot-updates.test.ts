@@ -234,7 +234,7 @@ t.test('a new binary is written to a boot slot only after its trial period', asy
 })
 
 t.test(
-  'a second upgrade to a binary that has failed at boot keeps the slot that boots',
+  'repeating an upgrade to a binary that failed at boot leaves the working slot active',
   async (t) => {
     const machine = await startMachine({ isFromDisk: true })
     await machine.startNode(old, 'a', 'v2').update()

@@ -20,7 +20,7 @@ const binding = bindingsByAddress.put(
   '10.77.0.150',
 )
 
-t.test('a voter creates a nonce only for the address that is bound to the machine', async (t) => {
+t.test('a voter creates a boot nonce only for the DHCP address of the machine', async (t) => {
   const { context, access } = await makeCluster(t)
   await t.rejects(createBootNonce(context, machine), { code: 'JGD_CONFLICT' }, 'not bound yet')
   await access.transact({ compare: [], then: [binding], otherwise: [] })
@@ -58,7 +58,7 @@ t.test('a nonce is valid until the machine enrols, for at most ten minutes', asy
 })
 
 t.test(
-  'without the key, a node refuses with JGD_NOT_LEADER, so that its caller asks a voter',
+  'without the nonce key, a node refuses with JGD_NOT_LEADER, so that its caller asks a voter',
   async (t) => {
     const { context, access } = await makeCluster(t)
     await access.transact({ compare: [], then: [binding], otherwise: [] })

@@ -1,4 +1,4 @@
-/** On a rack of four hosts, the CA is rotated while units run and a worker is off. */
+/** On a real test cluster of four hosts, the CA is rotated while units run and a worker is off. */
 import t from 'tap'
 import type { CaResponse } from '../../../src/node/api/response-schemas.ts'
 import { clusterStateDir, jangadaPath } from '../../../src/tools/rack/cluster.ts'

@@ -145,7 +145,8 @@ t.test('an attacker with the key of a retired CA cannot connect as a machine', a
   await rotate(cluster)
   await waitUntilRotated(cluster)
   for (const machine of cluster.machines) t.equal(await connect(machine), 'refused', machine.name)
-  // A node that has just started has no list of keys yet, so it relies on the signature of the current CA.
+  // A node that has just started has not read the admitted keys yet, so it checks only that the current CA has signed
+  // the certificate.
   victim.crash()
   victim.start()
   const listens = (): boolean => cluster.endpoints.listeners.has(`${victim.host}:${peerPort}`)

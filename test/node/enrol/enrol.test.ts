@@ -1,5 +1,6 @@
 /**
- * Only machines with a valid proof can join. These tests use real keys, real TLS on loopback and the real store.
+ * A machine can join only with a valid token or boot nonce (a secret that it gets during a network boot). These tests
+ * use real keys, real TLS on loopback and the real store.
  */
 import t from 'tap'
 import { parseToken, formatToken } from '../../../src/core/trust/token-text.ts'
@@ -250,7 +251,7 @@ t.test('a blank machine waits for an operator once, and later rejoins by itself'
 const emptyDisk = { name: 'sda', bytes: 8e9, status: 'empty', reason: '' } as const
 const ext4Disk = { ...emptyDisk, status: 'unusable', reason: 'is not empty: ext4' } as const
 
-t.test('a machine that may use a disk may vote, and needs an approval for a new key', async (t) => {
+t.test('a machine admitted with a disk may vote, and needs approval for a new key', async (t) => {
   const cluster = await makeCluster(t)
   const facts = { ...factsOf(21), disks: [emptyDisk] }
   const admitWithDisk = (): void => {
@@ -263,7 +264,8 @@ t.test('a machine that may use a disk may vote, and needs an approval for a new 
   const repeated = await boot(cluster, nonce, facts, key)
   t.match(repeated, { disk: {} }, 'a retry after a lost response gets the same result')
 
-  // The power was cut before the machine had its state on the disk. The nonce changes every second.
+  // The power was cut before the machine had its state on the disk, so it boots with a new key. Advance the clock to
+  // get a new nonce.
   cluster.shiftWall(1000)
   const pendingIds: string[] = []
   const second = await boot(cluster, await nonceFor(cluster, facts), facts, undefined, (id) => {
@@ -318,7 +320,7 @@ t.test(
     t.match(await admissionOf(cluster, facts), { state: 'joined', keyHash })
 
     await revoke(cluster.context, idOf(facts))
-    t.ok(await confirm(), 'even after the machine was removed')
+    t.ok(await confirm(), 'it rejoins even after it was removed')
   },
 )
 
@@ -377,7 +379,11 @@ t.test('the profile of a machine says whether it may use a disk and vote', async
   t.match(joined, { disk: {}, files: { roleCeiling: 'voter' } })
 
   const inMemory = { ...factsOf(34), serial: 'S32', disks: [] }
-  t.match(await start(inMemory), { files: { roleCeiling: 'worker' } }, 'without a disk')
+  t.match(
+    await start(inMemory),
+    { files: { roleCeiling: 'worker' } },
+    'a machine without a disk may not vote',
+  )
 })
 
 for (const policy of ['auto', 'approve'] as const) {
@@ -434,7 +440,7 @@ t.test('only an admitted machine gets the cloud-config of its profile', async (t
   t.match(await start(special, admitOnce(special)), { cloudConfig: '#cloud-config with secrets' })
   t.match(await start(worker, admitOnce(worker)), { cloudConfig: '#cloud-config for all' })
 
-  // The worker is stolen, and pretends to be the other machine.
+  // An attacker controls the worker, and pretends to be the other machine.
   const liar = { ...worker, serial: 'S42', macs: [...worker.macs, ...special.macs] }
   t.match(await start(liar), { cloudConfig: '#cloud-config for all' })
   t.match(await start(liar), { cloudConfig: '#cloud-config for all' }, 'a later boot gets the same')
@@ -446,7 +452,11 @@ t.test('only an admitted machine gets the cloud-config of its profile', async (t
     { kind: 'put', key: keyspace.cloudConfigs.key('special'), value: copied.value } as const,
   ]
   await access.transact({ compare: [], then, otherwise: [] })
-  t.match(await start(special), { cloudConfig: undefined }, 'the record belongs to another profile')
+  t.match(
+    await start(special),
+    { cloudConfig: undefined },
+    'a record copied from another profile is not used',
+  )
   t.match((await cluster.events()).at(-1), { kind: 'profile.unreadable' })
 })
 
@@ -585,7 +595,7 @@ t.test('an operator can refuse a machine, and admits it only with the expected k
   })
 })
 
-t.test('only a listed key can renew its certificate', async (t) => {
+t.test('only a machine with its admitted key can renew its certificate', async (t) => {
   const cluster = await makeCluster(t)
   const [facts, key] = [factsOf(10), await crypto.generateKey()]
   await join(cluster, await tokenFor(cluster), facts, key)
@@ -614,12 +624,12 @@ t.test('only a listed key can renew its certificate', async (t) => {
   await t.rejects(renewCertificate(cluster.context, peer, renewal), unknown)
 })
 
-t.test('a machine that becomes a voter gets the secrets, and can open them', async (t) => {
+t.test('a new voter gets the cluster keys, and can decrypt them', async (t) => {
   const cluster = await makeCluster(t)
   const [facts, key] = [factsOf(11), await crypto.generateKey()]
   await join(cluster, await tokenFor(cluster), facts, key)
   const holder = new ClusterKeys({ machineId: idOf(facts), key, store: cluster.access, crypto })
-  t.equal(await holder.ca(), undefined, 'not before')
+  t.equal(await holder.ca(), undefined, 'it has no CA key before it becomes a voter')
   await t.rejects(holder.requireCa(), { code: 'JGD_NOT_LEADER' })
   await decideAndCommit(cluster.access, () => sealKeysForNewVoter(cluster.context, idOf(facts)))
   t.same(await holder.ca(), await cluster.context.clusterKeys.ca())

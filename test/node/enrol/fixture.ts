@@ -162,7 +162,7 @@ function startServer(
 export const joinDeps: JoinDeps = {
   https: nodePinnedHttps(),
   crypto,
-  // A machine that waits for its admission asks again every two seconds. The tests need not wait that long.
+  // A machine that waits for its admission asks again every two seconds. This clock's timers are 20 times faster.
   clock: { ...systemClock(), after: (delayMs, fire) => systemClock().after(delayMs / 20, fire) },
   entropy,
 }

@@ -29,7 +29,7 @@ t.test('network card and board may be replaced one after the other', async (t) =
   await checkAndRecordHardware(disk, id, ownHardware)
   await checkAndRecordHardware(disk, id, { ...ownHardware, macs: otherHardware.macs })
   await checkAndRecordHardware(disk, id, otherHardware)
-  t.pass('first the card, then the board')
+  t.pass('the new card and then the new board were accepted')
 })
 
 t.test('a card that is missing at one start is still known at the next', async (t) => {

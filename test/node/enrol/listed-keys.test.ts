@@ -33,7 +33,7 @@ const admission = (id: typeof first, keyHash: string): AdmissionRecord => {
   )
 }
 
-t.test('a change to the listed keys applies to handshakes immediately', async (t) => {
+t.test('a change to the list of admitted keys applies to handshakes immediately', async (t) => {
   const { access } = localStore()
   const stop = new AbortController()
   let isUpToDate = true
@@ -56,7 +56,11 @@ t.test('a change to the listed keys applies to handshakes immediately', async (t
       then: [admissions.put(record, record.machineId)],
       otherwise: [],
     })
-  t.equal(listed.statusOf(peer(first, key('a'))), 'unknown', 'the CA decides until there is a list')
+  t.equal(
+    listed.statusOf(peer(first, key('a'))),
+    'unknown',
+    'every key is unknown until the list is read',
+  )
   await write(admission(first, key('a')))
   await write(admission(second, key('b')))
   const firstListed = nextCall()
@@ -84,7 +88,7 @@ t.test('a change to the listed keys applies to handshakes immediately', async (t
   await access.transact({ compare: [], then, otherwise: [] })
   await keyRemoved
   t.equal(listed.statusOf(peer(second, key('b'))), 'refused')
-  t.equal(onRemovedCalls, 3, 'for the first list, the replaced key and the removed key')
+  t.equal(onRemovedCalls, 3, 'the first list, the replacement and the removal each caused one call')
 
   isUpToDate = false
   t.equal(listed.statusOf(peer(second, key('e'))), 'unknown', 'it may have joined meanwhile')

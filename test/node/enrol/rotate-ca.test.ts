@@ -18,7 +18,7 @@ import { type Cluster, crypto, factsOf, idOf, joinDeps, makeCluster, nonceFor } 
 const registry = 'registry.example.com'
 const login = { username: 'ci', password: 'correct horse' }
 
-/** A cluster whose first machine has a member, as after `jangada init`. */
+/** A cluster whose first machine is a Raft member, as after `jangada init`. */
 async function startCluster(t: Test, admission?: 'approve' | 'auto'): Promise<Cluster> {
   const cluster = await makeCluster(t, admission)
   await addMember(cluster, 1, cluster.context.machineId)
@@ -152,7 +152,7 @@ t.test(
     const pin = crypto.keyHashOf(init.files.caCertificatePem)
     const [facts, key] = [factsOf(1), await crypto.generateKey()]
     const nonce = await nonceFor(cluster, facts)
-    // An attacker with the old key can still create such a nonce after the rotation.
+    // This nonce stands in for a forged one: an attacker with the old key could still create it after the rotation.
     const forged = await nonceFor(cluster, factsOf(2))
     const stop = new AbortController()
     let pendingResponses = 0

@@ -1,5 +1,5 @@
 /**
- * On a stolen worker, an attacker has become root. A forgery is a false record, report or request
+ * A stolen worker is a worker on which an attacker has become root. A forgery is a false record, report or request
  * that the attacker sends with the worker's certificate.
  */
 import t from 'tap'

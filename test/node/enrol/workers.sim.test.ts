@@ -1,5 +1,5 @@
 /**
- * Workers run units and forward requests. An attacker who has stolen a worker can change nothing
+ * Workers run units and forward requests. An attacker who controls a worker (a stolen worker) can change nothing
  * but the worker's own records.
  */
 import t from 'tap'
@@ -111,7 +111,7 @@ t.test('a worker forwards the table of a job, and its results', async (t) => {
   t.match(lines, /"NAME":"Ann".*\n.*"NAME":"Bo".*\n\{"count":2\}\n$/)
 })
 
-t.test('a standby answers the requests of workers, and checks their tokens', async (t) => {
+t.test('a Raft learner answers the requests of workers, and checks their tokens', async (t) => {
   const cluster = new SimulatedCluster({
     seed: 5,
     shape: { machines: 5, voters: 3, workers: 1 },

@@ -19,7 +19,7 @@ async function keysOf({ store }: Farm, key: string): Promise<string[]> {
   return items.map((item) => item.key)
 }
 
-t.test('every row has one result while machines and leaders come and go', async (t) => {
+t.test('every row of a job gets one result while machines fail and leaders change', async (t) => {
   const farm = new Farm(50)
   await farm.start(3000)
   for (let round = 1; (await farm.finish(5000))?.state === 'running'; round += 1) {
@@ -29,8 +29,8 @@ t.test('every row has one result while machines and leaders come and go', async 
   t.has(farm.status, { state: 'succeeded', done: 3000, running: 0, waiting: 0 })
   t.equal(await verifyAndCountResults(farm), 3000)
   t.ok(farm.status!.interruptions > 0)
-  t.ok(farm.peakUnitCount <= 200, 'only the rows that run, or have just ended, are units')
-  t.ok((await keysOf(farm, jobPacks.prefix)).length < 40, 'small packs are merged')
+  t.ok(farm.peakUnitCount <= 200, 'units exist only for rows that run or have just ended')
+  t.ok((await keysOf(farm, jobPacks.prefix)).length < 40, 'small result blobs are merged')
 })
 
 t.test('a row is not done while only one machine has its result', async (t) => {
@@ -216,18 +216,23 @@ for (const [state, done] of [
   )
 }
 
-t.test('a stop waits five minutes for the report of an instance that has ended', async (t) => {
-  const farm = new Farm(1)
-  const { store } = farm
-  farm.runMs = () => 3_600_000
-  await farm.start(1)
-  await farm.time.runFor(100)
-  const { unit, machine } = farm.runs[0]!
-  store.put(unitState({ store }, unit.name, machineId(machine), { hash: unit.hash, sub: 'exited' }))
-  await decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
-  t.has(await farm.finish(290_000), { state: 'running' })
-  t.has(await farm.finish(30_000), { state: 'stopped', done: 0 })
-})
+t.test(
+  'stopping a job waits five minutes for the report of an instance that has ended',
+  async (t) => {
+    const farm = new Farm(1)
+    const { store } = farm
+    farm.runMs = () => 3_600_000
+    await farm.start(1)
+    await farm.time.runFor(100)
+    const { unit, machine } = farm.runs[0]!
+    store.put(
+      unitState({ store }, unit.name, machineId(machine), { hash: unit.hash, sub: 'exited' }),
+    )
+    await decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
+    t.has(await farm.finish(290_000), { state: 'running' })
+    t.has(await farm.finish(30_000), { state: 'stopped', done: 0 })
+  },
+)
 
 t.test('a blocked job can be removed', async (t) => {
   const farm = await blockedFarm()
@@ -277,7 +282,7 @@ t.test(
       const isPack = (each: Operation) =>
         each.kind === 'put' && each.key.startsWith(jobPacks.prefix)
       if (!transaction.then.some(isPack)) return transact(transaction)
-      // The log keeps its order, so the late transaction commits just before the next one.
+      // The Raft log keeps the order of proposals, so the late transaction commits just before the next one.
       farm.store.transact = async (next) => {
         farm.store.transact = transact
         await transact(transaction)
@@ -289,7 +294,7 @@ t.test(
   },
 )
 
-t.test('a slow reader finds the results of packs that were merged meanwhile', async (t) => {
+t.test('a slow reader finds all results even if their blobs are merged meanwhile', async (t) => {
   const farm = new Farm(3)
   await farm.start(100)
   await farm.time.runFor(30_000)
@@ -322,7 +327,7 @@ t.test('a slow reader does not continue with a new job of the same name', async 
   await t.rejects(results.next(), { code: 'JGD_NOT_FOUND', message: /job farm was removed/ })
 })
 
-t.test('no instance becomes a host unit', async (t) => {
+t.test('a job with RunAs=host fails, and starts nothing', async (t) => {
   const farm = new Farm(1)
   const file = '[Service]\nExecStart=/usr/bin/docker run busybox\n[X-Fleet]\nRunAs=host\n'
   await farm.start(1, { file })
@@ -395,19 +400,22 @@ t.test('a job reports when --rate delays rows because instances still wait', asy
   }
 })
 
-t.test('the held-back instances are those that are due, within five minutes', async (t) => {
-  const heldBackAfter = async (waitMs: number, rows: number, spec: Partial<JobSpec>) => {
-    const farm = new Farm(3)
-    farm.fillMachines(2 * waitMs)
-    await farm.start(rows, { parallel: 50, ...spec })
-    await farm.time.runFor(waitMs)
-    return farm.heldBack.map((name) => Number(/@(\d+)/.exec(name)?.[1]))
-  }
-  t.same(await heldBackAfter(3500, 100, { ratePerSecond: 1 }), [2, 3, 4])
-  t.same(await heldBackAfter(9000, 25, { ratePerSecond: 1, batch: 10 }), [11, 21], 'no more rows')
-  t.same(await heldBackAfter(900_000, 100, { ratePerSecond: 0.01 }), [2, 3, 4])
-  t.same(await heldBackAfter(3500, 100, {}), [], 'without a rate, the instances exist and wait')
-})
+t.test(
+  'the held-back instances are those that --rate would have started, at most five minutes of them',
+  async (t) => {
+    const heldBackAfter = async (waitMs: number, rows: number, spec: Partial<JobSpec>) => {
+      const farm = new Farm(3)
+      farm.fillMachines(2 * waitMs)
+      await farm.start(rows, { parallel: 50, ...spec })
+      await farm.time.runFor(waitMs)
+      return farm.heldBack.map((name) => Number(/@(\d+)/.exec(name)?.[1]))
+    }
+    t.same(await heldBackAfter(3500, 100, { ratePerSecond: 1 }), [2, 3, 4])
+    t.same(await heldBackAfter(9000, 25, { ratePerSecond: 1, batch: 10 }), [11, 21], 'no more rows')
+    t.same(await heldBackAfter(900_000, 100, { ratePerSecond: 0.01 }), [2, 3, 4])
+    t.same(await heldBackAfter(3500, 100, {}), [], 'without a rate, the instances exist and wait')
+  },
+)
 
 t.test('a job tolerates the allowed failures, and starts no new rows beyond them', async (t) => {
   for (const [failuresAllowed, state] of [
@@ -455,7 +463,7 @@ t.test(
 t.test('an attempt whose number would make its unit privileged does not run', async (t) => {
   const farm = new Farm(1)
   farm.exitCodeOf = () => 1
-  // The third attempt would publish the ports up to 7380, which is one of the cluster's.
+  // The third attempt would publish the ports up to 7380, and the cluster itself uses port 7380.
   const file = '[Service]\nExecStart=docker run -p 7000-7${JANGADA_ATTEMPT}80:80 busybox\n'
   await farm.start(1, { file, attempts: 5 })
   t.match(await farm.finish(), { state: 'failed', failed: 1 })
@@ -463,7 +471,7 @@ t.test('an attempt whose number would make its unit privileged does not run', as
   t.match((await farm.results().next()).value, { message: /no further attempt: .*own ports/ })
 })
 
-t.test('columns may have the names of the methods of objects', async (t) => {
+t.test('a column may have the name of an Object method, such as constructor', async (t) => {
   const farm = new Farm(1)
   const values = { constructor: 'a', toJSON: 'b', hasOwnProperty: 'c' }
   const table = await storeTable(farm.blobs, Object.keys(values), [Object.values(values)])

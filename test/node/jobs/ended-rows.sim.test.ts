@@ -1,4 +1,7 @@
-/** A row that has ended runs again only if its machine and the leader have both lost its result. */
+/**
+ * A job runs one container for each row of its parameter table. A row that has ended runs again only if its machine and
+ * the leader have both lost its result.
+ */
 import t from 'tap'
 import { features } from '../../../src/core/records/features.ts'
 import { clusterSettings, machines, placements } from '../../../src/core/records/keyspace.ts'
@@ -145,7 +148,7 @@ for (const [loss, cause] of Object.entries(losses)) {
   })
 }
 
-t.test('a row that ends while its replacement waits to start does not run there', async (t) => {
+t.test('a row that ends while it is being moved does not start on the new machine', async (t) => {
   const cluster = await startCluster(4)
   const { machine, outcome } = await startRow(cluster, ['4'])
   const others = cluster.machines.filter((each) => each !== machine)
@@ -164,7 +167,7 @@ t.test('a row that ends while its replacement waits to start does not run there'
 for (const leader of ['the leader', 'the previous leader']) {
   t.test(`a drain does not move a row whose result ${leader} was about to store`, async (t) => {
     const cluster = await startCluster(4)
-    // While another row runs, the leader collects results for a second.
+    // While another row runs, the leader waits up to a second for further results before it stores this one.
     const { machine, outcome } = await startRow(cluster, ['4'])
     await cluster.runUntil(() => !unitsOn(machine).includes(unit), timeoutMs)
     await cluster.runFor(200)
@@ -174,19 +177,25 @@ for (const leader of ['the leader', 'the previous leader']) {
   })
 }
 
-t.test('a new leader places other units while the move of a row waits for reports', async (t) => {
-  const cluster = await startCluster(4)
-  const machine = cluster.machines[3]!
-  await startJob(cluster, 'load', { file: jobFile('sleep 1000'), table: range(4) })
-  await cluster.runUntil(() => unitsOn(machine).length === 1, timeoutMs)
-  const [instance] = unitsOn(machine)
-  await transferLeadership(cluster)
-  await drainAtOnce(cluster, machine)
-  await startUnit(cluster, 'web.service', unitFile(''))
-  await cluster.runUntil(() => machinesRunning(cluster, 'web.service').length === 1, timeoutMs)
-  t.ok(cluster.records.placements.items.has(placements.key(machine.id, instance!)), 'the row waits')
-  t.ok(await cluster.runUntil(() => unitsOn(machine).length === 0, timeoutMs), 'it moves later')
-})
+t.test(
+  'a new leader places other units while it waits for reports before moving a row',
+  async (t) => {
+    const cluster = await startCluster(4)
+    const machine = cluster.machines[3]!
+    await startJob(cluster, 'load', { file: jobFile('sleep 1000'), table: range(4) })
+    await cluster.runUntil(() => unitsOn(machine).length === 1, timeoutMs)
+    const [instance] = unitsOn(machine)
+    await transferLeadership(cluster)
+    await drainAtOnce(cluster, machine)
+    await startUnit(cluster, 'web.service', unitFile(''))
+    await cluster.runUntil(() => machinesRunning(cluster, 'web.service').length === 1, timeoutMs)
+    t.ok(
+      cluster.records.placements.items.has(placements.key(machine.id, instance!)),
+      'the row waits',
+    )
+    t.ok(await cluster.runUntil(() => unitsOn(machine).length === 0, timeoutMs), 'it moves later')
+  },
+)
 
 t.test('"leave" and a power-off wait until the result on the machine is stored', async (t) => {
   const { cluster, machine, finish } = await startBlockedJob()

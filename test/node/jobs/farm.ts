@@ -1,6 +1,6 @@
 /**
- * The job controller alone, with a real store and simulated time. A few lines stand in for the scheduler and for the
- * agents of any number of machines.
+ * A test harness that runs only the job controller, with a real store and simulated time. A few lines stand in for the
+ * scheduler and for the agents of any number of machines.
  */
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision, term } from '../../../src/base/ids.ts'
@@ -42,7 +42,7 @@ export class Farm {
   readonly machines: readonly string[]
   /** The conditions of every machine. */
   conditions: MachineRecord['conditions'] = []
-  /** If defined, the leader is the only member, and these are the other machines that may hold results. */
+  /** If defined, the leader is the only member, and these are the workers that may store a copy of the results. */
   workers: readonly MachineRecord[] | undefined
   /** The simulated time of each container start. */
   readonly starts: number[] = []
@@ -135,7 +135,7 @@ export class Farm {
     })
   }
 
-  /** The names of the instances that the rate holds back. */
+  /** The names of the instances that wait because of the job's rate limit. */
   get heldBack(): readonly string[] {
     return this.#leader.controller.heldBackUnits().flatMap(({ names }) => names)
   }
@@ -208,7 +208,7 @@ export class Farm {
     this.time.after(askEveryMs, () => this.#report(run))
   }
 
-  /** The result is the number of the row. */
+  /** Builds the agent's report for a unit. Its result file `n` contains the number of the row. */
   reportOf({ name: unit, hash }: UnitRecord): InstanceReport {
     const row = /\d+/.exec(unit)?.[0] ?? ''
     const exitCode = this.exitCodeOf(Number(row))

@@ -1,4 +1,4 @@
-/** The second copy of a job's results in clusters without a second member. */
+/** A job's results are stored on two machines. These tests cover clusters that have only two machines. */
 import { text as readText } from 'node:stream/consumers'
 import t from 'tap'
 import { features } from '../../../src/core/records/features.ts'
@@ -27,7 +27,7 @@ import { request, requestFrom } from '../../sim/helpers/unit-helpers.ts'
 
 const file = jobFile('echo confidential > /results/text')
 
-/** The second machine is a restricted worker or a standby. */
+/** The second machine is a restricted worker if `workers` is 1, and otherwise a standby (a Raft learner). */
 async function startTwoMachines({ workers }: { workers: 0 | 1 }) {
   const shape = { machines: 2, voters: 3, workers } as const
   const cluster = new SimulatedCluster({ seed: 1, invariants: clusterInvariants, shape })
@@ -39,7 +39,7 @@ async function startTwoMachines({ workers }: { workers: 0 | 1 }) {
 const blobsOn = ({ disk }: SimulatedMachine): string[] =>
   disk.names('').includes('blobs') ? disk.names('blobs').filter((name) => name !== 'incoming') : []
 
-t.test('a worker holds a copy that it cannot read, and the member gets it back', async (t) => {
+t.test('a worker stores a copy that it cannot read, which can restore a corrupt one', async (t) => {
   const { cluster, leader, other: worker } = await startTwoMachines({ workers: 1 })
   await startJob(cluster, 'once', { file })
   t.has(await waitForJob(cluster, 'once'), { state: 'succeeded' })
@@ -87,7 +87,7 @@ for (const [role, workers] of [
     const statusSinceMs = record().statusSinceMs - 86_400_000
     await write(cluster, machines.put({ ...record(), statusSinceMs }, other.id))
     await cluster.runFor(5000)
-    t.has(await waitForJob(cluster, 'second', () => true), { done: 0 }, 'a day changes nothing')
+    t.has(await waitForJob(cluster, 'second', () => true), { done: 0 }, 'it waits a day later too')
     await request(cluster, 'POST', '/v1/machines/m2/leave', { force: true })
     t.has(await waitForJob(cluster, 'second'), { state: 'succeeded' })
   })

@@ -1,4 +1,4 @@
-/** The instances of jobs finish on a draining machine, because a move discards their work. */
+/** A drain lets running job instances finish on their machine, because moving them would discard their work. */
 import t from 'tap'
 import { drainWaitsForJobsMs } from '../../../src/base/units/jobs.ts'
 import { machines } from '../../../src/core/records/keyspace.ts'

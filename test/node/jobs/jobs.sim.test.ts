@@ -1,4 +1,7 @@
-/** Jobs in whole clusters: every row gets exactly one result, whatever happens to the machines. */
+/**
+ * Jobs in simulated clusters. A job runs once for each row of its parameter table. Every row gets exactly one result,
+ * whatever happens to the machines.
+ */
 import t from 'tap'
 import { clusterSettings, states, units } from '../../../src/core/records/keyspace.ts'
 import { decideRemove, decideRerun, decideStop } from '../../../src/node/jobs/decisions.ts'
@@ -42,7 +45,7 @@ async function isCleanedUp(cluster: SimulatedCluster): Promise<boolean> {
 }
 
 t.test(
-  'containers get the values of their rows, results are stored, and the rest is cleaned up',
+  'containers get the values of their rows, results are stored, and units and containers are removed',
   async (t) => {
     const cluster = await startCluster(3)
     const table = await uploadTable(cluster, [
@@ -101,7 +104,7 @@ for (const victim of ['a follower', 'the leader']) {
     )
     t.ok(
       results.some(({ machineName }) => machineName === machine.name),
-      'its results survive',
+      'the results from that machine survive',
     )
     const listed = await interruptionsOf(cluster, 'load')
     t.same(listed.map(({ unit }) => unit).toSorted(), interrupted)

@@ -1,4 +1,7 @@
-/** Jobs over a table on real engines: a failing row, a full results store, and a power cut during and after rows. */
+/**
+ * Jobs that run once for each row of a parameter table, on real Docker engines. Covers a failing row, a full results
+ * store, and a power cut on a machine with both running and finished rows.
+ */
 import t from 'tap'
 import type {
   JobResponse,
@@ -60,7 +63,7 @@ async function resultsOf(name: string): Promise<JobResult[]> {
 const touchOnAll = (on: readonly string[], file: string) =>
   Promise.all(on.map((each) => writeFile(each, file, '')))
 
-await t.test('a failing row gets its attempts, and a rerun runs only this row', async (t) => {
+await t.test('a failing row is retried, and a rerun runs only this row', async (t) => {
   await writeFile(host, 'people.csv', 'NAME,NEEDS\n"Ana, 100%",/bin/sh\nJoão,/host/fixed\n')
   const script = 'echo "$$NAME" >/results/name; ls "$$NEEDS"'
   await startJob('greet', script, '--table', '/run/jobs/people.csv', '--attempts', '2')

@@ -20,7 +20,7 @@ t.test('a table is stored in blocks of bounded size, and any row can be read', a
   }
 })
 
-t.test('an invalid table is refused with the row or column', async (t) => {
+t.test('an invalid table is refused, and the error names the row or column', async (t) => {
   const cases: [string[], unknown[], RegExp][] = [
     [['first name'], [], /^the column "first name" cannot be a variable/],
     [['A', 'A'], [], /occurs twice/],

@@ -23,7 +23,7 @@ const wallMs = 10_000 * hourMs
 
 interface TestLeader {
   readonly store: Node['store']
-  /** Runs one round at this monotonic time. */
+  /** Runs one round of housekeeping at the given monotonic time. */
   readonly runRoundAt: (nowMs: number) => Promise<void>
 }
 
@@ -112,7 +112,7 @@ t.test('an old crash record is deleted, however many recent records sort before 
   t.ok(recentUnits.every(hasCrash))
 })
 
-/** A machine has left the cluster, but a unit-state record still names it. */
+/** A machine has left the cluster, but the store still has the state of a unit on that machine. */
 async function setUpDepartedMachine(t: Test, changes: { readonly silent?: true }) {
   const { store, runRoundAt } = await startHousekeeping(t)
   const { value: first } = (await listRecords(store, admissions, 'local'))[0]!

@@ -24,7 +24,7 @@ const ttlMs = 1000
 const turnMs = 200
 const leaseId = (n: number): string => `l${String(n).padStart(5, '0')}`
 
-/** Counts the leases that one turn of the loop takes over. */
+/** The number of leases taken over in the current event loop turn. */
 let grantsInThisTurn = 0
 let maxGrantsInATurn = 0
 const originalGrant = Object.getOwnPropertyDescriptor(LeaseDeadlines.prototype, 'grant')!
@@ -86,10 +86,10 @@ t.test('leases are taken over in batches, and none expires during the takeover',
     'a lease that is not taken over yet can be kept alive',
   )
   apply({ kind: 'leaseRevoke', id: leaseId(leaseCount - 2), term: undefined })
-  t.equal(await leases.keepAlive(leaseId(leaseCount - 2)), false, 'a revoked lease cannot')
+  t.equal(await leases.keepAlive(leaseId(leaseCount - 2)), false, 'a revoked lease stays gone')
   apply({ kind: 'leaseGrant', id: 'new', ttlMs: 1_000_000 })
   await time.runUntil(() => revoked.length > 0, 60_000)
-  t.ok(time.nowMs > (leaseCount / 1000 - 1) * turnMs, `the first ends after ${time.nowMs} ms`)
+  t.ok(time.nowMs > (leaseCount / 1000 - 1) * turnMs, `first expiry at ${time.nowMs} ms`)
   await time.runUntil(() => store.size.leases === 1, 600_000)
   t.equal(
     revoked.length,

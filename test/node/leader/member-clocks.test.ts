@@ -17,9 +17,9 @@ t.test('a new leader waits until most members agree on the time, but not forever
     } as RelayedHeartbeat)
   t.equal(clocks.wallMs(), undefined)
   for (const machine of ['b', 'worker-1', 'worker-2']) hear(machine)
-  t.equal(clocks.wallMs(), undefined, 'workers do not count')
+  t.equal(clocks.wallMs(), undefined, 'the clocks of workers are ignored')
   nowMs = 5000
-  t.equal(clocks.wallMs(), 905_000, 'without a majority, its own clock counts')
+  t.equal(clocks.wallMs(), 905_000, 'without a majority, the leader uses its own clock')
   hear('c')
   t.equal(clocks.wallMs(), 105_000)
 })

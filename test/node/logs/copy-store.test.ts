@@ -4,7 +4,7 @@ import { CopyStore, decodeCopy, encodeCopy } from '../../../src/node/logs/copy-s
 import { copiedLinesMax, copyBytesMax } from '../../../src/node/logs/messages.ts'
 import { linesOf } from '../../support/fixed-logs.ts'
 
-/** A log copy that uses 1,000 bytes of the store's limit, including overhead. */
+/** A copy of the last log lines of one run of a unit. With overhead, it uses 1,000 bytes of `CopyStore`'s limit. */
 const copy = (unit: string, run = 'c', lastUs = 1) => ({
   unit,
   run,
@@ -24,7 +24,7 @@ t.test('after a placement ends, only final lines of a known run are accepted', a
   t.same(store.list(['web']), [{ machine: 'n1', unit: 'web', run: 'c', lastUs: 2, generation: 7 }])
 })
 
-t.test('a unit keeps its last two runs on each machine', async (t) => {
+t.test('the copies of the last two runs are kept for each unit and machine', async (t) => {
   const store = new CopyStore()
   for (const run of ['first', 'second', 'first', 'third']) store.put('n1', copy('web', run))
   store.put('n2', copy('web'))
@@ -40,7 +40,7 @@ t.test('a unit keeps its last two runs on each machine', async (t) => {
   })
 })
 
-t.test('a machine that sends too much displaces only its own copies', async (t) => {
+t.test('a machine that sends too much evicts only its own copies', async (t) => {
   const store = new CopyStore({ totalBytes: 8000, bytesPerMachine: 5000 })
   store.put('quiet', copy('db'))
   for (const machine of ['loud', 'louder']) {
@@ -52,7 +52,7 @@ t.test('a machine that sends too much displaces only its own copies', async (t) 
   t.equal(store.bytes, 8000)
 })
 
-t.test('the longest lines fit into a copy, and other bytes are refused', async (t) => {
+t.test('the longest lines fit into a copy, and invalid copies are refused', async (t) => {
   const worst = linesOf(Array.from({ length: copiedLinesMax }, () => '\u0001'.repeat(300_000)))
   t.equal(decodeCopy(encodeCopy(worst))[99]?.text, `${'\u0001'.repeat(1999)}…`)
   const bomb = deflateRawSync(`[${' '.repeat(copyBytesMax)}]`)

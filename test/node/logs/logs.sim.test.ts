@@ -1,4 +1,4 @@
-/** `GET /v1/logs` in simulated clusters: restarts, moves, machines that fail, and workers that lie. */
+/** `GET /v1/logs` in simulated clusters: restarts, moves, machines that fail, and workers that send forged logs. */
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
@@ -33,11 +33,11 @@ import {
 
 t.setTimeout(300_000)
 
-/** One request, which is read as fast as it arrives, unless it is paused. */
+/** Sends one log request, and reads the response as fast as it arrives unless `pause` is set. */
 class Reader {
   readonly records: LogRecord[] = []
   isDone = false
-  /** While set, the reader takes no more chunks until it resolves. */
+  /** While set, the reader takes no more chunks until this promise resolves. */
   pause: Promise<void> | undefined
   readonly #cluster: SimulatedCluster
 
@@ -88,7 +88,7 @@ class Reader {
 const read = (...args: ConstructorParameters<typeof Reader>): Promise<Reader> =>
   new Reader(...args).untilDone()
 
-/** Resolves when the past lines have been read. */
+/** Starts a request that follows the logs. Resolves when the existing lines have been read. */
 async function follow(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,
@@ -116,7 +116,7 @@ const numbered = (first: number, last: number): string[] =>
 const runnerOf = (cluster: SimulatedCluster, unit: string): SimulatedMachine =>
   cluster.machineNamed(machinesRunning(cluster, unit)[0] ?? '')!
 
-/** Starts a unit that may run only where the label with its name is set, and sets that on `machine`. */
+/** Starts a unit on `machine`. The unit requires a label named after it, such as `web=yes`, which `machine` gets. */
 async function startOn(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,
@@ -170,7 +170,7 @@ t.test('lines are merged by time, and each container keeps its order', async (t)
   const first = await read(cluster, n3, all)
   t.same(first.texts, ['web 1', 'db 1', 'web 2', 'db 2', 'web 3'])
   t.same(first.notices, [])
-  t.same((await read(cluster, n3, `${all}&tail=1`)).texts, ['db 2', 'web 3'], 'of each unit')
+  t.same((await read(cluster, n3, `${all}&tail=1`)).texts, ['db 2', 'web 3'], 'tail is per unit')
   t.same((await read(cluster, n3, `${all}&since=${sinceMs}`)).texts, ['db 2', 'web 3'])
   t.same((await read(cluster, n3, `${all}&until=${sinceMs}&tail=1`)).texts, ['db 1', 'web 2'])
   t.same((await read(cluster, n3, `${all}&grep=1&tail=1`)).texts, ['web 1', 'db 1'])
@@ -182,7 +182,7 @@ t.test('lines are merged by time, and each container keeps its order', async (t)
   t.same(
     texts.filter((text) => text.startsWith('db')),
     ['db 1', 'db 2', 'db 3'],
-    'a clock was set back',
+    'the lines stay in order after the clock was set back',
   )
   t.equal(texts.length, 7)
 })
@@ -320,7 +320,7 @@ t.test('a slow client misses no lines, unless the engine deletes lines', async (
 })
 
 for (const role of ['leader', 'follower'] as const) {
-  t.test(`the last 100 lines survive when the ${role} loses its power 5 s later`, async (t) => {
+  t.test(`the last 100 lines survive a power cut of the ${role} 5 s after printing`, async (t) => {
     const cluster = await startCluster(5)
     const victim = role === 'leader' ? cluster.leader!.machine : nonLeaders(cluster)[0]!
     const others = cluster.machines.filter((machine) => machine !== victim)
@@ -328,7 +328,7 @@ for (const role of ['leader', 'follower'] as const) {
     await startOn(cluster, others[0]!, db)
     await allow(cluster, others[1]!, web)
     const revision = cluster.leader!.store.member.store.revision
-    // The worst moment for a line is just after a round of copying.
+    // Print just after the last lines were copied to other machines: new lines then wait longest for their copy.
     const readsBefore = engineReads(victim)
     print(victim, web, ...numbered(1, 50))
     await cluster.runUntil(() => engineReads(victim) !== readsBefore, timeoutMs)
@@ -441,7 +441,7 @@ t.test('the previous run is found on the machine that the unit has left', async 
   t.same((await read(cluster, n3, 'unit=web.service&previous')).texts, ['first run'])
 })
 
-t.test('the journal of a host unit is followed, and survives its machine', async (t) => {
+t.test('the journal of a systemd unit can be followed, and survives a power cut', async (t) => {
   const cluster = await startCluster(3)
   await request(cluster, 'PATCH', '/v1/settings', { settings: { 'host-units': 'on' } })
   const [runner, viewer] = cluster.machines as [SimulatedMachine, SimulatedMachine]
@@ -511,7 +511,7 @@ t.test(
   },
 )
 
-t.test('a pattern follows job instances, and short rows are not copied', async (t) => {
+t.test('a pattern follows job instances, and short-lived ones get no log copy', async (t) => {
   const cluster = await startCluster(3)
   const reader = await follow(cluster, cluster.machines[0]!, 'unit=load@*')
   const file = jobFile('echo line ${N};sleep 1')
@@ -525,42 +525,49 @@ t.test('a pattern follows job instances, and short rows are not copied', async (
   }
 })
 
-t.test('the lines of a row survive its machine, and a finished row leaves no copy', async (t) => {
-  const cluster = await startCluster(3)
-  const [victim, viewer] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
-  const row = 'load@1.service'
-  await allow(cluster, victim, 'load')
-  const file = jobFile('echo begins;sleep 8', '', 'MachineMetadata=load=yes')
-  await startJob(cluster, 'load', { file, table: range(1) })
-  await cluster.runUntil(() => containerOf(victim, row) !== '', timeoutMs)
-  print(victim, row, 'out of memory')
-  await cluster.runFor(1900)
-  t.equal(engineReads(victim), undefined, 'a short row costs nothing')
-  await cluster.runFor(600)
-  victim.losePower()
-  await allow(cluster, viewer, 'load')
-  await cluster.runUntil(() => containerOf(viewer, row) !== '', timeoutMs)
-  await cluster.runFor(3000)
-  const lost = ['begins', 'out of memory']
-  const during = await read(cluster, viewer, `unit=${row}`)
-  t.same(during.texts.toSorted(), ['begins', ...lost], 'while the row runs again')
-
-  await waitForJob(cluster, 'load')
-  await cluster.runFor(6000)
-  t.match(await interruptionsOf(cluster, 'load'), [{ unit: row, cause: 'lost' }])
-  for (const word of [row, 'load@*']) {
-    const after = await read(cluster, viewer, `unit=${word}`)
-    t.same(after.texts.toSorted(), lost, `${word} after the job`)
-    t.match(after.notices, [/jangada job results load --logs/, /is lost: only a copy/])
-  }
-  for (const { id, process } of [viewer, cluster.leader!.machine]) {
-    const copies = await process!.logs.listCopies(id, [row])
-    t.same(
-      copies.map(({ machine }) => machine),
-      [victim.id],
+t.test(
+  'the logs of a job row survive a power cut, and a finished row leaves no copy',
+  async (t) => {
+    const cluster = await startCluster(3)
+    const [victim, viewer] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
+    const row = 'load@1.service'
+    await allow(cluster, victim, 'load')
+    const file = jobFile('echo begins;sleep 8', '', 'MachineMetadata=load=yes')
+    await startJob(cluster, 'load', { file, table: range(1) })
+    await cluster.runUntil(() => containerOf(victim, row) !== '', timeoutMs)
+    print(victim, row, 'out of memory')
+    await cluster.runFor(1900)
+    t.equal(
+      engineReads(victim),
+      undefined,
+      'the logs of a row are not read in its first two seconds',
     )
-  }
-})
+    await cluster.runFor(600)
+    victim.losePower()
+    await allow(cluster, viewer, 'load')
+    await cluster.runUntil(() => containerOf(viewer, row) !== '', timeoutMs)
+    await cluster.runFor(3000)
+    const lost = ['begins', 'out of memory']
+    const during = await read(cluster, viewer, `unit=${row}`)
+    t.same(during.texts.toSorted(), ['begins', ...lost], 'while the row runs again')
+
+    await waitForJob(cluster, 'load')
+    await cluster.runFor(6000)
+    t.match(await interruptionsOf(cluster, 'load'), [{ unit: row, cause: 'lost' }])
+    for (const word of [row, 'load@*']) {
+      const after = await read(cluster, viewer, `unit=${word}`)
+      t.same(after.texts.toSorted(), lost, `${word} after the job`)
+      t.match(after.notices, [/jangada job results load --logs/, /is lost: only a copy/])
+    }
+    for (const { id, process } of [viewer, cluster.leader!.machine]) {
+      const copies = await process!.logs.listCopies(id, [row])
+      t.same(
+        copies.map(({ machine }) => machine),
+        [victim.id],
+      )
+    }
+  },
+)
 
 t.test('a limited token reads ended rows only if it may access the whole job', async (t) => {
   const cluster = await startCluster(3)
@@ -588,7 +595,7 @@ t.test('a limited token reads ended rows only if it may access the whole job', a
     return cluster.time.runUntilSettled(Promise.all(responses), timeoutMs)
   }
   t.same(await statusesWith({ units: ['load@*'] }), [200, 200])
-  t.same(await statusesWith({ units: ['web*'] }), [403, 404], 'other names')
+  t.same(await statusesWith({ units: ['web*'] }), [403, 404], 'it may access only other units')
   t.same(await statusesWith({ units: ['load@1*'] }), [404, 404], 'only some rows of the job')
   const machines = { load: ['yes'] }
   t.same(await statusesWith({ machines }), [404, 404], "fewer machines than the job's owner")
@@ -634,7 +641,7 @@ t.test('the copies of a lost machine survive restarts of all members, for a week
   const leaveTemporaryFile = async () => replaceFile(disk, `${path}.new`, await disk.readFile(path))
   await cluster.time.runUntilSettled(leaveTemporaryFile(), timeoutMs)
   for (const holder of holders) await restartNode(cluster, holder)
-  t.same(await saved(), [[runner.id], [runner.id]], 'the remains of a write are removed')
+  t.same(await saved(), [[runner.id], [runner.id]], 'the temporary file is removed')
   t.same((await read(cluster, holders[0]!, 'unit=web.service')).texts, ['last words'])
 
   holders[0]!.stepWallClock(8 * 86_400_000)

@@ -95,7 +95,7 @@ t.test('each line is sent once while the setting is on, also across restarts', a
   t.same(server.hosts, ['one', 'two'])
 })
 
-t.test('lines wait for a server that is down, and those that do not fit are counted', async (t) => {
+t.test('lines are queued while the server is down, and dropped lines are counted', async (t) => {
   const { server, counts, texts, print, set } = await startMachine()
   await set('tcp://one')
   server.isUp = false

@@ -17,7 +17,7 @@ const frameOf = (step: number): Frame => ({
   rows: new Uint8Array(rowBytes).fill(step),
 })
 
-/** A process that has read its history from the disk. */
+/** Simulates a new process that has loaded the metrics history from disk. A frame holds the samples of one step. */
 async function startProcess(disk: SimulatedDisk) {
   disk.killProcess()
   const history = new History()
@@ -41,7 +41,7 @@ async function startProcess(disk: SimulatedDisk) {
 
 const newDisk = (): SimulatedDisk => new SimulatedDisk(new SeededRandom(1))
 
-t.test('the disk holds the frames of the history, and few older ones', async (t) => {
+t.test('the disk stores the current history, and only a few expired frames', async (t) => {
   const disk = newDisk()
   await (await startProcess(disk)).record(1, 1000)
   t.ok(disk.usedBytes <= (360 + 30) * (16 + rowBytes))

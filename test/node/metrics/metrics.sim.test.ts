@@ -37,7 +37,7 @@ async function startCluster(machines = 4): Promise<SimulatedCluster> {
 const workerOf = ({ machines }: SimulatedCluster): SimulatedMachine =>
   machines.find(({ spec }) => spec.roleCeiling === 'worker')!
 
-/** Decodes the response also when a worker has forwarded the request. */
+/** Sends a GET request to `from`. Returns the decoded response, even if a worker has forwarded the request. */
 async function get<T>(cluster: SimulatedCluster, from: SimulatedMachine, path: string): Promise<T> {
   const { status, value } = await requestFrom(cluster, from, 'GET', path)
   if (status !== 200) throw new Error(`${path}: ${status} ${JSON.stringify(value)}`)
@@ -50,7 +50,7 @@ const historyOn = (
   scope = '',
 ): Promise<TimeSeries> => get(cluster, from, `/v1${scope}/metrics/history?rangeSeconds=86400`)
 
-/** The points that have a value, by their time. */
+/** The non-null points of a series, as `[time, value]` pairs. */
 const pointsOf = ({ startMs, stepMs, series }: TimeSeries, name: string): [number, number][] =>
   (series[name] ?? []).flatMap((value, at) =>
     value === null ? [] : [[startMs + at * stepMs, value] as [number, number]],
@@ -156,7 +156,7 @@ t.test('the history survives the loss of the leader and the move of a unit', asy
   t.equal(latest(await historyOn(cluster, withoutMember), 'machinesLost'), 1)
 })
 
-t.test('the history survives a full restart, even if only a late member has it', async (t) => {
+t.test('the history survives a full restart, even if only the last member up has it', async (t) => {
   const cluster = await startCluster()
   await cluster.runFor(25_000)
   const [late, ...emptied] = votersOf(cluster) as [SimulatedMachine, ...SimulatedMachine[]]
@@ -185,7 +185,7 @@ t.test('a member with a wrong clock gives the same responses as the leader', asy
   members[0]!.stepWallClock(600_000)
   members[1]!.stepWallClock(-600_000)
   await cluster.runFor(35_000)
-  // The members copy a frame within two seconds.
+  // Wait until the middle of a 10 s step, because the members need up to two seconds to copy the latest samples.
   await cluster.runFor(15_000 - (leader.wallMs % 10_000))
   for (const path of ['/v1/metrics/loads', '/v1/metrics/history']) {
     const expected = await get(cluster, leader, path)
@@ -213,7 +213,7 @@ t.test('a restricted worker reads no history, and reports only its own units', a
     await cluster.runFor(100)
   }
   const refused = codes.filter((code) => code === 'JGD_BAD_REQUEST').length
-  t.ok(refused >= 1 && refused <= 4, `a member reads one report in a second: ${refused} of 30`)
+  t.ok(refused >= 1 && refused <= 4, `a member parses one report per second: ${refused} of 30`)
   for (let round = 0; round < 15; round += 1) {
     t.equal(await callLeader(cluster, worker, 'metrics.report', report), undefined)
     await cluster.runFor(2000)
@@ -222,41 +222,44 @@ t.test('a restricted worker reads no history, and reports only its own units', a
   t.same(new Set(points.map(([, bytes]) => bytes)), new Set([mebibyte]))
 })
 
-t.test('series obey the status setting, and end with their container or leader term', async (t) => {
-  const cluster = await startCluster()
-  const leader = cluster.leader!.machine
-  const scrape = async (machine = leader, path = '/metrics'): Promise<string> => {
-    // A node caches its metrics text for a second.
-    await cluster.runFor(1500)
-    return get<string>(cluster, machine, path)
-  }
-  await startUnit(cluster, 'secret.service', unitFile(`MachineID=${leader.id}`))
-  await waitUntilUnitsRunExactlyOnce(cluster, 'secret.service')
-  const container = /^jangada_container_memory_working_set_bytes secret\.service \w{12} 1048576$/m
-  const full = await scrape()
-  for (const line of [container, /^jangada_cluster_machines ready 4$/m, /_is_leader 1$/m]) {
-    t.match(full, line)
-  }
-  t.match(full, /^jangada_raft_proposals_committed_total [1-9]/m)
-  t.match(full, /^jangada_raft_proposals_failed_total 0$/m)
+t.test(
+  'series obey the setting `status`, and end with their container or leader term',
+  async (t) => {
+    const cluster = await startCluster()
+    const leader = cluster.leader!.machine
+    const scrape = async (machine = leader, path = '/metrics'): Promise<string> => {
+      // A node caches its metrics text for a second.
+      await cluster.runFor(1500)
+      return get<string>(cluster, machine, path)
+    }
+    await startUnit(cluster, 'secret.service', unitFile(`MachineID=${leader.id}`))
+    await waitUntilUnitsRunExactlyOnce(cluster, 'secret.service')
+    const container = /^jangada_container_memory_working_set_bytes secret\.service \w{12} 1048576$/m
+    const full = await scrape()
+    for (const line of [container, /^jangada_cluster_machines ready 4$/m, /_is_leader 1$/m]) {
+      t.match(full, line)
+    }
+    t.match(full, /^jangada_raft_proposals_committed_total [1-9]/m)
+    t.match(full, /^jangada_raft_proposals_failed_total 0$/m)
 
-  await request(cluster, 'PATCH', '/v1/settings', { settings: { status: 'counts' } })
-  t.notMatch(await scrape(), /secret/)
-  t.match(await scrape(), /^jangada_machine_units active 1$/m)
-  await request(cluster, 'PATCH', '/v1/settings', { settings: { status: 'off' } })
-  t.notMatch(await scrape(), /secret|jangada_machine_units|jangada_cluster_/)
-  const other = votersOf(cluster).find((machine) => machine !== leader)!
-  const withToken = () => scrape(other, `/v1/machines/${leader.name}/metrics`)
-  t.match(await withToken(), container)
+    await request(cluster, 'PATCH', '/v1/settings', { settings: { status: 'counts' } })
+    t.notMatch(await scrape(), /secret/)
+    t.match(await scrape(), /^jangada_machine_units active 1$/m)
+    await request(cluster, 'PATCH', '/v1/settings', { settings: { status: 'off' } })
+    t.notMatch(await scrape(), /secret|jangada_machine_units|jangada_cluster_/)
+    const other = votersOf(cluster).find((machine) => machine !== leader)!
+    const withToken = () => scrape(other, `/v1/machines/${leader.name}/metrics`)
+    t.match(await withToken(), container)
 
-  await setDesiredState(cluster, 'secret.service', 'inactive')
-  const changesOf = (text: string) => Number(/leader_changes_total (\d+)/.exec(text)?.[1])
-  leader.process!.core!.transferTo(other.process!.core!.memberId)
-  await cluster.runUntil(() => machinesRunning(cluster, 'secret.service').length === 0, timeoutMs)
-  const later = await withToken()
-  t.notMatch(later, /secret|jangada_cluster_|follower_lag|unplaced/)
-  t.equal(changesOf(later), changesOf(full) + 1)
-})
+    await setDesiredState(cluster, 'secret.service', 'inactive')
+    const changesOf = (text: string) => Number(/leader_changes_total (\d+)/.exec(text)?.[1])
+    leader.process!.core!.transferTo(other.process!.core!.memberId)
+    await cluster.runUntil(() => machinesRunning(cluster, 'secret.service').length === 0, timeoutMs)
+    const later = await withToken()
+    t.notMatch(later, /secret|jangada_cluster_|follower_lag|unplaced/)
+    t.equal(changesOf(later), changesOf(full) + 1)
+  },
+)
 
 t.test('job instances count only in the metrics of their job', async (t) => {
   const cluster = await startCluster()
@@ -273,7 +276,7 @@ t.test('job instances count only in the metrics of their job', async (t) => {
   }
   t.ok(
     cpuSeconds.every((value, at) => value > (cpuSeconds[at - 1] ?? 0)),
-    'the counter outlasts the instances',
+    'the counter keeps growing while instances come and go',
   )
   t.notMatch(text, /load@\d/)
   for (const line of [

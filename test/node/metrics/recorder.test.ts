@@ -45,7 +45,7 @@ t.test('a machine that sends no reports does not stop the history', async (t) =>
   t.equal(leader.coresAt(20_000), 1)
 })
 
-t.test('the previous report is reused for one missing report, but not for two', async (t) => {
+t.test('the last report of a machine fills in for one missing report, but not two', async (t) => {
   const leader = newLeader()
   leader.reportAt(1000, 'b')
   leader.reportAt(11_000, 'a')

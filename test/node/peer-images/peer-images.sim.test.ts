@@ -14,10 +14,13 @@ import {
 } from '../../sim/helpers/unit-helpers.ts'
 
 const image = 'team/app:1'
-/** Some copies take longer than this timeout, but copying does not count against it. */
+/** In some tests, copying the image takes longer than this timeout. The timeout excludes the time spent copying. */
 const service = 'TimeoutStartSec=4'
 
-/** Every engine's registry has the image. Each registry gives it a different id. */
+/**
+ * Starts the cluster. Every engine can pull the image from its own registry, and each registry gives the image a
+ * different id. Equal ids therefore show that the image was copied.
+ */
 async function start() {
   const shape = { machines: 5, voters: 3, workers: 2 } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
@@ -55,14 +58,14 @@ t.test('one machine pulls an image, and all others copy it at the same time', as
   t.equal(new Set(cluster.machines.map(({ engine }) => engine.imageStore.find(image))).size, 1)
 })
 
-t.test('a unit with --pull=always asks the registry', async (t) => {
+t.test('a unit with --pull=always pulls from the registry', async (t) => {
   const { voters, runOn } = await start()
   await runOn(voters[0])
   t.equal(await runOn(voters[1], '--pull=always'), 'pulled')
 })
 
 t.test(
-  'an image is not copied once its name points to an image that no container runs',
+  'an image is not copied after its tag has moved to an image that no container runs',
   async (t) => {
     const { voters, runOn } = await start()
     await runOn(voters[0])
@@ -107,7 +110,7 @@ t.test('a restricted worker cannot read an image that none of its units uses', a
   t.equal(await cluster.time.runUntilSettled(outcome, timeoutMs), 'JGD_FORBIDDEN')
 })
 
-t.test('the registry takes over when the source', async (t) => {
+t.test('the image is pulled from the registry if the source machine', async (t) => {
   await t.test('loses power during the copy', async (t) => {
     const { cluster, voters, workers, submit, waitFor, runOn } = await start()
     await runOn(voters[0])

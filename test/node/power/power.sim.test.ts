@@ -1,4 +1,7 @@
-/** Machines are switched off, and woken for units that wait. Simulated clusters, with all invariants checked. */
+/**
+ * Machines are switched off, and woken with Wake-on-LAN when units wait for a machine. Simulated clusters, with all
+ * invariants checked.
+ */
 import t from 'tap'
 import { statusOf } from '../../../src/base/machines/status.ts'
 import { countsForMassLoss } from '../../../src/core/liveness/mass-loss.ts'
@@ -100,7 +103,7 @@ t.test('idle machines go off, and only as many wake as the waiting units need', 
   t.equal(
     (await unitRows(cluster, 'everywhere.service')).length,
     4,
-    'machines that are off have no row',
+    'the unit is not listed for machines that are off',
   )
 
   for (const name of ['large@1.service', 'large@2.service']) await startUnit(cluster, name)
@@ -187,13 +190,13 @@ t.test(
     for (const number of [1, 2, 3, 4]) await startUnit(cluster, `large@${number}.service`)
     await cluster.runFor(18_000)
     t.equal(statuses(cluster, farm), 'ready lost lost lost lost off')
-    t.equal(farm[5]!.power.packets, 0, 'the last machine is spared')
+    t.equal(farm[5]!.power.packets, 0, 'no attempt is made to wake the last machine')
     t.match(await eventMessages(cluster, 'machine.waking-paused'), { length: 1, 0: /10 minutes/ })
     t.equal(farm.filter((each) => countsForMassLoss(recordOf(cluster, each))).length, 1)
   },
 )
 
-t.test('a job wakes the farm, and short rows keep a machine on until the job ends', async (t) => {
+t.test('a job wakes the workers, and they stay on between its short rows', async (t) => {
   const { cluster, farm } = await startFarm(7, 2)
   await change(cluster, { 'power-off-idle-seconds': '2' })
   await waitUntilOff(cluster, ...farm)
@@ -208,7 +211,7 @@ t.test('a job wakes the farm, and short rows keep a machine on until the job end
 })
 
 t.test(
-  'a job with a rate wakes machines for the rows that are due, and keeps its rate',
+  'a rate-limited job wakes machines only for rows that may start, and stays within its rate',
   async (t) => {
     const { cluster, farm } = await startFarm(8, 4)
     for (const machine of farm) {
@@ -255,7 +258,7 @@ t.test('a unit that arrives just before an idle power-off keeps the machine on',
   t.same(machinesRunning(cluster, 'large@1.service'), ['m4'])
 })
 
-t.test('machines stay on if they could not wake or cannot shut down', async (t) => {
+t.test('machines stay on if they lack Wake-on-LAN or cannot shut down', async (t) => {
   const { cluster, farm } = await startFarm(4, 2)
   const [oldCard, broken] = farm as [SimulatedMachine, SimulatedMachine]
   oldCard.power.problem = 'its network card eth0 does not support Wake-on-LAN'
@@ -290,7 +293,7 @@ t.test('a power-off moves the units first, and lost machines are not woken', asy
   t.same(machinesRunning(cluster, 'large@1.service'), ['m4'], 'the unit has no other machine')
   t.equal(second.power.packets, 0, 'a machine that has lost power is not woken')
   await request(cluster, 'POST', '/v1/machines/m4/power-on', {})
-  t.equal(recordOf(cluster, first).power, undefined, '"power on" cancels')
+  t.equal(recordOf(cluster, first).power, undefined, '"power on" cancels the power-off')
 
   await powerOff(cluster, first)
   first.pause()

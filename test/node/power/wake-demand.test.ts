@@ -6,7 +6,7 @@ import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import { wakeDemand } from '../../../src/node/power/wake-demand.ts'
 import { makeNode, unitFile } from '../api/fixture.ts'
 
-t.test('the demand changes only when the waiting units or the machines change', async (t) => {
+t.test('`wakeDemand` changes only when the waiting units or the machines change', async (t) => {
   const { ask, store } = await makeNode()
   for (const name of ['a', 'b']) await ask('PUT', `/v1/units/${name}.service`, { file: unitFile() })
   await ask('PUT', '/v1/units/all.service', {

@@ -1,7 +1,7 @@
 /**
- * A member on a real file system that fails: what happens to the member, what it reports, and what
- * is left of its log. Each test is a row of the table under "When a member's disk fails" in
- * docs/operations.md.
+ * A Raft member on a real file system that fails: what happens to the member, what it reports, and what
+ * is left of its log. Each test is a row of the table under "When a member's disk fails" in docs/operations.md. To "set
+ * aside" a log means to rename its directory to `wal.aside-TIME`.
  */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -24,7 +24,7 @@ t.setTimeout(600_000)
 
 const clients = 8
 const firstWrites = 200
-/** The member writes no more than `firstWrites`, so the size of its log does not depend on the speed of the test. */
+/** Pauses the clients after `firstWrites` writes, so the size of its log does not depend on the speed of the test. */
 const pauseAfterFirstWrites = { writesBeforePause: firstWrites / clients }
 
 /** A member that has acknowledged some writes, on its own disk. */
@@ -239,7 +239,7 @@ t.test(
   },
 )
 
-t.test('after a failed sync the log is set aside, whatever it holds', { skip }, async (t) => {
+t.test('after a failed sync the log is set aside, whatever its content', { skip }, async (t) => {
   // The file system has free space, but its backing device is full: writes succeed, syncs fail.
   const { disk, member, logs } = await writingMember(t, { megabytes: 128, backingMegabytes: 16 })
   await member.firstEvent('fatal')

@@ -36,7 +36,7 @@ t.test('heartbeats without sequence numbers from older agents and voters are acc
   t.end()
 })
 
-t.test('an invalid condition is dropped, and the heartbeat still counts', (t) => {
+t.test('an invalid condition is dropped, and the heartbeat is still accepted', (t) => {
   const condition = { type: 'MountMissing', status: true, reason: 'DataNotMounted', message: '' }
   const long = { ...condition, message: 'x'.repeat(1025) }
   const heartbeat = { ...withoutPosition, conditions: [long, condition, 'x'] }

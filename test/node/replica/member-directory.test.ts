@@ -33,7 +33,7 @@ function createDirectory() {
   return { store, directory, ids }
 }
 
-t.test('writes to other keys do not cause a new list of members', async (t) => {
+t.test('writes to other keys do not rebuild the cached list of members', async (t) => {
   const { store, directory } = createDirectory()
   const before = directory.readAll(store)
   write(store, putOtherKey)

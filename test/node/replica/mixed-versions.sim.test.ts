@@ -15,8 +15,8 @@ const upgradeFromMs = 10_000
 const upgradeEveryMsMax = 1500
 
 /**
- * Upgrades the older machines one after another. Returns a live list, to which each new feature level of the cluster
- * is appended.
+ * Upgrades the older machines one after another. The returned `levels` grows during the simulation: each new feature
+ * level of the cluster is appended to it.
  */
 function upgradeOneByOne(seed: number, cluster: SimulatedCluster): { levels: number[] } {
   const random = new SeededRandom(seed)

@@ -1,6 +1,6 @@
 /**
- * The machine keeps reporting a stopped member whose log is intact, so that the leader does not create a new member
- * on that machine.
+ * When a Raft member has stopped but its log is intact, its machine keeps reporting ("claiming") the member's id. This
+ * keeps the leader from creating a new member on that machine.
  */
 import t from 'tap'
 import { memberId, noMember } from '../../../src/base/ids.ts'
@@ -12,7 +12,7 @@ t.test('a stopped member is reported for ten minutes, and no longer', async (t) 
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random)
   const claim = new StoppedMemberClaim(new SimulatedClock(time, random))
-  // A machine reports a member by claiming its id.
+
   const [first, other] = [memberId(7), memberId(9)]
   claim.begin(first)
   await time.runFor(claimMs - 1000)
@@ -21,7 +21,7 @@ t.test('a stopped member is reported for ten minutes, and no longer', async (t) 
   await time.runFor(2000)
   t.equal(claim.member, noMember, 'further attempts to open its log do not extend the claim')
   claim.begin(first)
-  t.equal(claim.member, noMember, 'nor do they start a new one')
+  t.equal(claim.member, noMember, 'further attempts do not start a new claim either')
   claim.begin(other)
   t.equal(claim.member, other)
   claim.end()

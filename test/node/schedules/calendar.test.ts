@@ -1,6 +1,6 @@
 /**
- * Jangada relies on these results of the library croner. Lisbon's clocks change on 28 March and 31 October 2027, at
- * 01:00 UTC.
+ * Jangada relies on these results of the cron library croner. Lisbon's clocks change on 28 March and 31 October 2027,
+ * at 01:00 UTC. The "gap" is the local time that is skipped when daylight saving time begins.
  */
 import t from 'tap'
 import { utcText } from '../../../src/base/units/schedules.ts'
@@ -21,7 +21,12 @@ const cases = [
     lisbon,
     ['2027-10-30T00:30', '2027-10-31T00:30', '2027-11-01T01:30'],
   ],
-  ['so does a time in a list', '30 1,13 * * *', lisbon, ['2027-10-31T00:30', '2027-10-31T13:30']],
+  [
+    'a repeated time in a list runs once',
+    '30 1,13 * * *',
+    lisbon,
+    ['2027-10-31T00:30', '2027-10-31T13:30'],
+  ],
   [
     'an interval continues in the repeated hour',
     '30 * * * *',
@@ -35,7 +40,7 @@ const cases = [
     ['2027-03-28T00:30', '2027-03-28T01:30'],
   ],
   [
-    'a day without midnight has its run',
+    'a run at midnight is not lost if the gap contains midnight',
     '0 0 * * *',
     'America/Santiago',
     ['2027-09-04T04:00', '2027-09-05T04:00', '2027-09-06T03:00'],
@@ -59,7 +64,7 @@ const cases = [
     ['2027-01-07T00:00', '2027-01-08T00:00', '2027-01-09T00:00'],
   ],
   [
-    'with a plus, both must match',
+    'with a plus, both the day and the weekday must match',
     '0 0 13 * +fri',
     'UTC',
     ['2027-08-13T00:00', '2028-10-13T00:00'],

@@ -1,6 +1,6 @@
 /**
- * Schedules in whole clusters: each scheduled time starts exactly one job, whatever happens to the leader and its
- * clock.
+ * Cron schedules in simulated clusters: each scheduled time starts exactly one job, whatever happens to the leader and
+ * its clock.
  */
 import t from 'tap'
 import { scheduledJobName } from '../../../src/base/units/schedules.ts'
@@ -24,14 +24,14 @@ import { nonLeaders, request } from '../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(300_000)
 
-// The import of the library takes real time, for which the simulation does not wait.
+// Load the cron library now: its import takes real time, for which the simulation would not wait.
 await parseCalendar({ cron: '@daily', timeZone: 'UTC' })
 
 const yearMs = 365 * 86_400_000
 
 /**
- * Creates a schedule. Resolves with the time of its first run, and with a list that gets the name of each job that is
- * created.
+ * Creates a schedule. `created` collects the names of the jobs that it starts. `timeOf` and `namesOf` give the expected
+ * time and job names of its runs, which are numbered from 0.
  */
 async function schedule(
   cluster: SimulatedCluster,
@@ -124,19 +124,23 @@ t.test('wrong clocks neither repeat a run nor stop a schedule', async (t) => {
   }
   machine.stepWallClock(yearMs)
   await cluster.runFor(timeOf(1) + 1000 - nonLeaders(cluster)[0]!.wallMs)
-  t.same(created, namesOf(0, 1), 'the leader goes by the time of the other members')
+  t.same(created, namesOf(0, 1), 'the leader uses the time of the other members')
   machine.stepWallClock(-yearMs)
 
   stepAll(-4000)
   await runTo(cluster, timeOf(2) + 1000)
-  t.same(created, namesOf(0, 1, 2), 'all clocks have gone back')
+  t.same(created, namesOf(0, 1, 2), 'no run repeats after all clocks were set back')
 
   stepAll(yearMs)
   await cluster.runFor(2000)
   stepAll(-yearMs)
   const before = created.length
   await cluster.runUntil(() => created.includes(namesOf(5)[0]!), 8000)
-  t.has(created.slice(before).at(-1), namesOf(5)[0], 'all clocks were a year ahead')
+  t.has(
+    created.slice(before).at(-1),
+    namesOf(5)[0],
+    'runs resume after all clocks were a year ahead',
+  )
   t.equal((await eventMessages(cluster, 'schedule.clock-set-back')).length, 1)
 })
 
@@ -177,12 +181,16 @@ t.test('earlier jobs are stopped and removed only when the next run starts', asy
   const yearly = { cron: '0 0 1 7 *', job, overlap: 'replace', replace: true }
   await request(cluster, 'PUT', '/v1/schedules/tick', { ...yearly, keep: 1 })
   await cluster.runFor(200)
-  t.same(await states(), ['running', 'stopped', 'stopped', 'stopped'], 'a lower "keep"')
+  t.same(
+    await states(),
+    ['running', 'stopped', 'stopped', 'stopped'],
+    'lowering "keep" removes no job',
+  )
 
   await request(cluster, 'POST', `/v1/jobs/${created[2]}/rerun`)
   await request(cluster, 'POST', '/v1/leader/transfer', { machine: nonLeaders(cluster)[0]!.id })
   await cluster.runFor(4000)
-  t.same(await states(), ['running', 'running', 'stopped', 'stopped'], 'a rerun and a new leader')
+  t.same(await states(), ['running', 'running', 'stopped', 'stopped'], 'a new leader stops no job')
 })
 
 t.test('a run fails while the store has no room for its job', async (t) => {

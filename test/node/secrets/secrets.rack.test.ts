@@ -19,7 +19,7 @@ const onWorker = 'MachineMetadata=role=worker'
 const unit = 'db.service'
 const canary = 'canary-5f1d9a7c'
 
-/** The text, and its base64 at each of the three offsets that it can have in a longer text. */
+/** The secret in plain text and in base64. Inside a longer text, its base64 depends on its offset modulo 3. */
 const forms = [
   canary,
   ...[0, 1, 2].map((offset) => toBase64(utf8('x'.repeat(offset) + canary)).slice(4, -4)),
@@ -96,5 +96,5 @@ await t.test('the secret appears in no log and in no file of a state directory',
   }
   const found = await filesWith('n1', 'target=PASSWORD')
   t.match(found, /\/wal\//, 'the search finds the unit file in the Raft log')
-  t.match(found, /\/saved/, 'and in the snapshot')
+  t.match(found, /\/saved/, 'the search finds the unit file in the snapshot')
 })

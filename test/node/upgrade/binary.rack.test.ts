@@ -13,7 +13,7 @@ t.setTimeout(600_000)
 
 const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 3 })
-// Hosts of a rack share one binary, which they cannot change. Here, each gets its own.
+// The hosts of a test cluster normally share one read-only binary. Give each host a copy that it can replace.
 const installBinary = `
   umount ${jangadaPath}
   cp ${path.join(import.meta.dirname, '../../../dist/jangada')} ${jangadaPath}.copy
@@ -23,7 +23,7 @@ await bringUpCluster(rack, {})
 await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
 const client = new UnitClient(rack, 'n1')
 
-/** Node computes this several times faster than `sha256sum`. */
+/** The SHA-256 of a file on a host. Node.js computes it several times faster than `sha256sum`. */
 async function digestOn(host: string, file: string): Promise<string> {
   const hash = createHash('sha256')
   const chunks = createReadStream(`/proc/${await rack.initPid(host)}/root${file}`, {
@@ -53,7 +53,7 @@ await t.test(
     const second = await digestOn('n1', '/tmp/next')
     const command = ['/tmp/next', '--sha256', second, '--interval', '0s']
     t.match(await upgrade('n1', ...command), /3 machines would change to/)
-    for (const host of hosts) t.equal(await runningOn(host), first, 'the plan changes nothing')
+    for (const host of hosts) t.equal(await runningOn(host), first, 'a dry run changes nothing')
 
     t.match(await upgrade('n1', ...command, '--yes'), /complete/)
     for (const host of hosts) t.equal(await runningOn(host), second, `${host} has the other build`)

@@ -67,7 +67,7 @@ t.test('one machine at a time restarts its node, workers last, and no unit stops
     cluster.machines.flatMap(({ engine }) => engine.running.map(({ id }) => id))
   const before = containers()
   const order: string[] = []
-  t.equal(await upgradeTo(cluster, next, cluster.machines.at(-1)), 200, 'through any machine')
+  t.equal(await upgradeTo(cluster, next, cluster.machines.at(-1)), 200, 'any machine accepts it')
   t.equal(await upgradeTo(cluster, filled(3)), 409, 'a second upgrade is refused')
   const isDone = await cluster.runUntil(() => {
     for (const machine of cluster.machines) {
@@ -143,7 +143,7 @@ t.test(
   },
 )
 
-/** The machine gets this binary from a boot node, and has no other. */
+/** Simulates a network boot: afterwards the machine runs `binary`, and has no other binary to roll back to. */
 async function bootOverNetwork(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,
@@ -166,7 +166,7 @@ t.test('a rollback copies the earlier binary from any member that has it', async
   t.ok(await cluster.runUntil(() => cluster.machines.every(runs(oldSha256)), 30_000))
 })
 
-t.test('a machine that boots the other binary after its turn gets another turn', async (t) => {
+t.test('an upgraded machine that boots the old binary is upgraded again', async (t) => {
   const cluster = await startCluster(27)
   await upgradeTo(cluster, next)
   const hasHadTurn = ({ id }: SimulatedMachine): boolean =>
@@ -196,7 +196,7 @@ t.test('the alarm of a failed rollback does not advise another "upgrade back"', 
   t.match(await eventMessages(cluster, 'upgrade.failed'), [/^the rollback .* resume"$/])
 })
 
-t.test('a stolen worker cannot read the binary many times at once', async (t) => {
+t.test('a compromised worker cannot read the binary many times at once', async (t) => {
   const cluster = await startCluster(24)
   const [source, other, , worker] = cluster.machines as SimulatedMachine[]
   // The binary is large, so that the transfers overlap.

@@ -55,7 +55,7 @@ interface ClusterOptions {
   readonly prepare?: (cluster: SimulatedCluster) => void
 }
 
-/** The first machine is a boot node, and the last one is a worker. */
+/** The first machine is a boot node (it serves system images for network boots), and the last one is a worker. */
 async function startCluster({
   seed,
   size,
@@ -227,7 +227,7 @@ t.test('a machine that comes back with the old image stops the upgrade', async (
   systemOf(failed).bootSlotWriteError = new JangadaError('JGD_DISK_FULL', 'no space')
   await request(cluster, 'POST', '/v1/upgrade/resume')
   t.match((await waitFor(cluster, 'failed')).upgrade?.reason, /cannot store .*no space/)
-  t.equal(reboots(), 1, 'a machine that cannot store its boot slot does not reboot')
+  t.equal(reboots(), 1, 'a machine that cannot write the image to disk does not reboot')
 
   await request(cluster, 'POST', '/v1/upgrade/back')
   await waitFor(cluster, 'done')
@@ -383,7 +383,7 @@ const nextBinary = { archive: filled(4), sha256: sha256Of(filled(4)) }
 const hasNextBinary = ({ program }: SimulatedMachine): boolean =>
   program!.sha256 === nextBinary.sha256
 
-/** The worker is lost while the other machines get `nextBinary`. */
+/** Starts a cluster whose worker has missed a binary upgrade: it is off while the other machines get `nextBinary`. */
 async function startWithMissedBinary(seed: number, netbooted: readonly number[]) {
   const prepare = ({ machines: all, time }: SimulatedCluster): void => {
     for (const machine of all) machine.program = new SimulatedProgram(machine, time, filled(3))
@@ -401,7 +401,7 @@ t.test('a machine that has missed a binary and then an image gets both', async (
   const { cluster, worker } = await startWithMissedBinary(44, [3, 4])
   await startUpgrade(cluster)
   await waitFor(cluster, 'done')
-  // This node received the binary from the operator, so the worker has to copy it from another one.
+  // Hide the binary on the node that the operator uploaded it to, so that the worker must copy it from another node.
   cluster.machines[0]!.program!.find = async () => undefined
   worker.restorePower()
   const hasBoth = () => hasNextBinary(worker) && runsRootImage(nextRoot)(worker)

@@ -1,4 +1,4 @@
-/** What a log keeps and reports after crashes, flipped bits and disk failures. */
+/** What the write-ahead log keeps and reports after crashes, flipped bits and disk failures. */
 import { crc32 } from 'node:zlib'
 import t from 'tap'
 import type * as Tap from 'tap'
@@ -107,7 +107,7 @@ t.test('a flipped bit in acknowledged data is never ignored', async (t) => {
       await flipByte(mount, path, offset)
       try {
         const { wal: reopened, restored } = await open(mount, smallSegments())
-        // Only padding, end marks and unused segments may differ without harm.
+        // The log may open only if the flipped bit was harmless: in padding, an end mark or an unused segment.
         if (restored.entries.length !== 12) t.fail(`${path} byte ${offset}: entries are missing`)
         await reopened.close()
       } catch (error) {
@@ -157,19 +157,22 @@ t.test('a missing segment is detected, whichever it is', async (t) => {
   t.equal(await codeOf(open(mount, smallSegments())), undefined)
 })
 
-t.test('segments that a snapshot covers may be missing in any order', async (t) => {
-  const disk = newDisk()
-  const { wal } = await Wal.create(disk.mount(), identity, smallSegments())
-  for (const each of entries(1, 30, 1, 300)) await wal.append({ entries: [each] })
-  await wal.writeSnapshot(snapshotAt(28), [utf8('state')])
-  await wal.close()
-  const mount = disk.mount()
-  await mount.remove('wal/segments/0000000000000002.log')
-  const { restored, wal: reopened } = await open(mount, smallSegments())
-  t.equal(restored.entries.at(-1)?.index, 30)
-  t.notOk(await mount.exists(firstSegment), 'unneeded segments are removed')
-  await reopened.close()
-})
+t.test(
+  'a segment that a snapshot covers may be missing, even if an older one exists',
+  async (t) => {
+    const disk = newDisk()
+    const { wal } = await Wal.create(disk.mount(), identity, smallSegments())
+    for (const each of entries(1, 30, 1, 300)) await wal.append({ entries: [each] })
+    await wal.writeSnapshot(snapshotAt(28), [utf8('state')])
+    await wal.close()
+    const mount = disk.mount()
+    await mount.remove('wal/segments/0000000000000002.log')
+    const { restored, wal: reopened } = await open(mount, smallSegments())
+    t.equal(restored.entries.at(-1)?.index, 30)
+    t.notOk(await mount.exists(firstSegment), 'unneeded segments are removed')
+    await reopened.close()
+  },
+)
 
 t.test('a segment of another member is refused', async (t) => {
   const ownDisk = newDisk()
@@ -368,7 +371,7 @@ t.test('power cuts and killed processes at any moment lose no acknowledged data'
   t.ok(torn > scaled(5), `torn writes occurred (${torn})`)
 })
 
-/** Runs one member six times. Returns how many torn writes it found. */
+/** Opens, writes to and crashes one log six times. Returns how many torn writes were repaired on opening. */
 async function runSeed(t: Tap.Test, seed: number): Promise<number> {
   const random = new SeededRandom(seed)
   const { disk, time, settle } = timedDisk(seed)

@@ -197,7 +197,7 @@ t.test('a snapshot from another member replaces the whole log', async (t) => {
   const stage = await wal.stageSnapshot(snapshotAt(100, 4))
   await stage.write(utf8('state at 100'))
   await stage.end()
-  t.equal(wal.newestSnapshot, undefined, 'it does not count until Raft accepts it')
+  t.equal(wal.newestSnapshot, undefined, 'the snapshot is not used until Raft accepts it')
   await wal.append({
     entries: [],
     snapshot: snapshotAt(100, 4),

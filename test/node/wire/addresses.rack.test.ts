@@ -1,6 +1,6 @@
 /**
- * Three hosts with real engines change their addresses while units run on them, and no unit moves. A fourth
- * host gets a copy of a disk.
+ * Three hosts with real engines change their addresses while units run on them, and no unit moves. A fourth host starts
+ * with a copy of another host's state directory, and is refused.
  */
 import path from 'node:path'
 import t from 'tap'
@@ -126,7 +126,7 @@ await t.test('a host with a copy of another host’s disk is refused, with the r
   t.notMatch(
     duplicate.stdout + duplicate.stderr,
     'has not finished',
-    'no work outlives the refusal',
+    'no background task is still running when the refused node exits',
   )
   t.match(
     duplicate.stderr,

@@ -129,7 +129,7 @@ async function stall(
   await time.runFor(1000)
 }
 
-t.test('a body may have keys with the names of the methods of objects', async (t) => {
+t.test('a body may have keys such as `constructor` and `toJSON`', async (t) => {
   const { time, calls } = await connectedPeers({
     calls: new Map([['echo', async (body: unknown) => body]]),
     streamingCalls: new Map(),

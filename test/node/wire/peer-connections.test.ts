@@ -1,4 +1,4 @@
-/** The peer listener checks that a machine connects only as its own member. */
+/** The peer listener checks that a machine connects only under the Raft member id that is assigned to it. */
 import t from 'tap'
 import { type MemberId, memberId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
@@ -15,12 +15,12 @@ const [a, b] = ['a'.repeat(32), 'b'.repeat(32)] as const
 const address = { host: '10.0.0.1', port: 7382 }
 const noMethods = { calls: new Map(), streamingCalls: new Map() }
 
-/** Member 1 of machine a listens. Machine b claims to run the member whose id is `claims`. */
+/** Machine `a` has the member id 1, and listens. Machine `b` connects, and claims to have the member id `claims`. */
 async function connectPeers(options: {
   readonly claims: number
-  /** The machine of each member, as known to machine a. */
+  /** The machine of each member, as known to machine `a`. */
   readonly known: ReadonlyMap<number, string>
-  /** The same for machine b, which connects. */
+  /** The same for machine `b`, which connects. */
   readonly knownToDialer?: ReadonlyMap<number, string>
 }): Promise<{
   dial: () => Promise<HandshakeResult>
@@ -93,13 +93,13 @@ async function connectPeers(options: {
   return { dial, acceptedStreams, time }
 }
 
-t.test('a machine connects as its own member', async (t) => {
+t.test('a machine may connect under the member id that is assigned to it', async (t) => {
   const { dial, acceptedStreams } = await connectPeers({ claims: 2, known: new Map([[2, b]]) })
   t.equal((await dial()).hello.memberId, 1)
   t.match(acceptedStreams, [{ hello: { memberId: 2, machineId: b } }])
 })
 
-t.test('a machine that claims the member of another machine is refused', async (t) => {
+t.test('a machine that claims the member id of another machine is refused', async (t) => {
   const { dial, acceptedStreams } = await connectPeers({
     claims: 3,
     known: new Map([[3, 'd'.repeat(32)]]),
@@ -109,7 +109,7 @@ t.test('a machine that claims the member of another machine is refused', async (
 })
 
 t.test(
-  'the connecting side also notices when another machine answers for the member',
+  'the connecting side refuses a listener that claims the member id of another machine',
   async (t) => {
     const knownToDialer = new Map([[1, 'd'.repeat(32)]])
     const { dial } = await connectPeers({ claims: 2, known: new Map(), knownToDialer })

@@ -37,7 +37,7 @@ t.test('two transfers at a time get two streams, and only one is kept', async (t
     streams.release('a', calls)
   t.strictSame(closed(), [false, true])
   stop.abort()
-  t.strictSame(closed(), [true, true], 'a node that stops closes it')
+  t.strictSame(closed(), [true, true], 'the kept stream is closed when the node stops')
 })
 
 t.test('a stream whose peer has become silent is replaced', async (t) => {

@@ -10,7 +10,7 @@ export interface TestIdentity {
   readonly privateKeyPem: string
   readonly certificatePem: string
   readonly caCertificatePem: string
-  /** The same machine with a new key and certificate. */
+  /** Returns an identity for the same machine, with a new key and certificate. */
   renewed(): Promise<TestIdentity>
 }
 

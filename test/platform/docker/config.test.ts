@@ -81,7 +81,7 @@ interface Auth {
   readonly identitytoken?: string
 }
 
-/** A token replaces the password, whatever else is set. */
+/** If there is an identity token, only the token is compared. Otherwise the user name and the password are. */
 const toComparable = ({ username = '', password = '', identitytoken = '' }: Auth): Auth =>
   identitytoken === '' ? { username, password } : { identitytoken }
 

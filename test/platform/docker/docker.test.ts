@@ -20,7 +20,8 @@ type PullReports = readonly (object | 'pause')[]
 
 class ScriptedEngine {
   /**
-   * Inspections of these containers are answered after `release`, and these containers do not exit.
+   * Container ids. An inspect request for one of them is answered only when `release` is called, and a wait request is
+   * never answered.
    */
   readonly delayed = new Set<string>()
   readonly signals: string[] = []
@@ -166,7 +167,7 @@ t.test(
     const [first, second] = ids
     t.equal((await engine.list('label', 'x')).length, 2)
 
-    // A health check of the second container makes its facts outdated. While it is inspected, the
+    // A health check of the second container invalidates its cached state. While it is inspected, the
     // first has an event.
     scriptedEngine.sendEvent(second, 'health_status: healthy')
     await events.next()
@@ -208,14 +209,17 @@ async function followEvents(t: Test, hostConfig = {}) {
   }
 }
 
-t.test('an exit is known from its event, while the engine still cleans up', async (t) => {
-  const { after, afterEndOfEvents } = await followEvents(t)
-  const exited = { state: 'exited', exitCode: 137, finishedAtMs: eventMs }
-  t.has(await after('die'), exited)
-  t.has(await after('start'), { state: 'running' }, 'a person has started the container again')
-  t.has(await after('die'), exited)
-  t.has(await afterEndOfEvents(), { state: 'running' }, 'the event of a start may be lost')
-})
+t.test(
+  'an exit is detected from its event, while the engine still lists the container',
+  async (t) => {
+    const { after, afterEndOfEvents } = await followEvents(t)
+    const exited = { state: 'exited', exitCode: 137, finishedAtMs: eventMs }
+    t.has(await after('die'), exited)
+    t.has(await after('start'), { state: 'running' }, 'a person has started the container again')
+    t.has(await after('die'), exited)
+    t.has(await afterEndOfEvents(), { state: 'running' }, 'a start event may have been missed')
+  },
+)
 
 t.test('a container is inspected if its exit event does not determine its state', async (t) => {
   for (const hostConfig of [{ RestartPolicy: { Name: 'always' } }, { AutoRemove: true }]) {
@@ -224,7 +228,7 @@ t.test('a container is inspected if its exit event does not determine its state'
   }
   const { after } = await followEvents(t)
   const beforeStartMs = Date.parse(startedAt) - 5000
-  t.has(await after('die', beforeStartMs), { state: 'running' }, 'an earlier run has ended')
+  t.has(await after('die', beforeStartMs), { state: 'running' }, 'the event is from an earlier run')
   await after('oom')
   t.has(await after('die'), { state: 'running' }, 'it has run out of memory')
 })
@@ -341,7 +345,7 @@ t.test('a pull has a separate timeout for each phase', async (t) => {
   )
 })
 
-t.test('a repeated report is not progress', async (t) => {
+t.test('a pull that repeats the same progress report is stalled', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
   const repeatedReport = { id: 'a', status: 'Downloading', progressDetail: { current: 1 } }
   scriptedEngine.pulls.set(

@@ -45,7 +45,7 @@ t.test('messages become lines, wherever the chunks end', async (t) => {
   }
 })
 
-t.test('the long line of a terminal is joined, and a very long line is divided', async (t) => {
+t.test('the parts of a long terminal line are joined, up to the maximum line length', async (t) => {
   const part = `${stamp(1000)}${'x'.repeat(16_384)}`
   const bytes = Buffer.from(`${part.repeat(17)}${stamp(1000)}end\r\n${stamp(2000)}next`)
   for (const chunkBytes of [1000, bytes.length]) {

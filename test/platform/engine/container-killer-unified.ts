@@ -1,5 +1,5 @@
 /**
- * A program that `container-killer.test.ts` runs in its own mount namespace, to test with the real
+ * A program that `container-killer.test.ts` runs in a separate mount namespace, to test with the real
  * cgroups (version 2) of the kernel. It kills one of two containers whose processes keep forking,
  * and prints as JSON which containers were killed and how many processes of each are remaining.
  */

@@ -32,7 +32,7 @@ t.test('an archive is unpacked in order and in pieces', async (t) => {
     ['empty', 0, 0],
   ])
   await write(`${archive}.again`)
-  t.ok((await readFile(archive)).equals(await readFile(`${archive}.again`)), 'the same bytes')
+  t.ok((await readFile(archive)).equals(await readFile(`${archive}.again`)), 'it is reproducible')
 })
 
 t.test('a file that is shorter or longer than announced is not packed', async (t) => {
@@ -79,5 +79,5 @@ t.test('a reader may stop early', async (t) => {
     break
   }
   if (!source.closed) await new Promise<void>((resolve) => source.once('close', resolve))
-  t.ok(source.closed, 'and the source is closed')
+  t.ok(source.closed, 'the source is closed')
 })

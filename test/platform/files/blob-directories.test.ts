@@ -16,14 +16,17 @@ function setUp(t: Test, reservedBytes = 0) {
   return { directories, names, fileAt: path.join(directories.pathOf(digest), 'a.txt') }
 }
 
-t.test('a blob is unpacked without special permissions, and removed again', async (t) => {
-  const { directories, names, fileAt } = setUp(t)
-  await directories.unpack(digest, tarOf({ name: 'origin' }, top, { ...file, mode: 0o1750 }))
-  t.same(await directories.list(), [digest])
-  t.same([readFileSync(fileAt, 'utf8'), statSync(fileAt).mode & 0o7777], ['hello', 0o750])
-  t.ok(await directories.removeUnchanged(digest))
-  t.same(names(), ['files'])
-})
+t.test(
+  'a blob (a tar archive) is unpacked without special mode bits, and removed again',
+  async (t) => {
+    const { directories, names, fileAt } = setUp(t)
+    await directories.unpack(digest, tarOf({ name: 'origin' }, top, { ...file, mode: 0o1750 }))
+    t.same(await directories.list(), [digest])
+    t.same([readFileSync(fileAt, 'utf8'), statSync(fileAt).mode & 0o7777], ['hello', 0o750])
+    t.ok(await directories.removeUnchanged(digest))
+    t.same(names(), ['files'])
+  },
+)
 
 t.test('the copy for privileged units has its own files', async (t) => {
   const { directories, fileAt } = setUp(t)
@@ -69,7 +72,7 @@ t.test('an archive with anything but a tree of files leaves nothing behind', asy
   const archives: Record<string, TarEntry[]> = {
     'no files': [{ name: 'origin' }],
     'a file beside the content': [top, { name: 'other' }],
-    'a path that is not normal': [top, { name: 'content/./a.txt' }],
+    'a path that is not normalized': [top, { name: 'content/./a.txt' }],
     'a link as the content': [{ name: 'content', ...link }],
     'a file below a link': [top, { name: 'content/here', ...link }, { name: 'content/here/a' }],
     'a hard link': [top, file, { name: 'content/b', type: 'link', linkname: file.name }],
@@ -85,7 +88,7 @@ t.test('an archive with anything but a tree of files leaves nothing behind', asy
   }
 })
 
-t.test('a blob does not take the space that the log of a member needs', async (t) => {
+t.test('a blob does not take the space that the Raft log needs', async (t) => {
   const { directories, names } = setUp(t, Number.MAX_SAFE_INTEGER)
   await t.rejects(directories.unpack(digest, tarOf(top, file)), { code: 'JGD_DISK_FULL' })
   t.same(names(), ['files'])

@@ -25,7 +25,7 @@ async function untilWriting(directory: string, child: ChildProcess): Promise<voi
   while (outputsIn(directory).length === 0 && child.exitCode === null) await sleep(10)
 }
 
-/** The process is paused meanwhile, so it cannot clean up between two signals. */
+/** Sends the signals while the process is stopped with SIGSTOP, so that it cannot clean up between two of them. */
 function send(child: ChildProcess, signals: readonly NodeJS.Signals[]): void {
   for (const signal of ['SIGSTOP', ...signals, 'SIGCONT'] as const) child.kill(signal)
 }

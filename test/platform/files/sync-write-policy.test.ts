@@ -1,6 +1,6 @@
 /**
- * Tests which writes are synchronous, that is, made on the main thread rather than in the thread pool. A sync is a
- * call of fdatasync. All times are in milliseconds.
+ * Tests which writes are synchronous, that is, made on the main thread rather than in the thread pool. A "sync", in
+ * contrast, is a call of fdatasync. All times are in milliseconds.
  */
 import t from 'tap'
 import { SyncWritePolicy } from '../../../src/platform/files/sync-write-policy.ts'
@@ -25,10 +25,10 @@ t.test('no write runs on the main thread during an fdatasync, or after a slow on
   policy.syncStarted()
   t.notOk(policy.mayWriteSynchronously(smallWrite, 0), 'the disk may be busy')
   policy.syncEnded(80)
-  t.notOk(policy.mayWriteSynchronously(smallWrite, 0), 'it was busy')
+  t.notOk(policy.mayWriteSynchronously(smallWrite, 0), 'the last fdatasync was slow')
   policy.syncStarted()
   policy.syncEnded(5)
-  t.ok(policy.mayWriteSynchronously(smallWrite, 0), 'it is no longer busy')
+  t.ok(policy.mayWriteSynchronously(smallWrite, 0), 'the last fdatasync was fast')
 })
 
 t.test('after one slow write, no write is synchronous for a while', async (t) => {

@@ -1,4 +1,7 @@
-/** Prepares loop devices as disks, using the real system tools. */
+/**
+ * Preparing a disk means partitioning and formatting it for a machine's state. These tests prepare loop devices, using
+ * the real system tools.
+ */
 import { closeSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import t from 'tap'
@@ -79,9 +82,9 @@ t.test(
     run('mkfs.ext4', '-q', '-F', '-L', 'JANGADA', `${device}p3`)
     t.match(await readDisk(name), { label: { kind: 'unfinished' } })
     run('mkswap', `${device}p2`)
-    t.match(await readDisk(name), { label: undefined }, 'so does swap space in another partition')
+    t.match(await readDisk(name), { label: undefined }, 'a disk with swap space is foreign')
     run('sgdisk', '--clear', '--new=1:0:+512M', '--new=2:0:0', device)
-    t.match(await readDisk(name), { label: undefined }, 'so does another partition table')
+    t.match(await readDisk(name), { label: undefined }, 'a disk with other partitions is foreign')
     run('sgdisk', '--zap-all', device)
     t.match(await readDisk(name), { signatures: [], label: undefined, hasUnknownData: true })
   },
@@ -116,7 +119,10 @@ t.test('a disk that a program uses is not prepared', async (t) => {
   run('blockdev', '--setrw', `/dev/${name}`)
 })
 
-/** See findings/read-only-mount-damages-ext4.sh. A running node always holds a deleted file open: the native library of the package koffi. */
+/**
+ * See findings/read-only-mount-damages-ext4.sh. A power cut always leaves an orphaned inode, because a running node
+ * holds a deleted file open: the native library of the package koffi.
+ */
 t.test(
   'a read-only mount after a power cut writes nothing, even if the disk has orphaned inodes',
   async (t) => {
@@ -167,7 +173,7 @@ t.test('a disk with half of our partition table can be prepared again', async (t
   await devices.prepare(name, owner)
   run('sgdisk', '--change-name=3:root', `/dev/${name}`)
   writeAt(file, 0, '\0'.repeat(512))
-  t.equal((await readDisk(name)).label, undefined, 'half of another table is left alone')
+  t.equal((await readDisk(name)).label, undefined, 'half of a foreign table is not ours')
 })
 
 t.test(

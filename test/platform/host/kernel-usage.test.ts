@@ -1,4 +1,7 @@
-/** The files have the form that Linux 6.1 gives them. `contract/containers` reads those of the running kernel. */
+/**
+ * Reads resource usage from fake /proc and cgroup files in the format of Linux 6.1. `contract/containers` reads the
+ * files of the running kernel.
+ */
 import { linkSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
@@ -100,7 +103,7 @@ t.test('a container cannot impersonate another by creating a nested cgroup', asy
   t.strictSame(await reader.read([id, otherId]), new Map([[id, containerUsage]]))
 })
 
-t.test('a container in the network of the machine has no traffic of its own', async (t) => {
+t.test('a container with host networking has no traffic of its own', async (t) => {
   const root = write(t.testdir(), version2Container)
   rmSync(path.join(root, 'proc/40/net/dev'))
   linkSync(path.join(root, 'proc/self/net/dev'), path.join(root, 'proc/40/net/dev'))
@@ -118,7 +121,7 @@ t.test('a container is found again when its known process has ended', async (t) 
   t.same((await reader.read([id])).get(id)?.network, { receivedBytes: 1, transmittedBytes: 2 })
 })
 
-t.test('a container that is not found several times causes only rare searches', async (t) => {
+t.test('after several failed searches, a container is searched for only rarely', async (t) => {
   const root = write(t.testdir(), { ...version2Container, 'proc/40/cgroup': '0::/user.slice\n' })
   const reader = new ContainerUsageReader(root)
   const isFound = async (): Promise<boolean> => (await reader.read([id])).has(id)

@@ -21,7 +21,7 @@ t.test('memory facts are the available bytes and the pressure stall time', async
   t.equal(await readHostMemory(t.testdir({})), undefined)
 })
 
-t.test('if the machine is itself a container, its memory limit counts', async (t) => {
+t.test('if the machine is itself a container, its memory limit is used', async (t) => {
   const own = { totalBytes: 1024 * mebibyte, availableBytes: 100 * mebibyte }
   const numbers = [1024 * mebibyte, 1000 * mebibyte, 76 * mebibyte]
   const [limit, used, inactive] = numbers.map((each) => `${each}\n`)

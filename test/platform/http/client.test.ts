@@ -99,7 +99,7 @@ t.test('a user who may not open the socket is told to use sudo', async (t) => {
   await new Promise<void>((resolve) => server.listen(socket, resolve))
   t.teardown(() => server.close())
   chmodSync(socket, 0)
-  // Root may open any socket. It gives up its rights in a process of its own, because other tests share this one.
+  // Root may open any socket. The test drops root in a child process, because other tests share this process.
   const script = `
     const { openHttpClient } = await import(process.argv[1])
     if (process.getuid() === 0) process.setuid(65534)

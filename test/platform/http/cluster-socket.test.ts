@@ -1,4 +1,7 @@
-/** `test/contract/containers.test.ts` tests the link in a container, on a real engine. */
+/**
+ * The Unix socket on which a node serves a Docker-compatible API to a container. `test/contract/containers.test.ts`
+ * tests the link to this socket inside a container, on a real engine.
+ */
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, statSync } from 'node:fs'
 import { Agent, get, type IncomingMessage } from 'node:http'

@@ -2,7 +2,7 @@ import t from 'tap'
 import { crossOriginError } from '../../../src/platform/http/cross-origin.ts'
 
 t.test(
-  'only a page of the same origin, or a client that is no browser, may change something',
+  'only same-origin pages and clients other than browsers may send write requests',
   async (t) => {
     const isRefused = (headers: object, method = 'POST'): boolean =>
       crossOriginError(method, { host: 'n1:7381', ...headers }) !== undefined

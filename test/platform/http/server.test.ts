@@ -227,7 +227,7 @@ t.test(
 
 t.test('only root may use the socket, and a stale socket is replaced', async (t) => {
   const socketFile = socketPath(t)
-  // Node removes the path on which it has listened, but not a second link to the socket.
+  // Create a stale socket. On close, Node removes the path on which it has listened, but not a second hard link.
   const earlier = createServer().listen(`${socketFile}.0`)
   linkSync(`${socketFile}.0`, socketFile)
   earlier.close()
@@ -343,7 +343,7 @@ t.test('a text body that stops arriving is refused', async (t) => {
 
 t.test('an idle exec terminal stays connected', async (t) => {
   const socketFile = socketPath(t)
-  // The limit applies until the response begins, so it must be long enough for that.
+  // The deadline applies until the response begins, so it must leave enough time for the response to begin.
   const limits = { bodyDeadlineMs: 2000 }
   const { promise: hasWaited, resolve: endWaiting } = Promise.withResolvers<void>()
   async function* unitExec(

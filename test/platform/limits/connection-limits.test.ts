@@ -79,7 +79,7 @@ t.test(
   },
 )
 
-t.test('a request of an authenticated client is never interrupted', (t) => {
+t.test('a request from an authenticated client is never interrupted', (t) => {
   const { add, addBusy } = setUp()
   const busy = [...addBusy('a', 6), ...addBusy('b', 3)]
   t.notOk(isOpen(add('c')), 'the new client is refused')

@@ -1,4 +1,4 @@
-/** Real rules between a container, its host and another machine, each in a network namespace. */
+/** Tests real iptables rules between a container, its host and another machine, each in a network namespace. */
 import t from 'tap'
 import type { Test } from 'tap'
 import { runCommand } from '../../../src/platform/commands.ts'
@@ -30,8 +30,8 @@ type Target = readonly [protocol: string, address: string, port: number]
 interface Machines {
   readonly onHost: RunProgram
   /**
-   * Sends a packet from the container to `target`. No program listens at that port, so a host that gets the
-   * packet refuses it.
+   * Sends a packet from the container to `target`. No program listens at that port, so a host that gets the packet
+   * refuses it. Resolves to true if that refusal arrives.
    */
   readonly reaches: (target: Target) => Promise<boolean>
   /** The opposite of `reaches`. It waits only briefly for a refusal, because it expects none. */
@@ -119,7 +119,7 @@ t.test(
     )
     for (const target of open) t.ok(await reaches(target), `open: ${target.join(' ')}`)
     t.equal(await firewall.apply({ ...config, hasRelays: true }), true)
-    t.ok(await isDropped(['udp', otherHost, 67]), 'a relay could forward the packet')
+    t.ok(await isDropped(['udp', otherHost, 67]), 'DHCP is blocked, as a relay could forward it')
     t.equal(await firewall.apply(config), true)
 
     const rules = await onHost('iptables', ['-S'], '')

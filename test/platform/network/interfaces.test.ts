@@ -59,7 +59,7 @@ t.test('changes of addresses, carrier and MAC address show at once', options, as
   )
 })
 
-t.test('the kernel is not asked again while containers come and go', options, async (t) => {
+t.test('interfaces are not reread when containers start or stop', options, async (t) => {
   const listings = await listAfter(
     t,
     `ip link add docker0 address ${mac} up type bridge

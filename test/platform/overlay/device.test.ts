@@ -1,6 +1,7 @@
 /**
- * The overlay of two machines and a host outside the cluster, in network namespaces. To show that a packet is dropped,
- * a test sends a second packet on the same path, and expects the second packet to arrive first.
+ * The overlay network between containers, tested in network namespaces with two machines and a host outside the
+ * cluster. To show that a packet is dropped, a test sends a second packet on the same path, and expects the second
+ * packet to arrive first.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -23,7 +24,7 @@ const servicePort = 8053
 const shell = (namespace: string, script: string): string =>
   execFileSync('ip', ['netns', 'exec', namespace, 'sh', '-ec', script], { encoding: 'utf8' })
 
-/** Starts Node in a namespace. The process must end when its input is closed. */
+/** Starts Node.js in a namespace. The process must end when its input is closed. */
 function startNode(namespace: string, args: readonly string[]) {
   const child = spawn('ip', ['netns', 'exec', namespace, process.execPath, ...args], {
     stdio: ['pipe', 'pipe', 'inherit'],
@@ -185,7 +186,7 @@ await t.test('an open connection survives the removal of its service port', asyn
   const connection = startNode(outside, ['-e', connect])
   connection.write('before')
   await connection.read()
-  // The UDP entry is deleted last, which shows that the node has finished.
+  // Also create a UDP conntrack entry. The node deletes it last, so its deletion shows that the node has finished.
   client.send('flow', `${outsideAddress}:5003`, `10.77.0.1:${servicePort}`)
   await receiver.receive()
   await first.check({ ports: [] })
@@ -212,7 +213,7 @@ for (const [title, before, port] of [
   ['whose container has gone', routeTo('udp', deadContainer), 5001],
   ['that began before its port had a container', { ports: [] }, 5002],
 ] as const) {
-  await t.test(`a UDP flow ${title} gets a container`, async (t) => {
+  await t.test(`a UDP flow ${title} is redirected to a live container`, async (t) => {
     const receiver = await startUdp(second.containerNamespace, port)
     await first.check(before)
     const from = `${outsideAddress}:${port}`

@@ -1,4 +1,4 @@
-/** A node exits in time after SIGTERM. Its log names work that was not cancelled. */
+/** A node exits in time after SIGTERM. It logs any work that was not cancelled. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import path from 'node:path'

@@ -24,7 +24,7 @@ const module = path.join(import.meta.dirname, '../../../src/platform/sockets/dat
 const datagrams: Datagrams = udpDatagrams(t.testdir())
 const options = { link, port: 0, broadcast: false, onMessage: () => {} }
 
-t.test("the machine's UDP", (t) => {
+t.test('real UDP sockets fulfil the contracts', (t) => {
   for (const contract of [datagramsContract, connectionsContract]) {
     contract(t, () => ({ datagrams, link, run: (promise) => promise }))
   }

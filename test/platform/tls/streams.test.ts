@@ -152,11 +152,15 @@ t.test('the CA matters only for a key that the records do not contain yet', asyn
     if (machineId === member.machineId && keyHash === member.keyHash) return 'listed'
     return records.areOld ? 'unknown' : 'refused'
   })
-  t.equal(await firstResponse(server.port, clientOptions(member)), acceptedByte, 'a listed key')
+  t.equal(
+    await firstResponse(server.port, clientOptions(member)),
+    acceptedByte,
+    'a key in the records is accepted',
+  )
   t.equal(
     await firstResponse(server.port, clientOptions(attacker)),
     unknownKeyByte,
-    'another key for the same machine, while the records are up to date',
+    'another key for the same machine is refused while the records are up to date',
   )
   records.areOld = true
   t.equal(
@@ -168,7 +172,7 @@ t.test('the CA matters only for a key that the records do not contain yet', asyn
   t.equal(
     await firstResponse(server.port, clientOptions(unknown)),
     acceptedByte,
-    'it may have just joined',
+    'an unknown key with a certificate from the CA is accepted, because its machine may have just joined',
   )
   const borrowed = {
     ...clientOptions(attacker),

@@ -1,7 +1,8 @@
 /**
  * Bug: `docker commit` copies a container's labels into the image, so a user's container of that image inherits
  * them. The agent took the user's container for the unit's. It either removed the user's container, or kept it and
- * stopped the unit's. The fencer killed the user's container together with the fenced units.
+ * stopped the unit's. The fencer, which kills units with `Fencing=stop` on a partitioned machine, killed the user's
+ * container too.
  */
 import t from 'tap'
 import { AgentFixture, sleepUnitLines } from '../../node/agent/fixture.ts'

@@ -1,6 +1,7 @@
 /**
- * The agent stops a host unit together with a container that it requires, and then forgets that it has started the unit.
- * If the agent restarted between these steps, it took the stop for the unit's own exit, and never started it again.
+ * A host unit runs under systemd instead of in a container. When a container that the unit requires stops, the agent
+ * stops the unit, and then deletes its record of having started the unit. If the agent restarted between these two
+ * steps, it mistook the stop for the unit's own exit, and never started the unit again.
  */
 import t from 'tap'
 import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'

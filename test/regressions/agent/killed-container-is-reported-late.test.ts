@@ -11,7 +11,10 @@ import {
 } from '../../sim/helpers/unit-helpers.ts'
 import { runningState } from '../../support/unit-state.ts'
 
-/** The agent, the voter and the leader each waited to batch further changes, which added up to 120 ms. */
+/**
+ * A state change was reported late: the agent, the relaying voter and the leader each waited to batch it with further
+ * changes. The waits added up to 120 ms.
+ */
 t.test('a single change of state does not wait for other changes', async (t) => {
   const cluster = await startCluster(3)
   const [machine] = nonLeaders(cluster)

@@ -1,6 +1,7 @@
 /**
- * A machine whose heartbeats were not acknowledged for two seconds started a fencer, although none of its
- * units uses fencing. The fencer was not needed, and it kept running after `jangada.service` had stopped.
+ * The fencer is a separate process that kills units with `Fencing=stop` on a partitioned machine. A machine whose
+ * heartbeats were not acknowledged for two seconds started a fencer, although none of its units uses fencing. The
+ * fencer was not needed, and it kept running after `jangada.service` had stopped.
  */
 import t from 'tap'
 import { AgentFixture } from '../../node/agent/fixture.ts'

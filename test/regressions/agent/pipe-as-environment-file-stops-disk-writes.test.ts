@@ -4,12 +4,13 @@ import path from 'node:path'
 import t from 'tap'
 import { systemHost } from '../../../src/platform/host/host.ts'
 
-/** Exceeds libuv's four I/O threads. */
+/** The number of concurrent reads: more than libuv's four I/O threads. */
 const readers = 8
 
 /**
  * `--env-file` may name any file on the machine. Each attempt to read a pipe without a writer blocked one of
- * libuv's four threads until the process ended, and then no write to the log was synced any more.
+ * libuv's four threads until the process ended, and with all four blocked, no write to the Raft log was synced any
+ * more.
  */
 t.test('a unit whose environment file is a pipe does not stop disk writes', async (t) => {
   const directory = t.testdir()

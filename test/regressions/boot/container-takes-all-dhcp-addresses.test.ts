@@ -1,6 +1,7 @@
 /**
  * A container on another machine sent DISCOVER and DECLINE with the MAC address of an admitted machine. Within a
- * minute, every address of the pool was in quarantine for 30 days, and the next machine got no address.
+ * minute, every address of the pool was in quarantine (not offered, because it had been declined) for 30 days, and the
+ * next machine got no address.
  */
 import t from 'tap'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'

@@ -1,6 +1,6 @@
 /**
- * A host on a /16 boot link sent requests from fake MAC addresses. The store got 28,671
- * bindings, and each new one made the node read all others, in the thread that also runs Raft.
+ * A host on a /16 boot network sent DHCP requests from fake MAC addresses. The store got 28,671 bindings of MAC
+ * addresses to IP addresses. Each new binding made the node read all others, in the thread that also runs Raft.
  */
 import t from 'tap'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'

@@ -1,6 +1,6 @@
 /**
  * A DHCP client sends DECLINE when another host already uses the address that it was given. A single spoofed DECLINE
- * removed a machine's binding, although the machine was still using its address.
+ * removed the binding of a machine to its address, although the machine was still using that address.
  * Its renewals then got no response, and it lost the address when the lease ended.
  */
 import t from 'tap'

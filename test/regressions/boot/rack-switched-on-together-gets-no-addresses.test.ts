@@ -1,6 +1,6 @@
 /**
- * Of 100 machines that were switched on together, 47 got no address: the boot node bound at most five addresses per
- * second, and firmware tries only four times.
+ * Of 100 machines that were switched on together, 47 got no address: the boot node's DHCP server assigned at most five
+ * addresses per second, and firmware tries only four times.
  */
 import path from 'node:path'
 import t from 'tap'

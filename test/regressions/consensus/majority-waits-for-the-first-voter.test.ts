@@ -5,7 +5,8 @@ import { clusterInvariants } from '../../sim/invariants/all.ts'
 
 /**
  * A member wrote its commit index only together with the next entry. In an idle cluster, the last entry may be a change
- * of membership. After a restart, the members then used the configuration before it, which needed the first voter.
+ * of membership. After a restart, the members did not know that this change was committed. They used the previous
+ * configuration, in which no quorum was possible without the first voter.
  */
 t.test(
   'two of three voters elect a leader after all have lost power in a new, idle cluster',

@@ -6,7 +6,7 @@ const limitMs = 30_000
 
 /**
  * A leader first tells a machine to create a member, and then adds the member to the configuration. If the
- * second step failed, the member waited for it forever. Its machine read the member's empty store, received
+ * second step failed, the member waited forever to be added. Its machine read the member's empty store, received
  * no changes, and stayed lost.
  */
 t.test('a new member shuts down if it is never added to the configuration', async (t) => {

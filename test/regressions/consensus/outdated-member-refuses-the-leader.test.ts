@@ -7,7 +7,7 @@ import { SimulatedCluster } from '../../sim/cluster.ts'
 
 /**
  * A member that received its leader's heartbeats considered its records up to date, and refused every machine
- * that they do not list. But a member that needs a snapshot receives heartbeats too, and its records are old.
+ * that those records did not list. But a member that needs a snapshot receives heartbeats too, and its records are old.
  * So it kept refusing the connection on which the leader wanted to send the snapshot.
  */
 

@@ -27,7 +27,11 @@ t.test(
         { code: 'JGD_OUTCOME_UNKNOWN' },
         'the other members may commit it',
       ),
-      t.rejects(notInLog.committed, { code: 'JGD_SHUTTING_DOWN' }, 'it is in no log'),
+      t.rejects(
+        notInLog.committed,
+        { code: 'JGD_SHUTTING_DOWN' },
+        'a write that is in no log fails',
+      ),
     ])
     proposals.failAll(shuttingDownError())
     await rejections

@@ -14,7 +14,7 @@ import {
 } from '../../sim/helpers/unit-helpers.ts'
 
 /**
- * With the last pair of values, a new leader declared its own machine lost, because no heartbeat of that
+ * The last case below reproduces a second bug: a new leader declared its own machine lost, because no heartbeat of that
  * machine had arrived for a while.
  */
 for (const [cutMs, loopDelayMs] of [

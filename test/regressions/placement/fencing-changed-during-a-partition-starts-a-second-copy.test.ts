@@ -1,8 +1,9 @@
 /**
- * A unit file changed while its machine was partitioned, and the leader updated that machine's placement to the new file.
- * The leader then relied on the fencing rules of the new file, which that machine had never received, and the
- * unit ran twice. Also, a unit that had become global kept its fencing on its old machine while a plan placed
- * its other copies. The plan verifier refused this plan, and nothing was placed any more.
+ * With `Fencing=stop`, a partitioned machine stops the unit, so that it never runs twice. A unit file changed while its
+ * machine was partitioned, and the leader updated that machine's placement to the new file. The leader then relied on
+ * the fencing rules of the new file, which that machine had never received, and the unit ran twice. Also, a unit that
+ * had become global kept its fencing on its old machine while a plan placed its other copies. The plan verifier refused
+ * this plan, and nothing was placed any more.
  */
 import t from 'tap'
 import type { SimulatedMachine } from '../../sim/machine.ts'

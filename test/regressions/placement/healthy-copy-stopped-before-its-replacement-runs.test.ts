@@ -27,7 +27,7 @@ async function startMove(): Promise<{ cluster: SimulatedCluster; partitioned: Si
   const partitioned = nonLeaders(cluster)[0] as SimulatedMachine
   await setMetadata(cluster, partitioned, { chosen: 'yes' })
   partitioned.engine.publish('rare:1')
-  // With this flag, the other machines do not copy the image.
+  // With `--pull=always`, the other machines do not copy the image from this machine.
   await startUnit(
     cluster,
     unit,

@@ -1,6 +1,6 @@
 /**
- * The leader made a plan from old records, but the guards of its transactions used newer ones. So units were
- * placed on machines that had been lost in between.
+ * The leader made a placement plan from old records, but its transactions compared the revisions of newer records. The
+ * comparisons therefore missed the changes, and units were placed on machines that had been lost in between.
  */
 import t from 'tap'
 import { placements, states, units } from '../../../src/core/records/keyspace.ts'

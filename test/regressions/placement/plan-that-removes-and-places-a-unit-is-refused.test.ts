@@ -40,7 +40,7 @@ t.test('a plan that removes a unit and places it on the same machine can be comm
     ['unplace a.service', 'place b.service', 'place a.service'],
   )
   const chunks = [...decisionChunks(decisions)]
-  t.same(chunks.flat(), decisions, 'all decisions, in order')
+  t.same(chunks.flat(), decisions, 'the chunks contain all decisions, in order')
   for (const chunk of chunks) {
     const then = chunk.map(({ kind, unit: name }) =>
       kind === 'unplace'

@@ -31,7 +31,10 @@ t.test('units start on a third machine when two engines hang one after the other
   t.same(await eventMessages(cluster, 'placement.stuck'), [])
 })
 
-/** Units with a placement on a lost machine were not marked as moving, so they stayed on two machines. */
+/**
+ * A unit of a lost machine was stuck on a machine with a hanging engine, and moved on. Its stuck placement was not
+ * marked as moving, so the unit stayed on two machines.
+ */
 t.test('units of a lost machine start elsewhere although another engine hangs', async (t) => {
   const cluster = await startCluster(5)
   const names = Array.from({ length: 10 }, (_, at) => `job-${at}.service`)

@@ -1,7 +1,7 @@
 /**
  * A container on a netbooted machine requested the boot script. Its packets came from
- * the address of its machine, so it got a genuine nonce. Once the agent of the machine had been silent for 15
- * seconds, the container enrolled as that machine.
+ * the address of its machine, so it got a genuine boot nonce: the secret with which a booting machine joins the
+ * cluster. Once the agent of the machine had been silent for 15 seconds, the container enrolled as that machine.
  */
 import t from 'tap'
 import { ip, ipxe, mac, uuid } from '../../core/netboot/clients.ts'
@@ -75,9 +75,9 @@ t.test(
     }
 
     await lease({ client: ipxe })
-    t.ok(boots.isInProgress(mac), 'the machine itself can')
+    t.ok(boots.isInProgress(mac), 'the machine itself can begin a boot')
     await put(machines.put(machine('ready', 3), machineId))
-    t.notOk(boots.isInProgress(mac), 'it started from its disk after all')
+    t.notOk(boots.isInProgress(mac), 'the boot ends if the machine starts from its disk')
 
     await lease({ client: ipxe })
     wait(600_000)

@@ -5,7 +5,7 @@ import t from 'tap'
 import { openListener } from '../../../src/platform/http/server.ts'
 import { makeNode, silentLog } from '../../node/api/fixture.ts'
 
-/** Exceeds the connection limit of a port. */
+/** The number of idle connections: more than the connection limit of a port. */
 const idleCount = 1100
 
 /**

@@ -103,12 +103,12 @@ t.test('a pending machine does not end the boot of an admitted machine', async (
   await write(impostor())
   t.ok(boots.isInProgress(mac))
   await write({ ...owner, keyHash: 'b'.repeat(64) })
-  t.notOk(boots.isInProgress(mac), 'its own enrolment does')
+  t.notOk(boots.isInProgress(mac), 'the enrolment of the admitted machine ends the boot')
 })
 
 t.test('a machine with a changed UUID ends its boot when it joins', async (t) => {
   const { boots, write } = await beginBootOfOwner(t)
   await write(impostor())
   await write({ ...impostor(), state: 'joined' })
-  t.notOk(boots.isInProgress(mac), 'so its cloud-config cannot fetch a nonce')
+  t.notOk(boots.isInProgress(mac), 'the boot has ended, so its cloud-config cannot fetch a nonce')
 })

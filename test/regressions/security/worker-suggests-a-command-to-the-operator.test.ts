@@ -34,7 +34,7 @@ t.test('a boot node’s response is rejected if it contains an invalid MAC addre
   const respond = (mac: string): unknown => ({ wallMs: 1, boots: [bootOf(mac)] })
   t.ok(checkBootsOfNode(respond('52:54:00:00:00:04')))
   t.throws(() => checkBootsOfNode(respond(shellText)))
-  t.throws(() => checkBootsOfNode(respond('$(reboot)')), 'even if the injected command is short')
+  t.throws(() => checkBootsOfNode(respond('$(reboot)')), 'a short command is rejected too')
   t.end()
 })
 

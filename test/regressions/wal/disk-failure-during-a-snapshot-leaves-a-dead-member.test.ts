@@ -1,7 +1,7 @@
 /**
  * The disk of a follower failed while the follower received a snapshot. Its log was unusable from then on,
- * but the member kept running. It accepted no entry, so it never noticed the failure, and the leader sent the
- * snapshot again and again. The simulation found this when a second voter was lost in the meantime.
+ * but the member kept running. It never tried to append an entry, so it never noticed the failure, and the leader sent
+ * the snapshot again and again. The simulation found this when a second voter was lost in the meantime.
  */
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'

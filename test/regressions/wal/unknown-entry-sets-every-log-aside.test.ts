@@ -10,8 +10,9 @@ import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 import { singleMemberOptions } from '../../support/single-member-options.ts'
 
 /**
- * An entry that one binary cannot apply stops every member that runs this binary. Each of these members set
- * its log aside. Once the last log was set aside, the state of the cluster was lost.
+ * An entry that one binary cannot apply stops every member that runs this binary. Each of these members set its log
+ * aside: it renamed the directory, to start again as a new member. Once the last log was set aside, the state of the
+ * cluster was lost.
  */
 t.test('a member that cannot apply an entry keeps its log', async (t) => {
   const random = new SeededRandom(5)

@@ -19,7 +19,10 @@ const keepAlivesMax = 12
 
 export interface HeldLease {
   readonly ttlMs: number
-  /** The true time at which the last acknowledged keep-alive was sent. Initially, when the grant was sent. */
+  /**
+   * The simulation time, free of any machine's clock error, at which the last acknowledged keep-alive was sent.
+   * Initially, when the grant was sent.
+   */
   lastKeepAliveMs: number
 }
 

@@ -67,7 +67,7 @@ export const forgeryKinds = [
 ] as const
 export type ForgeryKind = (typeof forgeryKinds)[number]
 
-/** The process of this worker has ended, or the call has timed out. */
+/** Thrown when the process of this worker has ended, or the call has timed out. */
 class Unanswered extends Error {}
 
 const accepted = (what: string): Violation =>
@@ -77,7 +77,7 @@ export class StolenWorker {
   readonly machine: SimulatedMachine
   /**
    * The number of refused forgeries. The response to an invented unit state does not show whether it was refused, so
-   * every state that is sent counts.
+   * every such state is counted as refused.
    */
   readonly counts = Object.fromEntries(forgeryKinds.map((kind) => [kind, 0])) as Record<
     ForgeryKind,
@@ -94,7 +94,10 @@ export class StolenWorker {
     this.#random = random
   }
 
-  /** Chooses a worker at random. Undefined in a cluster without workers, and in some others (see `stolenShare`). */
+  /**
+   * Chooses a worker at random. Undefined in a cluster without workers, and by chance in other clusters (see
+   * `stolenShare`).
+   */
   static choose(cluster: SimulatedCluster): StolenWorker | undefined {
     const workers = cluster.machines.filter(({ spec }) => spec.roleCeiling === 'worker')
     // Avoids `cluster.random`, because this choice must not change the history of clusters without a stolen worker.
@@ -385,7 +388,10 @@ export class StolenWorker {
     return { facts, proofs }
   }
 
-  /** Returns the error code; undefined when the machine was admitted or is pending. */
+  /**
+   * Sends a request to join the cluster. Returns the error code, or undefined when the machine was admitted or is
+   * pending.
+   */
   async #enrolWith(
     key: KeyPair,
     proof: EnrolRequest['proof'],

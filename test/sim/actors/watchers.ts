@@ -22,7 +22,7 @@ export class Watchers {
   readonly #cluster: SimulatedCluster
   readonly #watching = new WeakSet<SimulatedProcess>()
   readonly #listeners: WatcherListener[] = []
-  /** The value of `apiStarts` at the last `attach`. */
+  /** The value of `cluster.apiStarts` at the last `attach`. */
   #apiStartsSeen = 0
 
   constructor(cluster: SimulatedCluster) {

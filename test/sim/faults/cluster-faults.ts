@@ -1,5 +1,6 @@
 /**
- * Commands that operators run during other faults: they transfer leadership or change the number of voters.
+ * Operator commands that the simulation injects like faults, while other faults are active: a leadership transfer, and
+ * a change of the number of voters.
  */
 import { clusterSettings } from '../../../src/core/records/keyspace.ts'
 import { voterTargets } from '../shape.ts'

@@ -13,7 +13,7 @@ export class FaultTools {
   readonly random: SeededRandom
   /** Limits how many members may lose data at a time. */
   readonly memberRiskLimit: MemberRiskLimit
-  /** True after `healAll` has ended all faults. */
+  /** True after `Faults.healAll` has ended all faults. */
   isStopped = false
 
   constructor(cluster: SimulatedCluster, random: SeededRandom, memberRiskLimit: MemberRiskLimit) {
@@ -31,7 +31,7 @@ export class FaultTools {
   }
 
   /**
-   * Calls `end` after 50 ms plus a random time of up to `msMax`, unless `healAll` has run by then.
+   * Calls `end` after 50 ms plus a random time of up to `msMax`, unless `Faults.healAll` has run by then.
    */
   healWithin(msMax: number, end: () => void): void {
     this.cluster.time.after(50 + this.random.fraction() ** 2 * msMax, () => {

@@ -18,8 +18,8 @@ import { SimulatedCluster } from '../cluster.ts'
 export const timeoutMs = 20_000
 
 /**
- * Starts a complete cluster with this many machines and voters. With `level`, all machines run a binary whose
- * highest feature level is `level`.
+ * Starts a cluster with this many machines and voters, and waits until all of them are ready. With `level`, all
+ * machines run a binary whose highest feature level is `level`.
  */
 export async function startCluster(
   machines: number,

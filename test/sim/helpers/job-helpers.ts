@@ -73,7 +73,7 @@ export const changeJob = <T>(
     decideAndCommit(context.store, async () => decide(context, await findJob(context.store, name))),
   )
 
-/** Undefined for a job that does not exist, and while the cluster has no quorum. */
+/** The status of a job. Undefined for a job that does not exist, and while the cluster has no quorum. */
 export const statusOf = (cluster: SimulatedCluster, name: string) =>
   onLeader(cluster, async ({ store }) => (await readRecord(store, jobStatuses, name))?.value).catch(
     () => undefined,

@@ -1,4 +1,7 @@
-/** A job runs in a whole cluster while machines lose power, crash, are cut off, and come back. */
+/**
+ * A test scenario ("story"): a job runs once for each row of a table, in a simulated cluster whose machines lose power,
+ * crash, are cut off, and come back.
+ */
 import { assert } from '../../../src/base/assert.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import type { SimulatedCluster } from '../cluster.ts'
@@ -81,7 +84,10 @@ class Faults {
     this.#random = random
   }
 
-  /** Hits the leader 25 % of the time, otherwise a random machine. A voter is hit only while all voters are up. */
+  /**
+   * Injects a fault on the leader 25 % of the time, otherwise on a random machine. A voter gets a fault only while all
+   * voters are up.
+   */
   hitOneMachine(): void {
     const { machines, leader, time } = this.#cluster
     const voters = votersOf(this.#cluster)

@@ -1,4 +1,7 @@
-/** A project with one spread service in a simulated cluster, and a scripted series of updates under faults. */
+/**
+ * A Compose project in a simulated cluster, with one service whose instances run on several machines, and a scripted
+ * series of updates under faults.
+ */
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import type {
   ProjectRow,
@@ -41,8 +44,8 @@ function fileOf(version: string, { order, restart }: StackOptions): string {
 export class Stack {
   readonly cluster: SimulatedCluster
   /**
-   * If true, every address in each machine's tables must belong to a healthy container. This holds only without
-   * faults.
+   * If true, every backend address in each machine's forwarding tables must belong to a healthy container. This holds
+   * only without faults.
    */
   checksTables = false
   readonly #options: StackOptions
@@ -112,8 +115,8 @@ export class Stack {
   }
 
   /**
-   * Waits until exactly these versions run, and every machine has their addresses. A single version stands for all
-   * instances.
+   * Waits until exactly these versions run, and every machine has their addresses. Pass one version for each instance,
+   * or a single version that all instances must run.
    */
   async waitUntilRuns(...versions: readonly string[]): Promise<void> {
     const { cluster } = this
@@ -187,7 +190,7 @@ const backendsOn = ({ overlay }: SimulatedMachine): readonly string[] =>
 export const drain = (cluster: SimulatedCluster, { id }: SimulatedMachine): Promise<unknown> =>
   request(cluster, 'POST', `/v1/machines/${id}/drain`, {})
 
-/** Each fault starts on a machine, and returns the function that ends it. */
+/** Each function injects a fault on a machine, and returns a function that ends the fault. */
 const faults: readonly ((stack: Stack, machine: SimulatedMachine) => () => void)[] = [
   (_, machine) => {
     machine.crash()

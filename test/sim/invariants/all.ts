@@ -21,7 +21,7 @@ import { pulledFirst } from './pulled-first.ts'
 import { stateMachineSafety } from './state-machine-safety.ts'
 import { stateOrdering } from './state-ordering.ts'
 
-/** State-machine safety comes first, because it collects the committed records that the others use. */
+/** State-machine safety comes first, because it collects the committed records that the other invariants use. */
 export const clusterInvariants: readonly MakeInvariant[] = [
   stateMachineSafety,
   electionSafety,

@@ -38,8 +38,8 @@ export function committedEntries(cluster: SimulatedCluster): Invariant {
 }
 
 /**
- * A voter that is down counts as having the entry, because it may have stored the entry before it
- * stopped.
+ * Asserts that a majority of the voters has the entry. A voter that is down is assumed to have it, because it may have
+ * stored the entry before it stopped.
  */
 function requireMajority(
   cluster: SimulatedCluster,

@@ -1,4 +1,7 @@
-/** A property that must hold in every history. Each invariant has its own file in this directory. */
+/**
+ * A property that must hold in every run of the simulation. An "event" below is one step of the simulation. Each
+ * invariant has its own file in this directory.
+ */
 import type { MemberStore } from '../../../src/node/replica/store/member-store.ts'
 import type { EventBatch } from '../../../src/core/store/types.ts'
 import type { ContainerStop } from '../ports/engine/engine-connection.ts'

@@ -8,7 +8,7 @@ import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 
 const name = 'leases'
-/** The leader's clock may run 1.2 % faster than true time. */
+/** The leader's clock may run 1.2 % faster than the simulation's true time. */
 const clockErrorMax = 0.012
 
 export function leases({ records, time }: SimulatedCluster, holders: LeaseHolders): Invariant {

@@ -17,7 +17,7 @@ const positionOf = ({ index, term }: ObservedEntry): string => `${index} of term
 
 export function logMatching({ raftLogs }: SimulatedCluster): Invariant {
   const name = 'log matching'
-  /** By index. Several terms can have an entry at one index. */
+  /** The entries seen so far, by index. One index can have entries of several terms. */
   const known = new Map<number, KnownEntry[]>()
   return {
     name,

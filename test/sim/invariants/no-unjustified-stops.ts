@@ -15,7 +15,7 @@ import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 
-/** The deadline is the same for all clusters of up to 1000 machines. */
+/** Any small count works, because the fencing deadline is the same for all clusters of up to 1000 machines. */
 const machineCount = 1
 const { fenceMs } = deadlines(machineCount)
 
@@ -88,7 +88,10 @@ function hasTimedOut(
   return machine.wallMs - startedAtMs >= 0.99 * timeoutMs
 }
 
-/** True when the fencer has killed the container, or the fencing deadline has passed. */
+/**
+ * True when the fencer (the process that enforces `Fencing=stop`) has killed the container, or the fencing deadline has
+ * passed.
+ */
 function isPastDeadline({ process, fencer }: SimulatedMachine, id: string): boolean {
   const sentMs = process?.agent?.lastAckedSentAtMs
   const ageMs = sentMs === undefined ? Infinity : (process?.clock.monotonicMs() ?? 0) - sentMs

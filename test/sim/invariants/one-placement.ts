@@ -1,7 +1,7 @@
 /**
- * A unit that is not global has at most one placement at every revision. Placements that the unit is leaving
- * do not count: they are on a draining or lost machine, or are marked as moving or displaced, and are removed when the
- * replacement runs.
+ * A unit that is not global has at most one placement at every revision. Placements that the unit is leaving are
+ * ignored, because they are removed when the replacement runs. These are placements on a draining or lost machine, and
+ * those marked as moving or displaced (the unit's new file rules out the machine).
  */
 import { placements } from '../../../src/core/records/keyspace.ts'
 import { keyOf } from '../committed-records.ts'

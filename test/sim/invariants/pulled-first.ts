@@ -33,7 +33,7 @@ export function pulledFirst({ records, time }: SimulatedCluster): Invariant {
       const key = placements.key(machine.id, pulledUnit)
       const versions = records.versionsSince(key, owner.generation)
       const placementRecords = versions.map((item) => item && placements.read(item)?.value)
-      // The unit was stopped or moved in the meantime, so the container may be stopped.
+      // The unit was stopped or moved in the meantime, so the agent is allowed to stop the container.
       if (placementRecords.some((record) => record?.desired !== 'launched')) return
       const contentChanges = changes.get(key) ?? []
       const ownVersion = contentChanges.findLastIndex(({ hash }) => hash === owner.hash)

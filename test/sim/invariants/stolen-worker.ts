@@ -1,6 +1,6 @@
 /**
- * On a stolen worker, an attacker has become root. The states that it forges for units of other machines never spread
- * beyond its own reports.
+ * On a stolen worker, an attacker has become root. The unit states that the attacker forges for other machines are
+ * never stored anywhere except under the keys of that worker's own unit states.
  */
 import { states } from '../../../src/core/records/keyspace.ts'
 import { inventedMessage, type StolenWorker } from '../actors/stolen-worker.ts'

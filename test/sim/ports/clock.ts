@@ -133,7 +133,8 @@ export const settlePromises = (): Promise<void> => new Promise(setImmediate)
 /**
  * Runs all pending promise callbacks, including those that they create, and reports unhandled rejections. Node calls
  * this function between two timers. It does nothing inside a promise callback. Node has deprecated it without a
- * replacement, but waiting for `process.nextTick` after each event takes a tenth of an idle simulation's time.
+ * replacement. It is still used here, because waiting for `process.nextTick` after each event takes a tenth of an idle
+ * simulation's time.
  */
 const runMicrotasks = Reflect.get(process, '_tickCallback') as () => void
 
@@ -200,7 +201,7 @@ export class SimulatedClock implements Clock {
     return this.#rateSinceMs + (this.#time.nowMs - this.#rateSinceTrueMs) * this.#rate
   }
 
-  /** The kernel accepts no time before 1970. */
+  /** Never negative, because the kernel accepts no time before 1970. */
   wallMs(): number {
     return Math.max(0, Math.floor(this.#wallOffsetMs + this.monotonicMs()))
   }

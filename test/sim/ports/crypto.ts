@@ -1,6 +1,6 @@
 /**
  * Simulated keys and certificates: readable strings that depend only on the seed, so that they are cheap and
- * the same in every run. They are not secret, because no simulated attacker guesses them. An operation that
+ * the same in every run. They need not be secret, because no simulated attacker tries to guess them. An operation that
  * fails with real keys, such as decrypting with the wrong key, fails here too.
  */
 import { createCipheriv, createHmac, hash } from 'node:crypto'

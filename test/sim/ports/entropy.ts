@@ -9,7 +9,7 @@ export function seededEntropy(random: SeededRandom): Entropy {
   }
 }
 
-/** `SeededRandom.integer` supports 32 bits. The port allows ranges of up to 48 bits. */
+/** Needed because `Entropy.integer` allows ranges of up to 48 bits, but `SeededRandom.integer` supports only 32. */
 function wideInteger(random: SeededRandom, min: number, max: number): number {
   if (max - min < 0x1_0000_0000) return random.integer(min, max)
   const fraction = (random.uint32() * 0x1_0000 + random.integer(0, 0xffff)) / 2 ** 48

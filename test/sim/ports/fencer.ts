@@ -1,7 +1,7 @@
 /**
- * The fencer of a simulated machine. It uses the state machine of the real fencer
- * (`core/liveness/fencer.ts`). It keeps running when the agent's process ends, and can kill containers while
- * the engine is down.
+ * The fencer of a simulated machine: the process that kills guarded containers when the agent stops extending their
+ * deadline. It uses the state machine of the real fencer (`core/liveness/fencer.ts`). It keeps running when the agent's
+ * process ends, and can kill containers while the engine is down.
  */
 import type { SeededRandom } from '../../../src/base/random.ts'
 import { FencerState } from '../../../src/core/liveness/fencer.ts'
@@ -37,8 +37,8 @@ export class SimulatedFencer {
   }
 
   /**
-   * Connects an agent's process to the fencer. `untilRunning` resolves when the process is not paused, and
-   * never after it has ended.
+   * Connects an agent's process to the fencer. `untilRunning` waits while that process is paused, and never resolves if
+   * the process has ended.
    */
   connect(
     clock: Pick<Clock, 'monotonicMs'>,

@@ -85,7 +85,7 @@ export class SimulatedSystemd {
       if (requirementsOf(each).includes(name)) this.stop(other)
   }
 
-  /** Deletes the unit's permit file and kills the processes, as the fencer does. */
+  /** Kills the unit's processes, as the fencer does, and deletes its permit file, without which it cannot restart. */
   fence(id: string): void {
     this.#permitFiles.delete(id)
     for (const [name, unit] of this.#units) {
@@ -100,7 +100,10 @@ export class SimulatedSystemd {
     this.#permitFiles.clear()
   }
 
-  /** Connects an agent's process. `untilRunning` resolves when the process is not paused, and never after it has ended. */
+  /**
+   * Connects an agent's process. `untilRunning` waits while that process is paused, and never resolves if the process
+   * has ended.
+   */
   connect(untilRunning = (): Promise<void> => Promise.resolve()): HostUnits {
     const call = async <T>(act: () => T): Promise<T> => {
       await new Promise<void>((resolve) => this.#time.after(stepMs, resolve))

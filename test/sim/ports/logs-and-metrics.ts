@@ -1,4 +1,6 @@
-/** Logs, metrics and other simple port implementations for the simulation and for tests. */
+/**
+ * Logs, metrics and other simple implementations of the interfaces in `src/ports`, for the simulation and for tests.
+ */
 import type { Broadcasts } from '../../../src/ports/network/broadcasts.ts'
 import type { Log, LogFields } from '../../../src/ports/log.ts'
 import type { MetricLabels, MetricName, Metrics, Sample } from '../../../src/ports/metrics.ts'

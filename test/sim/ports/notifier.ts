@@ -18,7 +18,7 @@ export interface Attempt {
 export class SimulatedReceivers {
   /** All requests that have arrived, oldest first. */
   readonly attempts: Attempt[] = []
-  /** Decides the response when a request arrives. The response is lost if the sender ends meanwhile. */
+  /** Decides the response when a request arrives. The response is lost if the sending process ends meanwhile. */
   respond: (request: Omit<Attempt, 'result'>) => SendResult = () => ({ kind: 'accepted' })
 
   /** `clock` belongs to the sending process. */

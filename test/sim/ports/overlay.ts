@@ -1,4 +1,7 @@
-/** A simulated overlay device. It remembers the last tables, and lets a test query the name server. */
+/**
+ * A simulated device for the overlay, the network between containers on different machines. It stores the
+ * `OverlayTables` that were applied last, and lets a test query the name server.
+ */
 import type { Subnet } from '../../../src/base/network/ipv4.ts'
 import type { OverlayTables } from '../../../src/base/network/overlay.ts'
 import type {
@@ -14,7 +17,10 @@ export class SimulatedOverlay implements OverlayDevice {
   #isIntact = true
   /** If set, the setup of the WireGuard device fails with this error. */
   setupError: Error | undefined
-  /** The device switches to this key if another machine has its current key. If unset, the key never changes. */
+  /**
+   * The device switches to this key if another machine has its current key. If unset, the device keeps the duplicate
+   * key.
+   */
   spareKey: string | undefined
   /** The networks to which the machine has routes of its own. */
   routes: readonly Subnet[] = []
@@ -39,7 +45,7 @@ export class SimulatedOverlay implements OverlayDevice {
   }
 
   async apply(tables: OverlayTables): Promise<void> {
-    // Like the real device, this one notices missing rules only in `isIntact`.
+    // Like the real device, this one restores removed rules only after an `isIntact` call has detected the loss.
     if (this.#isIntact) this.tables = tables
   }
 

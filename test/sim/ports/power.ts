@@ -4,7 +4,7 @@ import type { Power } from '../../../src/ports/host/power.ts'
 import type { SimulatedTime } from './clock.ts'
 import type { SimulatedMachine } from '../machine.ts'
 
-/** The time from the request until the node stops. */
+/** The time from the power-off request until the node stops. */
 const shutdownMs = 500
 
 export class SimulatedPower implements Power {
@@ -12,13 +12,13 @@ export class SimulatedPower implements Power {
   bootMs = 3000
   /** The problem that `enableWakeOnLan` reports; undefined if it succeeds. */
   problem: string | undefined
-  /** If true, the card is enabled, but the firmware does not react. */
+  /** If true, Wake-on-LAN can be enabled on the card, but the firmware ignores magic packets. */
   ignoresPackets = false
-  /** If true, the node answers that it has sent packets for other machines, and sends none. */
+  /** If true, the node reports success when asked to wake other machines, but sends no packets. */
   shouldDropWakePackets = false
   /** `powerOff` fails with this error. */
   powerOffError: Error | undefined
-  /** The number of magic packets for this machine. */
+  /** The number of magic packets that this machine has received. */
   packets = 0
   shutdowns = 0
   /** The number of running containers at the last `powerOff`. */

@@ -1,4 +1,7 @@
-/** The `jangada` binary of a simulated machine. Any bytes work, unless a test marks their digest as broken. */
+/**
+ * The `jangada` binary of a simulated machine. Any content starts successfully, unless a test puts its digest in
+ * `brokenSha256`.
+ */
 import { concat, fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
@@ -14,7 +17,7 @@ import type { SimulatedTime } from './clock.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { sha256Of } from '../system-images.ts'
 
-/** The delay before the service restarts the node. */
+/** The delay before systemd restarts the node. */
 const restartAfterMs = 500
 
 export class SimulatedProgram implements Program {
@@ -82,7 +85,7 @@ export class SimulatedProgram implements Program {
     })
   }
 
-  /** The service always restarts the node. */
+  /** Simulates systemd, which restarts the node after every exit. */
   #startLater(): void {
     this.#time.after(restartAfterMs, () => this.#machine.startIfStopped())
   }

@@ -12,7 +12,7 @@ const bootMs = 3000
 export class SimulatedSystem implements RunningSystem {
   /** The digest of the running root image. */
   rootImage: string
-  /** The root image that the machine starts from its disk. */
+  /** The digest of the root image that is stored on the machine's disk, in its boot slot. */
   bootSlot: string
   /** If false, the machine reports that it has no disk, although the simulation still keeps its state. */
   hasDisk = true
@@ -26,7 +26,7 @@ export class SimulatedSystem implements RunningSystem {
   rebootError: Error | undefined
   /** The number of running containers at the last reboot request. */
   containersAtReboot = 0
-  /** The root image of the next boot. By default, the machine starts from its disk. */
+  /** Returns the root image for the next boot. By default, the machine boots the image on its disk. */
   chooseImage = (): string => this.bootSlot
   readonly #machine: SimulatedMachine
   readonly #time: SimulatedTime

@@ -1,6 +1,6 @@
 /**
- * A simulated cluster socket. It serves only the unit for which `listen` was called last. Tests send requests with
- * `get`.
+ * A simulated cluster socket: the Unix socket on which a node serves a read-only Docker API to a container. It serves
+ * only the unit for which `listen` was called last. Tests send requests with `get`.
  */
 import type { DockerResponse } from '../../../src/base/protocols/docker-api.ts'
 import type { SocketHandler, SocketServer } from '../../../src/ports/engine/cluster-socket.ts'

@@ -1,4 +1,7 @@
-/** `jangada alerts`, with the leader's deliveries and real receivers that fail at first. */
+/**
+ * `jangada alerts`, with the leader's real delivery loop, and real HTTP and SMTP servers that reject the first
+ * attempts.
+ */
 import t, { type Test } from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { term } from '../../../src/base/ids.ts'
@@ -35,7 +38,7 @@ const failing = (unit: string): AlertRecord =>
     2e12,
   )
 
-/** A node that leads. Its pauses between attempts are a hundred times shorter. */
+/** Starts a node as the leader. Its pauses between delivery attempts are a hundred times shorter than normal. */
 async function startLeader(t: Test) {
   const cluster = await makeTestCluster(t, {
     sendTestAlert: (name) => alerting.sendTestAlert(name),
@@ -137,7 +140,7 @@ t.test('receivers that fail at first get the alert and then its resolution', asy
   )
 })
 
-t.test('"receivers test" says why it failed; no output or record has a secret', async (t) => {
+t.test('"receivers test" says why it failed; no output or record contains a secret', async (t) => {
   const { jangada, node, add } = await startLeader(t)
   const webhook = await startWebhook(t, [404])
   const smtp = await startMailServer(t, [], { disabledCommands: ['STARTTLS'] })

@@ -11,7 +11,7 @@ async function withTemplate(t: Test, api: Partial<ApiContext> = {}) {
   return cluster.jangada
 }
 
-t.test('the list and "show" explain the last decision', async (t) => {
+t.test('"autoscale" and "autoscale show" explain the last scaling decision', async (t) => {
   const readings = [
     { metric: 'cpu', target: 0.7, result: { value: 1.4, needed: 4 }, note: '' },
     { metric: 'memory', target: 2 ** 29, result: null, note: '2 of 2 not measured yet' },
@@ -33,7 +33,7 @@ t.test('the list and "show" explain the last decision', async (t) => {
   t.match(await jangada('autoscale show web@'), { code: 1, err: /has no autoscaler/ })
 })
 
-t.test('a dry run replays the history, reads a URL once, and stores nothing', async (t) => {
+t.test('a dry run replays the metrics history, reads a URL once, and stores nothing', async (t) => {
   const cpuCores = [...Array(180).fill(0.5), ...Array(180).fill(2)]
   const jangada = await withTemplate(t, {
     metricsHistory: {

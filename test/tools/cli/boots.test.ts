@@ -221,7 +221,7 @@ t.test('--follow prints a line for each new stage', async (t) => {
 })
 
 t.test(
-  'power on sends the packet from a node on the link, and reports that the machine is booting',
+  '"power on" sends Wake-on-LAN from a node on the same link, and reports that the machine boots',
   async (t) => {
     const requests: (readonly [MachineId, WakeRequest])[] = []
     let boots: readonly Boot[] = []

@@ -91,7 +91,7 @@ t.test('an interrupted ca rotate resumes waiting when it is run again', async (t
   t.match(await jangada('ca rotate --json', { sleep }), { code: 0, out: /"isNewRotation": true/ })
 })
 
-t.test('tokens from before the rotation are marked', async (t) => {
+t.test('"token ls" warns about tokens that were created before the rotation', async (t) => {
   const { jangada, report } = await withRotation(t)
   await report({ newCertificateOn: [] })
   t.equal((await jangada('token ls')).err, '')

@@ -45,7 +45,7 @@ t.test('machines, labels and the leader are shown', async (t) => {
 })
 
 t.test(
-  'the disks of a waiting machine are shown, and an operator can have one erased',
+  'a machine that waits for admission shows its disks, and an operator can have one erased',
   async (t) => {
     const { node, jangada } = await makeTestCluster(t)
     const diskId = '7750fc98'.repeat(4)
@@ -146,7 +146,7 @@ t.test('an interrupted command reports the interruption, not a missing node', as
   t.match(err, /^jangada: interrupted/)
 })
 
-t.test('status begins with the problems', async (t) => {
+t.test('"status" shows how many machines are ready, and lists the problems', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
   const { code, out } = await jangada('status')
@@ -316,12 +316,16 @@ t.test('init, join and up get the options of the command line', async (t) => {
     Array.from({ length: count }, (_, link) => ` --link eth${link}`).join('')
   t.equal((await jangada(`up${linkOptions(16)}`, env)).code, 0)
   const tooMany = await jangada(`up${linkOptions(17)}`, env)
-  t.match(tooMany, { code: 2, err: /at most 16/ }, 'more links would fail at registration')
+  t.match(
+    tooMany,
+    { code: 2, err: /at most 16/ },
+    'a 17th link is refused before the node registers',
+  )
   const restricted = await jangada('up --metadata restricted.zone=secure', env)
   t.match(restricted, { code: 2, err: /jangada metadata MACHINE restricted\.zone=secure/ })
 })
 
-t.test('an image is sent as a stream, with its progress', async (t) => {
+t.test('"image import" streams a system image and shows its progress', async (t) => {
   const sha256 = 'a'.repeat(64)
   const { manifest } = fakeSystemImage({
     vmlinuz: new Uint8Array(100),
@@ -388,7 +392,7 @@ t.test('rack commands get parsed options, and exec gets everything after --', as
   t.match(await jangada('rack dance', { rack }), { code: 2, err: /unknown argument: dance/ })
 })
 
-t.test('without a local node the error has a hint; a remote node needs a token', async (t) => {
+t.test('an unreachable local node gives a hint, and a remote node needs a token', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const unreachable = await jangada('units --endpoint unix:///nowhere.sock')
   t.match(unreachable, { code: 1, err: /JGD_UNREACHABLE\)\nnext: .*systemctl start jangada/ })
@@ -449,7 +453,7 @@ t.test('drain prints how many units remain to be moved, until there are none', a
 
   node.store.put(putUnitState(node, 'b.service', ids.n2, { active: 'deactivating' }))
   const stopping = (await node.ask('GET', '/v1/machines')).value.machines
-  t.equal(stopping[1].unitsToMove, 1, 'a unit that is being stopped is not gone yet')
+  t.equal(stopping[1].unitsToMove, 1, 'a unit that is still stopping remains in unitsToMove')
   node.store.put({ kind: 'delete', key: states.key(ids.n2, 'b.service') })
 
   node.store.put(placement('a.service', ids.n2))
@@ -598,7 +602,7 @@ t.test(
   },
 )
 
-t.test('leave refuses a lost machine without starting a drain', async (t) => {
+t.test('"leave" refuses a lost machine without starting a drain', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
   t.match(await jangada('leave n2'), { code: 1, err: /n2 is lost.*\nnext: .*leave n2 --force/ })
@@ -646,7 +650,7 @@ t.test('Ctrl-C stops a rebalance, but not the move that has begun', async (t) =>
   })
 })
 
-t.test('usage is shown beside reservations, and unreachable machines are listed', async (t) => {
+t.test('"top" shows usage beside reservations, and lists unreachable machines', async (t) => {
   const { node, jangada } = await makeTestCluster(t, {
     unitUsage: async (id) => {
       if (id === ids.n2) throw new JangadaError('JGD_MACHINE_UNREACHABLE', 'n2 does not answer')

@@ -7,7 +7,7 @@ import { makeTestCluster, simulateAgents } from './fixture.ts'
 const red = (text: string): string => `\u001b[31m${text}\u001b[0m`
 const onTerminal = { isOutputTty: true }
 
-t.test('tables on a terminal colour the states that need attention', async (t) => {
+t.test('on a terminal, states that need attention are coloured in tables', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   simulateAgents(t, node, (name) => (name === 'db.service' ? 'fails' : 'runs'))
   files.set('web.service', unitFile()).set('db.service', unitFile())
@@ -27,7 +27,7 @@ t.test('tables on a terminal colour the states that need attention', async (t) =
     t.equal(
       stripVTControlCharacters(out),
       (await jangada(line)).out,
-      `${line}: a pipe gets the text`,
+      `${line}: a pipe gets the same text without colours`,
     )
   }
 })

@@ -1,4 +1,7 @@
-/** Updates that go wrong, with the real commands against a simulated cluster. None may stop a healthy service. */
+/**
+ * Compose updates that go wrong, with the real commands against a simulated cluster. A failed update must not take a
+ * healthy service down.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -68,13 +71,16 @@ async function startShop(t: Test, deploy: object, options = '') {
 }
 
 for (const spread of ['--spread', '--no-spread']) {
-  t.test(`an update pauses at a replica that uses up its attempts (${spread})`, async (t) => {
-    const deploy = { ...pauses, restart_policy: { condition: 'on-failure', max_attempts: 3 } }
-    const { cluster, up, fewestHealthy } = await startShop(t, deploy, spread)
-    await up(web('v2', deploy, { command: ['false'] }), '--no-wait')
-    await cluster.runFor(20_000)
-    t.equal(fewestHealthy(), 2)
-  })
+  t.test(
+    `an update pauses at a replica that uses up its restart attempts (${spread})`,
+    async (t) => {
+      const deploy = { ...pauses, restart_policy: { condition: 'on-failure', max_attempts: 3 } }
+      const { cluster, up, fewestHealthy } = await startShop(t, deploy, spread)
+      await up(web('v2', deploy, { command: ['false'] }), '--no-wait')
+      await cluster.runFor(20_000)
+      t.equal(fewestHealthy(), 2)
+    },
+  )
 
   t.test(`an update pauses at a replica that exits with 0 (${spread})`, async (t) => {
     const deploy = { ...pauses, restart_policy: { condition: 'on-failure' } }
@@ -86,20 +92,23 @@ for (const spread of ['--spread', '--no-spread']) {
   })
 }
 
-t.test('a service that exits with 0 is rolled back, unless it had ended before', async (t) => {
-  const deploy = { ...rollsBack, restart_policy: { condition: 'on-failure' } }
-  const { up, fewestHealthy } = await startShop(t, deploy)
-  const once = (version: string, more = deploy as object) =>
-    web(version, more, { command: ['true'] })
-  t.match(await up(once('v2')), { code: 1, text: /goes back from revision 2/ })
-  t.equal(fewestHealthy(), 3)
-  await up(web('v1', { ...deploy, replicas: 0 }))
-  t.has(await up(once('v3')), { code: 0 })
-  t.has(await up(once('v4')), { code: 0 }, 'a migration may run again')
-})
+t.test(
+  'an update that exits with 0 is rolled back, unless the old version had stopped too',
+  async (t) => {
+    const deploy = { ...rollsBack, restart_policy: { condition: 'on-failure' } }
+    const { up, fewestHealthy } = await startShop(t, deploy)
+    const once = (version: string, more = deploy as object) =>
+      web(version, more, { command: ['true'] })
+    t.match(await up(once('v2')), { code: 1, text: /goes back from revision 2/ })
+    t.equal(fewestHealthy(), 3)
+    await up(web('v1', { ...deploy, replicas: 0 }))
+    t.has(await up(once('v3')), { code: 0 })
+    t.has(await up(once('v4')), { code: 0 }, 'a migration may run again')
+  },
+)
 
 t.test(
-  '"up" refuses a file that fits nowhere, and moves the replicas of one that fits elsewhere',
+  '"up" refuses an update that no machine can run, and moves replicas if other machines can',
   async (t) => {
     const on = (disk: string) => ({
       ...rollsBack,
@@ -125,7 +134,7 @@ t.test(
   },
 )
 
-t.test('replicas keep running if a file that "up" could not check fits nowhere', async (t) => {
+t.test('replicas keep running if "up" cannot detect in advance that no machine fits', async (t) => {
   const { up, compose, healthyVersions, fewestHealthy } = await startShop(t, rollsBack)
   await up(web('v1', rollsBack), '', { other: { image: 'busybox:jangada' } })
   const tooLarge = { ...rollsBack, resources: { reservations: { memory: '512G' } } }
@@ -148,7 +157,7 @@ t.test('"up" reports a replacement that fails on its new machine', async (t) => 
   t.equal(fewestHealthy(), 3)
 })
 
-t.test('"up" refuses to move all replicas of a project on one machine at once', async (t) => {
+t.test('"up" refuses to move a single-machine project, as all replicas would stop', async (t) => {
   const on = (disk: string) => ({
     ...pauses,
     placement: { constraints: [`node.labels.disk == ${disk}`] },
@@ -227,7 +236,7 @@ t.test('"up" and "rollback" stop all replicas if the settings of a network chang
   const state = async () => [healthyVersions(), (await networks.list())[0]?.labels['changed']]
   await up(web('v2', pauses))
   t.has(await compose('rollback'), { code: 0 })
-  t.equal(fewestHealthy(), 2, 'other rollbacks are rolling updates')
+  t.equal(fewestHealthy(), 2, 'a rollback without a network change is a rolling update')
   t.has(await up(web('v3', pauses), '', {}, changedNetwork), { code: 0 })
   t.same(await state(), [['v3', 'v3', 'v3'], 'yes'])
   t.has(await compose('rollback'), { code: 0 })
@@ -259,7 +268,7 @@ for (const order of ['stop-first', 'start-first']) {
   })
 }
 
-/** One container of a project on one machine, whose port the other machines forward. */
+/** Starts a single-machine project with one container. The other machines forward its published port to it. */
 async function startForwardedShop(t: Test) {
   const deploy = { update_config: { ...timing, failure_action: 'rollback' }, replicas: 1 }
   const shop = await startShop(t, deploy, '--no-spread')

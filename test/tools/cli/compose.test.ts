@@ -23,7 +23,7 @@ import { ids, machine, type Node, putUnitState } from '../../node/api/fixture.ts
 import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
 
-/** The project `shop`. Time passes only while a command sleeps. */
+/** Sets up a cluster and a directory for the Compose project `shop`. Time passes only while a command sleeps. */
 async function shop(
   t: Test,
   outcome?: Parameters<typeof simulateAgents>[2],
@@ -113,7 +113,7 @@ async function autoscaleDb({ context, store }: Node, count: number): Promise<voi
   await decideAndCommit(store, () => target.decideCount(permissionsOf({ kind: 'root' }), count))
 }
 
-t.test('"up", canaries and "rollback" keep the number that an autoscaler has set', async (t) => {
+t.test('"up", canaries and "rollback" keep the replica count of an autoscaler', async (t) => {
   const { write, compose, jangada, node } = await shop(t)
   write(db)
   await compose('up')
@@ -127,7 +127,7 @@ t.test('"up", canaries and "rollback" keep the number that an autoscaler has set
   t.match((await compose('ls')).out, /shop +3 .*running\(4\)/)
   await jangada('autoscale rm shop/db')
   await compose('up')
-  t.match((await compose('ls')).out, /running\(1\)/, 'the file decides again')
+  t.match((await compose('ls')).out, /running\(1\)/, 'the file sets the replica count again')
 })
 
 t.test('"stop" pauses the autoscaler of a service without containers', async (t) => {
@@ -160,7 +160,7 @@ t.test('"up" does not wait for a container that an autoscaler has removed', asyn
   t.match(up, { code: 0, err: /db-2: replaced/ })
 })
 
-t.test('a project stays spread, and two projects cannot disturb each other', async (t) => {
+t.test('a later "up" keeps --spread, and conflicts with another project are refused', async (t) => {
   const { write, compose } = await shop(t)
   write(web)
   t.match(await compose('up --spread'), { code: 0, out: /\*:8080->80/ })
@@ -265,16 +265,16 @@ t.test('a privileged service reuses no image that an unprivileged token recorded
   write('app: {build: ./app, cap_add: [NET_ADMIN]}')
   await upBuilds()
   await changeRevision((text) => text)
-  t.notOk(await upBuilds(), 'the record is still that of the administrator')
+  t.notOk(await upBuilds(), 'the image is reused, because the token did not change its record')
 
   await changeRevision((text) => text.replace(`${built}"}`, `${foreign}"}`))
   await compose('scale app=2 --no-wait')
-  t.ok(await upBuilds(), 'although an administrator has sent the record back')
+  t.ok(await upBuilds(), 'the image is rebuilt, although "scale" resent the forged record as root')
   t.match((await jangada('cat shop-app@1')).out, built)
 
   await changeRevision((text) => text.replace('NET_ADMIN', 'CHOWN').replaceAll(built, foreign))
   write('app: {build: ./app}')
-  t.notOk(await upBuilds(), 'the token may deploy an unprivileged service anyway')
+  t.notOk(await upBuilds(), 'an unprivileged service reuses the image that the token recorded')
   write('app: {build: ./app, cap_add: [NET_ADMIN]}')
   t.ok(await upBuilds())
   t.match((await jangada('cat shop-app@1')).out, built)
@@ -396,35 +396,43 @@ t.test('"run" lets a command finish after the connection has broken, and then fa
   })
 })
 
-t.test('"job" runs a service beside the project, and keeps its secrets', async (t) => {
-  const { node, write, compose, jangada, directory } = await shop(t, undefined, {
-    blobs: { ...memoryBlobs(), exists: async () => true },
-  })
-  writeFileSync(path.join(directory, 'job.env'), 'KEY=secret')
-  const load = 'load: {image: "load:1", ports: ["81:80"], volumes: [/tmp], env_file: job.env'
-  write(db, `${load}, restart: always, depends_on: [db], profiles: [test]}`)
-  t.match(await compose('job load --range 1..9 --attempts 2 -d -- visit $N'), {
-    code: 0,
-    out: 'shop-load-job is running: 0 running, 0 of 9 done',
-  })
-  const { file } = (await node.ask('GET', '/v1/jobs/shop-load-job')).value
-  for (const line of ['--volume /tmp', 'load:1 visit "$$N"', 'Group=shop', 'DependsOn=shop-db@']) {
-    t.match(file, line)
-  }
-  t.notMatch(file, /--publish|alias=|WaitForAttach|KeepAnonymousVolumes/)
-  t.match((await compose('ps')).out, /^.*\ndb-1 .*\n$/, 'the project has only the dependency')
-  await node.ask('PUT', '/v1/units/shop-load-job@1.service', { file, desired: 'launched' })
-  t.match(await compose('down'), { code: 0, err: 'the job shop-load-job keeps running' })
-  await jangada('destroy shop-load-job@1')
-  await compose('down')
-  t.match((await jangada('secret ls')).out, 'shop_')
-  await node.ask('PUT', '/v1/schedules/shop-nightly', { cron: '@daily', job: { file } })
-  node.store.put({ kind: 'delete', key: jobs.key('shop-load-job') })
-  await compose('down')
-  t.match((await jangada('secret ls')).out, 'shop_', 'a schedule keeps them too')
-})
+t.test(
+  '"job" runs a service on the machine of its project; "down" keeps its secrets',
+  async (t) => {
+    const { node, write, compose, jangada, directory } = await shop(t, undefined, {
+      blobs: { ...memoryBlobs(), exists: async () => true },
+    })
+    writeFileSync(path.join(directory, 'job.env'), 'KEY=secret')
+    const load = 'load: {image: "load:1", ports: ["81:80"], volumes: [/tmp], env_file: job.env'
+    write(db, `${load}, restart: always, depends_on: [db], profiles: [test]}`)
+    t.match(await compose('job load --range 1..9 --attempts 2 -d -- visit $N'), {
+      code: 0,
+      out: 'shop-load-job is running: 0 running, 0 of 9 done',
+    })
+    const { file } = (await node.ask('GET', '/v1/jobs/shop-load-job')).value
+    for (const line of [
+      '--volume /tmp',
+      'load:1 visit "$$N"',
+      'Group=shop',
+      'DependsOn=shop-db@',
+    ]) {
+      t.match(file, line)
+    }
+    t.notMatch(file, /--publish|alias=|WaitForAttach|KeepAnonymousVolumes/)
+    t.match((await compose('ps')).out, /^.*\ndb-1 .*\n$/, 'the project has only the dependency')
+    await node.ask('PUT', '/v1/units/shop-load-job@1.service', { file, desired: 'launched' })
+    t.match(await compose('down'), { code: 0, err: 'the job shop-load-job keeps running' })
+    await jangada('destroy shop-load-job@1')
+    await compose('down')
+    t.match((await jangada('secret ls')).out, 'shop_')
+    await node.ask('PUT', '/v1/schedules/shop-nightly', { cron: '@daily', job: { file } })
+    node.store.put({ kind: 'delete', key: jobs.key('shop-load-job') })
+    await compose('down')
+    t.match((await jangada('secret ls')).out, 'shop_', '"down" keeps secrets that a schedule uses')
+  },
+)
 
-t.test('"job" runs a row for each replica of a replicated-job, on any machine', async (t) => {
+t.test('"job" runs a replicated-job service once for each replica, on any machine', async (t) => {
   const { node, write, compose } = await shop(t, undefined, {
     blobs: { ...memoryBlobs(), exists: async () => true },
   })
@@ -433,7 +441,7 @@ t.test('"job" runs a row for each replica of a replicated-job, on any machine', 
   t.match((await compose('job load -d')).out, '0 of 4 done')
   write(db, 'load: {image: "load:1", depends_on: [db]}')
   t.match(await compose('job load -d'), { code: 1, err: 'the job shop-load-job exists already' })
-  t.notMatch((await compose('ps')).out, 'db-1', 'a name that is taken starts no dependency')
+  t.notMatch((await compose('ps')).out, 'db-1', 'a job with a taken name starts no dependency')
   write('none: {image: "load:1", deploy: {mode: replicated-job, replicas: 0}}')
   t.match(await compose('job none -d'), { code: 2, err: 'has 0 replicas' })
   write(db)
@@ -441,7 +449,7 @@ t.test('"job" runs a row for each replica of a replicated-job, on any machine', 
   t.notMatch((await node.ask('GET', '/v1/jobs/shop-db-job')).value.file, 'Group=')
 })
 
-t.test('a plain file is spread when it joins the network of a spread project', async (t) => {
+t.test('a project that joins the network of a --spread project is spread too', async (t) => {
   const { write, compose, jangada } = await shop(t)
   const network = '\nnetworks: {default: {name: edge, external: true}}'
   write(`db: {image: "db:1"}${network}`)
@@ -497,7 +505,11 @@ t.test('"down" removes nothing if an error makes the name of the project uncerta
   write('web: {image: "${IMAGE:?}"}')
   writeFileSync(path.join(directory, '.env'), 'PASSWORD=${SECRET:?}')
   const down = await compose('-f unset.yaml -f compose.yaml down')
-  t.match(down, { code: 0, err: /shop is removed/ }, 'other errors do not matter')
+  t.match(
+    down,
+    { code: 0, err: /shop is removed/ },
+    'errors that do not affect the name are ignored',
+  )
 })
 
 t.test('an interrupted restart still pauses between its attempts to start', async (t) => {
@@ -683,7 +695,7 @@ t.test('a command with a mistake in its options stores no secret', async (t) => 
 })
 
 t.test(
-  '"-f -" reads standard input, and the working directory is that of the project',
+  '"-f -" reads standard input, and uses the working directory as the project directory',
   async (t) => {
     const { write, compose, jangada, directory } = await shop(t)
     const piped = (text: string) => ({ terminal: pipedTerminal(text) })

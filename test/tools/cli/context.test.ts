@@ -71,7 +71,7 @@ t.test('options override variables, and variables override the current context',
   t.equal(await whoAnswers(), 'local')
 })
 
-t.test('a given token limits the permissions of a command with a context', async (t) => {
+t.test('an explicit token overrides the token of the context', async (t) => {
   const { jangada, files, prod, withVariables } = await setUp(t)
   await jangada('context use prod')
   const token = (await prod.jangada('token --scope read')).out.trim()
@@ -112,7 +112,7 @@ t.test('a command that changes something names its cluster first, and once', asy
   const { jangada, files, prod, lab, withVariables } = await setUp(t)
   simulateAgents(t, prod.node)
   files.set('web.service', unitFile()).set('db.service', unitFile())
-  t.match(await jangada('metadata n1 a=b'), { code: 0, err: /^$/ }, 'not without contexts')
+  t.match(await jangada('metadata n1 a=b'), { code: 0, err: /^$/ }, 'no context, so no notice')
   await jangada('context use prod')
   const err = `Using the context prod (${prod.endpoint})\n`
   for (const line of ['start web db', 'destroy web', 'kv put a b', 'kv del a']) {
@@ -138,16 +138,23 @@ t.test('"restart" keeps using its cluster if the current context changes midway'
   t.match(await jangada('restart web', { openNode }), { code: 0, out: /web\.service/ })
 })
 
-t.test('commands for this machine do not act on the node of a context by mistake', async (t) => {
-  const { jangada } = await setUp(t)
-  await jangada('context add off --endpoint unix:///nonexistent --no-check')
-  await jangada('context use prod')
-  t.match(await jangada('leave'), { code: 2, err: /"leave" needs the name of a machine/ })
-  await jangada('context use off')
-  const openFile = async () => ({ bytes: 0, chunks: (async function* () {})() })
-  const imported = await jangada(`image import a --sha256 ${'0'.repeat(64)}`, { openFile })
-  t.match(imported, { code: 1, err: /JGD_UNREACHABLE/ }, 'the image is not stored on this machine')
-})
+t.test(
+  '"leave" and "image import" do not confuse this machine with a remote context',
+  async (t) => {
+    const { jangada } = await setUp(t)
+    await jangada('context add off --endpoint unix:///nonexistent --no-check')
+    await jangada('context use prod')
+    t.match(await jangada('leave'), { code: 2, err: /"leave" needs the name of a machine/ })
+    await jangada('context use off')
+    const openFile = async () => ({ bytes: 0, chunks: (async function* () {})() })
+    const imported = await jangada(`image import a --sha256 ${'0'.repeat(64)}`, { openFile })
+    t.match(
+      imported,
+      { code: 1, err: /JGD_UNREACHABLE/ },
+      'the image is not stored on this machine',
+    )
+  },
+)
 
 t.test('only the owner can read a context, and no command prints its secret', async (t) => {
   const { jangada, directory, prod, lab } = await setUp(t)
@@ -210,17 +217,20 @@ t.test('a refused change leaves the contexts as they are', async (t) => {
   t.notMatch((await jangada('context ls')).out, 'lab')
 })
 
-t.test('a missing or damaged context is an error, never another cluster', async (t) => {
-  const { jangada, directory, prod, whoAnswers } = await setUp(t)
-  await jangada('context use prod')
-  t.match(await whoAnswers('', { context: '' }), /the context "" does not exist/)
-  const file = path.join(directory, 'contexts/prod.json')
-  for (const text of [prod.token, '{"v":2,"endpoint":"h"}', 'null']) {
-    writeFileSync(file, text)
-    t.match(await whoAnswers(), /^jangada: \S+prod.json is damaged, or a newer release/)
-    t.match(await jangada('context ls'), { code: 0, out: /lab.*\nprod .*cannot be read/ })
-  }
-  rmSync(file)
-  t.match(await whoAnswers(), /the context "prod" does not exist/)
-  t.match(await jangada('context ls'), { code: 0, out: /lab/ })
-})
+t.test(
+  'a missing or damaged context is an error, with no fallback to another cluster',
+  async (t) => {
+    const { jangada, directory, prod, whoAnswers } = await setUp(t)
+    await jangada('context use prod')
+    t.match(await whoAnswers('', { context: '' }), /the context "" does not exist/)
+    const file = path.join(directory, 'contexts/prod.json')
+    for (const text of [prod.token, '{"v":2,"endpoint":"h"}', 'null']) {
+      writeFileSync(file, text)
+      t.match(await whoAnswers(), /^jangada: \S+prod.json is damaged, or a newer release/)
+      t.match(await jangada('context ls'), { code: 0, out: /lab.*\nprod .*cannot be read/ })
+    }
+    rmSync(file)
+    t.match(await whoAnswers(), /the context "prod" does not exist/)
+    t.match(await jangada('context ls'), { code: 0, out: /lab/ })
+  },
+)

@@ -39,7 +39,7 @@ t.test('a hostile machine name cannot add rows to the list of pending machines',
     ),
   )
   const { out } = await jangada('machines --pending --no-legend')
-  t.equal(out.split('\n').length, 2, 'one row and its newline')
+  t.equal(out.split('\n').length, 2, 'the output is a single row')
   t.notMatch(out, controls)
   t.match(out, String.raw`web\u001b[31m\u000an9  10.0.0.9\u009b2J\u202e`)
 })
@@ -68,7 +68,7 @@ t.test('unit output on a terminal keeps colours, but no other control characters
   files.set('web.service', unitFile())
   t.equal((await jangada('start web.service')).code, 0)
   const piped = await jangada('logs web')
-  t.equal(piped.out, `${texts.join('\n')}\n`, 'unchanged in a pipe')
+  t.equal(piped.out, `${texts.join('\n')}\n`, 'a pipe gets the output unchanged')
   const shown = await jangada('logs web', { isOutputTty: true })
   const second = String.raw`b\u000dc` + '\t' + String.raw`\u001b]0;title\u0007`
   t.equal(shown.out, `a${escape}[32mgreen${escape}[0m\r\n${second}\n`)

@@ -16,14 +16,14 @@ t.test('the documentation is part of the program', async (t) => {
     t.equal(code, 0)
     t.match(out, /^# /)
     t.notMatch(out, '<!--')
-    t.notMatch(out, /\]\([a-z-]+\.md/, 'links to other pages name a command')
+    t.notMatch(out, /\]\([a-z-]+\.md/, 'links to other pages are replaced by commands')
   }
   t.match(await jangada('docs nosuch'), { code: 2, err: /units/ })
   files.set('bad.service', '[Service]\nExecStart=/usr/bin/docker run busybox\nNoSuchKey=1\n')
   t.match((await jangada('verify bad.service')).err, 'next: jangada docs units')
 })
 
-t.test('every page that a message names can be printed', async (t) => {
+t.test('every "jangada docs PAGE" in the sources refers to an existing page', async (t) => {
   const named = globSync(`${import.meta.dirname}/../../../src/**/*.ts`).flatMap(
     (file) => readFileSync(file, 'utf8').match(/(?<=jangada docs )[a-z-]+/g) ?? [],
   )

@@ -93,7 +93,7 @@ function follow({ jangada }: TestCluster, options: string, changes: Partial<CliE
   }
 }
 
-t.test('following continues after an interruption, even if the history is gone', async (t) => {
+t.test('"events -f" resumes after a disconnect, even if the store was compacted', async (t) => {
   const cluster = await makeTestCluster(t)
   const about = { unit: 'web.service', author: { kind: 'user', name: 'alice' } } as const
   write(cluster, 'one', about)
@@ -117,7 +117,7 @@ t.test('following continues after an interruption, even if the history is gone',
   )
 })
 
-t.test('a limited token follows only the events of its units', async (t) => {
+t.test('with a token limited to some units, "events -f" shows only their events', async (t) => {
   const cluster = await makeTestCluster(t)
   const terminal = pipedTerminal(
     (await cluster.jangada('token create --scope read --units mine*')).out.trim(),

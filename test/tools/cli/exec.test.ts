@@ -173,7 +173,7 @@ async function open(node: Node, frame: object): Promise<TestResponse> {
   return node.ask('POST', '/v1/units/web.service/exec', undefined, { upload: upload() })
 }
 
-t.test('a client cannot name another unit after its permissions were checked', async (t) => {
+t.test('the first frame cannot redirect an authorized request to another unit', async (t) => {
   const { node } = await makeTestCluster(t, { unitExec: echo })
   commands.length = 0
   const response = await open(node, { command: ['sh'], unit: 'privileged.service', hash: 'other' })
@@ -187,7 +187,7 @@ t.test('the event names the requested user, but not the variables', async (t) =>
   t.match(
     (await open(node, frame)).value.error,
     { code: 'JGD_FEATURE_LEVEL', message: /on n2/ },
-    'an older agent would run the command as another user',
+    'refused, because an older agent would run the command as another user',
   )
   node.store.put(machineRecord(ids.n2, 'n2', { featureLevel: binaryFeatureLevel }))
   t.equal((await open(node, { ...frame, user: 'root in db.service' })).status, 400)

@@ -188,7 +188,7 @@ export function simulateAgents(
           : ({ active: 'active', sub: 'running' } as const)
     const isStarted = desired === 'launched' && outcome(name) !== 'ends'
     const ended = { active: 'inactive', sub: 'dead' } as const
-    // A loaded unit has no container. The container of an ended unit is kept.
+    // A `loaded` unit (placed, but not started) has no container. A unit that has exited keeps its container.
     const stateWhenStopped = desired === 'loaded' ? { ...ended, containerId: '' } : ended
     node.store.put(
       putUnitState(node, name, ids.n1, {

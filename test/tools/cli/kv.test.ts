@@ -80,7 +80,7 @@ t.test('a file with any content can be a value', async (t) => {
   t.match(await jangada('kv put logo'), { code: 2, err: /give either a value or --file/ })
 })
 
-t.test('cas writes only over the expected value, or prints the current one', async (t) => {
+t.test('cas writes only if the value is as expected, and otherwise prints the value', async (t) => {
   const { jangada } = await makeTestCluster(t)
   t.match(await jangada('kv cas lock n1 --absent'), { code: 0, out: /revision/ })
   t.match(await jangada('kv cas lock n2 --absent'), { code: 1, err: /lock is n1 \(revision \d+\)/ })

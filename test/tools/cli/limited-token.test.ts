@@ -1,4 +1,4 @@
-/** Runs commands with a limited token, over the listener that other machines use. */
+/** Runs commands over the TLS listener, with a token that has a narrow scope or is limited to some units. */
 import t from 'tap'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
 import type { HttpClient } from '../../../src/ports/network/http-client.ts'

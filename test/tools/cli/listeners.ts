@@ -1,6 +1,6 @@
 /**
- * Serves the APIs of test nodes on unix sockets. Opening a listener takes longer than most tests, so a test takes over
- * the listener of an earlier test of its file.
+ * Serves the APIs of test nodes on unix sockets. Opening a listener takes longer than most tests, so a test reuses the
+ * listener of an earlier test in the same file.
  */
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -13,7 +13,9 @@ import { forwardingApi, routeListOf } from '../../node/api/shared-app.ts'
 
 interface Listener {
   readonly socket: string
-  /** The API that answers. It always has the routes that the listener was opened with. */
+  /**
+   * The API that currently handles requests. It must have the same routes as the API that the listener was opened with.
+   */
   api: Api
 }
 

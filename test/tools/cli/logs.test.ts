@@ -30,7 +30,7 @@ t.test('the lines of several units are merged, each after a label', async (t) =>
   t.equal((await jangada('logs post* -t')).out, 'postgres n2 | 1970-01-01T00:00:00.002Z ready\n')
 })
 
-t.test('a template stands for its instances', async (t) => {
+t.test('a template name selects the logs of its instances', async (t) => {
   const { node, jangada } = await startUnits(t)
   await node.ask('PUT', '/v1/units/tick@.service', { file: unitFile() })
   await node.ask('PUT', '/v1/units/tick@1.service', { desired: 'launched' })

@@ -108,7 +108,7 @@ t.test('quorum shows how many voters the cluster can lose', async (t) => {
   t.same([failureTolerance, rows.length], [1, 3])
 })
 
-t.test('quorum exits with 1 while writes wait, with or without a leader', async (t) => {
+t.test('"quorum" exits with 1 while writes are blocked, with or without a leader', async (t) => {
   const offline = { isReachable: false, silentMs: 3000 }
   const { jangada } = await threeVoters(
     t,
@@ -122,7 +122,7 @@ t.test('quorum exits with 1 while writes wait, with or without a leader', async 
   })
 })
 
-t.test('leader names the leader, and exits with 1 while there is none', async (t) => {
+t.test('"leader" prints the leader, and exits with 1 while there is none', async (t) => {
   const { jangada, node } = await threeVoters(t)
   t.same(await jangada('leader'), { code: 0, out: 'n1 (member 1) is the leader\n', err: '' })
   t.match(JSON.parse((await jangada('leader --json')).out), { name: 'n1', machineId: ids.n1 })
@@ -169,7 +169,7 @@ t.test('cluster settings are listed, set, and reported in events', async (t) => 
 })
 
 t.test(
-  'a machine leaves only when the cluster does not need it, and volumes on it are named',
+  '"leave" refuses a machine that the cluster needs, and lists the volumes left on it',
   async (t) => {
     const cluster = await threeVoters(t)
     const { jangada, node } = cluster
@@ -285,7 +285,7 @@ t.test('a switched-off machine can leave without reporting its units as stopped'
   t.match(await node.ask('POST', '/v1/machines/n4/leave'), { value: { isDone: true } })
 })
 
-t.test('only --confirm-off releases a fenced unit whose stop was not reported', async (t) => {
+t.test('a Fencing=stop unit with no reported stop is unplaced only by --confirm-off', async (t) => {
   const fence = { graceMs: 0, leaving: true, changed: true } as const
   const { jangada, isPlaced } = await withFourthMachine(t, { status: 'left' }, { fence })
   const { out } = await jangada('leave n4 --force')
@@ -295,7 +295,7 @@ t.test('only --confirm-off releases a fenced unit whose stop was not reported', 
   t.notOk(isPlaced())
 })
 
-t.test('leave says how many files it waits for, and that Ctrl-C keeps the machine', async (t) => {
+t.test('"leave" shows how many files await copying; after Ctrl-C the machine stays', async (t) => {
   const uncopied = new Set(['a', 'b'])
   const blobs = { findOnlyOn: async () => uncopied } as unknown as NonNullable<ApiContext['blobs']>
   const cluster = await threeVoters(t, undefined, { blobs })
@@ -367,7 +367,7 @@ t.test(
   },
 )
 
-t.test('with a member of the previous release, no requested role is stored', async (t) => {
+t.test('a promotion is refused while a member runs the previous release', async (t) => {
   const cluster = await threeVoters(t)
   cluster.node.store.put(
     settingsAt(cluster, { featureLevel: 1 }),

@@ -1,4 +1,4 @@
-/** `restart` starts units again. So does `start`, if a unit has ended or failed. */
+/** `restart` starts units again. `start` does the same for a unit that has exited or failed. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { units } from '../../../src/core/records/keyspace.ts'

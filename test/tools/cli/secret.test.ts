@@ -56,10 +56,10 @@ t.test('a machine can read a secret only if a unit placed there uses it', async 
   await t.rejects(readSecret(node, 'other'), refused, 'the unit does not use it')
   await t.rejects(readSecret(node, 'password', { unit: 'web.service' }), refused)
   t.match(await jangada('secret allow password web*'), { out: /password: web\*\n/ })
-  await t.rejects(readSecret(node, 'password'), refused, 'the unit may no longer use it')
+  await t.rejects(readSecret(node, 'password'), refused, 'the unit is no longer allowed')
 })
 
-t.test('a secret is in use while a kept revision or a schedule needs it', async (t) => {
+t.test('a secret is in use while an old project revision or a schedule needs it', async (t) => {
   const { node, jangada } = await makeTestCluster(t, {
     blobs: { ...memoryBlobs(), exists: async () => true },
   })

@@ -10,7 +10,7 @@ import { ids, machine, placement, putUnitState, unitFile } from '../../node/api/
 import { type TestCluster, makeTestCluster, simulateAgents } from './fixture.ts'
 
 /**
- * A clock that advances only while a command sleeps. `onTick` can change the cluster at that time.
+ * A clock that advances only while a command sleeps. `onTick` runs after each sleep, and can change the cluster.
  */
 function clockWithEvents(
   onTick: (nowMs: number) => void = () => undefined,
@@ -93,7 +93,7 @@ for (const verb of ['unload', 'destroy']) {
       `${verb} web`,
       clockWithEvents(() => removePlacement(fenced)),
     )
-    t.equal(dead.code, 0, 'its fencer has stopped it')
+    t.equal(dead.code, 0, 'with Fencing=stop, the lost machine has stopped the unit itself')
   })
 
   t.test(`${verb} waits until the machine reports that the unit is gone`, async (t) => {
@@ -120,7 +120,7 @@ for (const verb of ['unload', 'destroy']) {
 }
 
 t.test(
-  'destroy accepts --no-block and --block-attempts; unknown options are named without -- and no-',
+  'destroy accepts --no-block and --block-attempts; errors show unknown options without "--no-"',
   async (t) => {
     const { node, files, jangada } = await makeTestCluster(t)
     for (const name of ['a', 'b', 'c']) {
@@ -183,7 +183,7 @@ t.test(
   },
 )
 
-t.test('the stop of a loaded host unit that systemd has started fails, and says why', async (t) => {
+t.test('"stop" fails and says why if systemd itself has started a loaded host unit', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   await jangada('settings host-units=on')
   files.set('echo.service', '[Service]\nExecStart=/opt/bin/echo\n')
@@ -200,8 +200,12 @@ t.test('the stop of a loaded host unit that systemd has started fails, and says 
 
   const stopsLate = () => clockWithEvents((nowMs) => nowMs === 15_000 && report('inactive'))
   report('deactivating')
-  t.match(await jangada('stop echo', stopsLate()), { code: 0 }, 'an earlier stop is under way')
+  t.match(await jangada('stop echo', stopsLate()), { code: 0 }, 'it waits for a stop in progress')
   await jangada('start echo --no-block')
   report('active')
-  t.match(await jangada('stop echo', stopsLate()), { code: 0 }, 'a launched unit stops late')
+  t.match(
+    await jangada('stop echo', stopsLate()),
+    { code: 0 },
+    'it waits for a launched unit to stop',
+  )
 })

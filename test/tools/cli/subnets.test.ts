@@ -2,7 +2,7 @@ import t from 'tap'
 import { ids, machine } from '../../node/api/fixture.ts'
 import { makeTestCluster } from './fixture.ts'
 
-t.test('adding a relay prints the addresses to configure on the router', async (t) => {
+t.test('adding a DHCP relay prints the addresses to configure on the router', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const dhcpSubnets = [{ subnet: '10.77.0.0/24', nameServers: [] }]
   node.store.put(machine(ids.n1, 'n1', { dhcpSubnets, bootAddresses: ['10.77.0.10'] }))

@@ -6,7 +6,7 @@ import { readUserBytes, readUserFile } from '../../../src/platform/files/file-tr
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import { makeTestCluster } from './fixture.ts'
 
-/** The commands read real files. */
+/** Creates a test cluster whose commands read real files from a temporary directory. */
 async function withFiles(t: Test) {
   const { jangada } = await makeTestCluster(t)
   const directory = t.testdir()
@@ -24,7 +24,7 @@ async function withFiles(t: Test) {
 
 const service = '[Service]\nExecStart=/usr/bin/docker run busybox\n'
 
-t.test('a unit file that is not UTF-8 is refused with its line', async (t) => {
+t.test('a unit file that is not UTF-8 is refused with the line number', async (t) => {
   const { write, run } = await withFiles(t)
   write('good.service', service)
   for (const name of ['web.service', 'web@.service']) write(name, `${service}Environment=A=café\n`)

@@ -27,7 +27,8 @@ const filesIn = (folder: string): string[] =>
 
 /**
  * The first two alternatives find tokens among the arguments of jangada. They allow the error message that
- * begins with "--token would show". The third finds `sudo` and `env`, which get the variable as an argument.
+ * begins with "--token would show". The third finds `JANGADA_TOKEN=…` after `sudo` or `env`, where the assignment is a
+ * visible argument too.
  */
 const tokenAsArgument =
   /--token[ =](?!would show)|jangada[^\n`"']* [AJ]1\.|(?:sudo|env) [^\n`]*JANGADA_TOKEN=/

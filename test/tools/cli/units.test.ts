@@ -4,7 +4,7 @@ import { units } from '../../../src/core/records/keyspace.ts'
 import { ids, machine, placement, putUnitState, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
 
-t.test('six instances of a template are submitted, started, stopped and destroyed', async (t) => {
+t.test('instances of a template are submitted, started, stopped and destroyed', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   simulateAgents(t, node)
   files.set('hello@.service', unitFile('busybox echo %i'))
@@ -118,7 +118,7 @@ t.test('instances are replaced with the current text of their template', async (
   files.set('./hello@.service', unitFile('busybox echo NEW %i'))
   t.match(await jangada('start ./hello@{1..2}.service --replace'), { code: 0 })
   t.same(await Promise.all(['hello@1.service', 'hello@2.service'].map(hasNew)), [true, true])
-  t.notOk(await hasNew('hello@3.service'), 'an unnamed instance keeps its old text')
+  t.notOk(await hasNew('hello@3.service'), 'an instance that the command omits keeps its old text')
   t.match(await jangada('start hello@3 --replace'), { code: 0, out: /hello@3\.service launched/ })
   t.ok(await hasNew('hello@3.service'), 'the template in the cluster is used')
 
@@ -280,7 +280,7 @@ t.test('status says if this release would refuse the file of a unit', async (t) 
   t.notMatch(await status('busybox'), /File:/)
 })
 
-t.test('a plan shows its result and changes nothing', async (t) => {
+t.test('"plan" shows what a start would do, and changes nothing', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   const size = { cpus: 2, memoryBytes: 4 * 2 ** 30 }
   node.store.put(
@@ -348,7 +348,7 @@ t.test('a plan with --replace reads the template of an instance again', async (t
   t.match(await jangada('plan hello@1 --replace'), { code: 0, out: /hello@1\.service +replace/ })
 })
 
-t.test('a plan refuses the host units that a start refuses while host units are off', async (t) => {
+t.test('with host-units=off, "plan" refuses the same units as "start"', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   simulateAgents(t, node)
   const hostUnit = '[Service]\nExecStart=/opt/bin/agent\n'

@@ -106,7 +106,7 @@ const putImage = ({ sha256, manifest }: ReturnType<typeof imageWith>) =>
     manifest.name,
   )
 
-/** The records of a machine that runs the first image. */
+/** The records of a machine that runs `imageWith(1)`. With `sticky`, it rejoins after a reboot without approval. */
 const netbooted = (id: MachineId, name: string, { sticky }: { readonly sticky: boolean }) => [
   machine(id, name, { durable: false, rootImage: rootImageOf(imageWith(1).manifest) ?? '' }),
   admissions.put(
@@ -183,7 +183,7 @@ t.test('the plan for a system image names the machines that an operator must reb
   })
 })
 
-t.test('an upgrade warns of the machines that the upgrade before it has missed', async (t) => {
+t.test('an upgrade warns about machines that the previous upgrade missed', async (t) => {
   const { jangada, node } = await makeTestCluster(t, { program })
   const to = { sha256: next, size: 1, version: 'version-2', featureLevel: 0 }
   const progress = { state: 'done' as const, reason: '', attempt: 1, absent: [ids.n2] }
@@ -193,7 +193,7 @@ t.test('an upgrade warns of the machines that the upgrade before it has missed',
   node.store.put(upgrades.put(record, 'current'), ...netbooted(ids.n2, 'n2', { sticky: true }))
   const rootImage = rootImageOf(imageWith(1).manifest) ?? ''
   node.store.put(machine(ids.n2, 'n2', { status: 'lost', rootImage }))
-  t.equal((await jangada(command, files)).err, '', 'an upgrade of the same kind reaches them')
+  t.equal((await jangada(command, files)).err, '', 'no warning if both upgrades are of the binary')
 
   node.store.put(upgrades.put({ ...record, image: 'jangada' }, 'current'))
   const warning = /warning: .* the image jangada version-2 has not reached n2/

@@ -41,7 +41,7 @@ const statusWith = (endpoint: string, pem: string): Promise<number | undefined> 
   })
 
 t.test(
-  'one file is enough for jangada and for other clients, until the user is removed',
+  'one PEM file authenticates a user in jangada and in other clients, until the user is removed',
   async (t) => {
     const { jangada, files, endpoint, pathOf } = await start(t)
     const file = pathOf('alice.pem')
@@ -102,7 +102,7 @@ t.test('--replace without other options keeps the permissions of the user', asyn
   t.match(await jangada(['user', 'ls']), { out: /alice +deploy .*web-\*/ })
 })
 
-t.test('a private key can stay with its owner', async (t) => {
+t.test('with --csr, the private key stays with its owner', async (t) => {
   const { jangada, files, endpoint, pathOf } = await start(t)
   const key = await crypto.generateKey()
   files.set('bob.csr', await crypto.createCsr(key, 'another name'))

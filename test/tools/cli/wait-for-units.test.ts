@@ -9,7 +9,7 @@ import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { ids, machine, placement, putUnitState, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, simulateAgents } from './fixture.ts'
 
-t.test('a wait may be given as a number of attempts, as in fleetctl', async (t) => {
+t.test('--block-attempts limits the wait to a number of polls, as in fleetctl', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   simulateAgents(t, node, () => 'unplaced')
   files.set('lost.service', unitFile())
@@ -84,7 +84,7 @@ t.test(
     const earlyLines = lines()
     t.ok(
       earlyLines.length > 3 && earlyLines.length < 10,
-      `the whole cluster is not checked often: ${output}`,
+      `the cluster-wide check for reasons is rate-limited: ${output}`,
     )
     t.equal(new Set(earlyLines).size, earlyLines.length, 'a different unit each time')
     output = ''
@@ -118,7 +118,7 @@ t.test('a command does not wait for a unit that no machine can run', async (t) =
   t.match(
     await jangada('start aide.service', clock),
     { code: 3, err: /MachineOf: fast\.service is not placed/ },
-    'a unit does not wait for a peer without a machine',
+    'the command does not wait if the MachineOf= unit has no machine',
   )
   t.match(await jangada('start fast.service --json', clock), { code: 3, err: '' })
 })
@@ -212,5 +212,5 @@ t.test('a start does not wait for a timer whose service is missing', async (t) =
     t.has(await start(message), { code: 1, out })
   }
   t.match(await start(missing, 2000), { code: 0 }, 'the service may arrive a little later')
-  t.match(await start('waits for db.service', 8000), { code: 0 }, 'other waits continue')
+  t.match(await start('waits for db.service', 8000), { code: 0 }, 'it waits for other causes')
 })

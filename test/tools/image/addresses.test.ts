@@ -1,6 +1,7 @@
 /**
  * How a netbooted machine gets its address and keeps it: busybox's udhcpc in the initramfs, then Debian's
- * systemd-networkd. The machine has two cards on one switch, which is a kernel bridge. dnsmasq is the DHCP server.
+ * systemd-networkd. The machine has two network cards on one switch, which is a kernel bridge. dnsmasq is the DHCP
+ * server.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import type { ChildProcess } from 'node:child_process'
@@ -153,7 +154,7 @@ t.test('with two cards on the boot link, the one that booted is used', { skip },
   startNetworkd(t, network, systemd)
   await until(() => addressOf(network, 'eth1') !== undefined)
   const route = network.onMachine('route', 'get', serverAddress)
-  // The boot nonce is valid only for the address of this card.
+  // The route matters: the boot nonce, the machine's secret for joining, is valid only from this card's address.
   t.match(route, `${serverAddress} dev eth0 src ${address}`)
   t.same(addresses.lost(), [], 'the address was never missing')
 })

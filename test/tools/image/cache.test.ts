@@ -3,7 +3,7 @@ import path from 'node:path'
 import t from 'tap'
 import { StepCache } from '../../../src/tools/image/cache.ts'
 
-t.test('a step runs once for the same inputs, and only a complete result counts', async (t) => {
+t.test('a step runs once for the same inputs, and only a complete result is reused', async (t) => {
   const directory = t.testdir()
   let nowMs = 1_000_000
   const clock = { monotonicMs: () => nowMs, wallMs: () => (nowMs += 1000) }
@@ -32,7 +32,11 @@ t.test('a step runs once for the same inputs, and only a complete result counts'
   t.equal(readFileSync(path.join(third.directory, 'result'), 'utf8'), 'three')
 
   const partials = (): string[] => readdirSync(directory).filter((name) => /partial/.test(name))
-  t.equal(partials().length, 1, 'the partial result stays, because its build may still run')
+  t.equal(
+    partials().length,
+    1,
+    'the partial result stays, because its build might still be running',
+  )
   nowMs = Date.now() + 7 * 3600_000
   await run({ a: 3 }, 'never written')
   t.same(partials(), [], 'the partial result is removed once it is hours old')

@@ -45,9 +45,9 @@ const complete =
   }
 
 /**
- * Replaces `sleep` in a script, so that each sleep lasts at least until the shell command `condition` succeeds. A
- * server that is late on a busy computer then does not count as silent. `$before` is the size of /tmp/root at the
- * start of the sleep.
+ * Replaces `sleep` in a script, so that each sleep lasts at least until the shell command `condition` succeeds. This
+ * keeps the script from timing out on a server that is merely slow because the computer is busy. `$before` is the size
+ * of /tmp/root at the start of the sleep.
  */
 const sleepAtLeastUntil = (condition: string): string => `sleep() {
   before=$(size_of /tmp/root)
@@ -119,7 +119,7 @@ t.test('a download fails when no node answers for too long', { skip }, async (t)
   const stoppedServer = await serve(t, () => undefined)
   stoppedServer.server.close()
   const shell = await initramfsShell(t)
-  // The script counts whole seconds, so a limit of 1 s may end before the first attempt.
+  // The limit is 3 s because the script counts whole seconds: a limit of 1 s could expire before the first attempt.
   const { code, output } = await shell.run(
     `stalled_seconds_max=3; fetch http://${stoppedServer.host}/root /tmp/root ${sha256}`,
   )
@@ -130,14 +130,14 @@ t.test('a download fails when no node answers for too long', { skip }, async (t)
 t.test('a compressed file that cannot be unpacked is refused', { skip }, async (t) => {
   const node = await serve(t, complete([], zstdCompressSync(file)))
   const shell = await initramfsShell(t)
-  // The directory stands for a target that cannot be written, as when the memory is full.
+  // A directory at the target path simulates a target that cannot be written, as when the memory is full.
   const { code } = await shell.run(
     `mkdir /tmp/jangada; fetch http://${node.host}/jangada.zst /tmp/jangada.zst ${sha256}`,
   )
   t.equal(code, 1)
 })
 
-t.test('a changed file is refused after five downloads', { skip }, async (t) => {
+t.test('a file with a wrong digest is refused after five downloads', { skip }, async (t) => {
   const starts: number[] = []
   const changed = Buffer.from(file)
   changed[halfLength] = (changed[halfLength] ?? 0) ^ 1
@@ -186,7 +186,7 @@ t.test('a download fails at once if no node has the file', { skip }, async (t) =
   t.match(output, /jangada\.zst from 127\.0\.0\.1:\d+: wget: .*404 Not Found/)
 })
 
-t.test('a repeated kernel argument gives its first value, or all values', { skip }, async (t) => {
+t.test('`argument` prints the first value of a name, and `arguments` all', { skip }, async (t) => {
   const shell = await initramfsShell(t)
   const { output } = await shell.run('argument url; argument missing; arguments url', {
     kernelArguments: 'other.url=a url=/b?nonce=1 url=c',

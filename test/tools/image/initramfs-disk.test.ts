@@ -16,7 +16,7 @@ const lastAddress = [
   'jangada.hostname=n7',
 ].join(' ')
 
-t.test('without a DHCP server, the machine uses its last address', { skip }, async (t) => {
+t.test('without a DHCP server, the machine reuses its previous address', { skip }, async (t) => {
   const [machine, other] = ['m', 'o'].map((side) => `jgd-${process.pid}${side}`) as [string, string]
   const ip = (...args: string[]): string => execFileSync('ip', args, { encoding: 'utf8' })
   for (const name of [machine, other]) {
@@ -47,7 +47,7 @@ t.test('without a DHCP server, the machine uses its last address', { skip }, asy
   t.match(ip('-n', machine, 'route'), 'default via 10.77.0.254')
 })
 
-t.test('a damaged file in a boot slot is not used', { skip }, async (t) => {
+t.test('a damaged file in the on-disk copy of the system is not used', { skip }, async (t) => {
   const shell = await initramfsShell(t)
   mkdirSync(path.join(shell.root, 'local'))
   const file = path.join(shell.root, 'local/jangada')

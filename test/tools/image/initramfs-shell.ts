@@ -10,7 +10,10 @@ import { initramfsEntries } from '../../../src/tools/image/initramfs.ts'
 
 export const readAsset = (name: string): string => fromUtf8(embeddedAsset(name))
 
-/** $1: the root directory, $2: the kernel arguments, $3: the script. Its mounts and children end with it. */
+/**
+ * Enters the chroot. $1: the root directory, $2: a file with the kernel arguments, $3: the script to run. All mounts
+ * and child processes go away when the script ends.
+ */
 const enter = `set -e
 mount --bind /usr "$1/usr"
 mount -t proc proc "$1/proc"

@@ -1,5 +1,5 @@
 /**
- * The state directory of a real cluster of one machine, with its member running in this process.
+ * The state directory of a real cluster of one machine, with its Raft member running in this process.
  */
 import { createHash } from 'node:crypto'
 import { readdirSync, readFileSync, statSync } from 'node:fs'
@@ -83,7 +83,8 @@ export function digestsOf(directory: string): readonly string[] {
 
 /**
  * Creates the state directory of voter 1 in a cluster that has lost voters 2 and 3. The last entry of
- * its log, which puts `app/b`, came from voter 2 while it was the leader. It is not known to be committed.
+ * its log, which puts `app/b`, came from voter 2 while it was the leader. Voter 1 does not know whether that entry was
+ * committed.
  */
 export async function createLastSurvivingVoter(directory: string): Promise<string> {
   const { clusterId: cluster } = await newCluster(directory)

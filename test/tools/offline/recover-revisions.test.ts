@@ -1,6 +1,6 @@
 /**
- * Revisions of a recovered cluster. Nodes, programs and containers remember the revisions of the
- * old cluster.
+ * Store revisions of a recovered cluster. Nodes, programs and containers remember the revisions of the old cluster, so
+ * the recovered store must never reuse one.
  */
 import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
@@ -24,7 +24,7 @@ t.test('new revisions are above those that the lost majority may have used', asy
   const { items } = await first.store.range({ key: 'app/a' }, 'linearizable')
   t.ok(
     (items[0]?.createRevision ?? lastLostRevision) <= kept.revision,
-    'running units keep their generation',
+    'old keys keep their createRevision, so running units keep their generation',
   )
   await put(first.store, { 'app/new': 'placed again' })
   const [placed] = (await first.store.range({ key: 'app/new' }, 'linearizable')).items
@@ -44,7 +44,7 @@ t.test('new revisions are above those that the lost majority may have used', asy
   const second = await startMember(directory, cluster)
   t.ok(
     second.store.member.store.revision > secondKept.revision + 100_000,
-    'this holds for every recovery',
+    'a second recovery skips revisions too',
   )
   // `createLastSurvivingVoter` has written `app/b` to the log, but not committed it.
   t.equal(await readText(second.store, 'app/b'), 'maybe-uncommitted')

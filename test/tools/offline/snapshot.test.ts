@@ -1,4 +1,4 @@
-/** Snapshots of the state: saved during writes, verified, and restored as a new cluster. */
+/** Snapshots of the store: saved during writes, verified, and restored as a new cluster. */
 import { createReadStream, existsSync, readdirSync, readFileSync } from 'node:fs'
 import { rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'

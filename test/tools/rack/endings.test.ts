@@ -1,4 +1,4 @@
-/** A rack leaves nothing behind, even if the process that builds it is killed or interrupted. */
+/** A rack (a local test cluster) leaves nothing behind, even if the process that builds it is killed or interrupted. */
 import { spawn } from 'node:child_process'
 import { access } from 'node:fs/promises'
 import path from 'node:path'
@@ -19,8 +19,8 @@ t.teardown(() => rackDown(deps, { name }))
 
 /**
  * Runs `jangada rack up --hosts 2 --bare` (hosts and engines, no cluster) in a separate process, and resolves once
- * its first host runs. The clock of that process stops at the first SIGINT, so a second SIGINT always counts as a
- * duplicate of the first, however late it arrives.
+ * its first host runs. The clock of that process stops at the first SIGINT, so the process always ignores a second
+ * SIGINT as a duplicate of the first, however late it arrives.
  */
 async function startBuilding() {
   const here = import.meta.dirname

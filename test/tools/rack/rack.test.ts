@@ -1,4 +1,7 @@
-/** The rack, with real engines. Every scenario test relies on it. */
+/**
+ * The rack: a test cluster on one computer, whose hosts are namespaces with real Docker engines. Every scenario test
+ * relies on it.
+ */
 import { renameSync, writeFileSync } from 'node:fs'
 import { access } from 'node:fs/promises'
 import path from 'node:path'
@@ -20,7 +23,7 @@ const hosts = ['n1', 'n2', 'n3']
 const waitUntil = (what: string, check: () => Promise<boolean>): Promise<true> =>
   until(deps.clock, { what, timeoutMs: 60 * seconds }, async () => (await check()) || undefined)
 
-/** Sends one ping. Callers that expect a reply can pass a long timeout at no cost. */
+/** Sends one ping. It returns as soon as the reply arrives, so callers that expect one can pass a long timeout. */
 const pings = async (rack: Rack, from: string, to: string, waitSeconds = 1): Promise<boolean> => {
   const { address } = rack.host(to)
   const ping = ['busybox', 'ping', '-c', '1', '-W', String(waitSeconds), address]
@@ -32,7 +35,7 @@ const isConnected = async (rack: Rack, host: string): Promise<boolean> =>
   / 02004D0A:2328 01 /.test(await rack.sh(host, ['cat', '/proc/net/tcp']))
 
 /**
- * Programs for hosts. The rack gets Node as its binary, so that the hosts need no other program.
+ * Commands to run on hosts. In this rack, `jangada` is really the Node.js binary, so `jangada -e` runs a script.
  */
 const listen = ['jangada', '-e', "require('node:net').createServer().listen(9000)"]
 const connect = [
@@ -132,7 +135,7 @@ await t.test('every engine runs containers, without a registry', async (t) => {
 })
 
 await t.test('a service keeps running until it is stopped', async (t) => {
-  // The program prints one line, because systemd's message "Started …" may appear between two lines.
+  // The program prints only one line, because systemd's message "Started …" could land between two lines.
   await rack.startService('n1', 'agent', ['sh', '-c', "echo 'started with a $word'; sleep 1000"])
   const first = await rack.servicePid('n1', 'agent')
   t.ok(first)
@@ -243,7 +246,11 @@ await t.test('a power cut kills all processes, and peers receive no FIN or RST',
 
   await rack.powerOn('n2')
   t.equal((await rack.status('n2')).engineId, engineId, 'the engine is the same')
-  t.not(await rack.sh('n2', ['cat', '/proc/sys/kernel/random/boot_id']), bootId, 'booted again')
+  t.not(
+    await rack.sh('n2', ['cat', '/proc/sys/kernel/random/boot_id']),
+    bootId,
+    'the boot id is new',
+  )
   t.same(
     await containers(rack, 'n2'),
     ['work exited'],
@@ -338,10 +345,10 @@ await t.test('a host that shuts down stops its services, and its log stays reada
   t.match(await rack.logs('n3', 'sleeper'), /Stopped sleeper\.service/)
   const mounts = await rack.logs('n3', 'init.scope', Infinity)
   t.match(mounts, /Unmounted tmp\.mount/)
-  t.notMatch(mounts, /Unmounted (etc|usr)-/, 'the units of this computer stay hidden to the end')
+  t.notMatch(mounts, /Unmounted (etc|usr)-/, 'the mounts that hide the units of this computer stay')
 })
 
-await t.test('a blank machine boots only over the network', async (t) => {
+await t.test('a blank machine (a VM without an OS) boots only over the network', async (t) => {
   const listenForDhcp =
     "require('node:dgram').createSocket('udp4').on('message', " +
     "(m) => require('node:fs').appendFileSync('/run/dhcp', m.toString('hex') + ' ')).bind(67)"
@@ -372,7 +379,7 @@ await t.test('another process can take over the rack by its name', async (t) => 
   )
 })
 
-await t.test('down leaves nothing behind', async (t) => {
+await t.test('rackDown leaves nothing behind', async (t) => {
   const during = findLeftovers(before, await snapshotSystem({ name }))
   for (const kind of ['process', 'namespace', 'cgroup']) {
     t.ok(

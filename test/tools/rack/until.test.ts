@@ -1,4 +1,4 @@
-/** Time limits of the rack. */
+/** Time limits of `until`, the polling helper of the rack (the local test cluster). */
 import t from 'tap'
 import { until } from '../../../src/tools/rack/until.ts'
 import { rackDependencies } from './dependencies.ts'

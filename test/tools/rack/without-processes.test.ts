@@ -123,28 +123,31 @@ await t.test('QEMU gives a blank machine nothing to boot from but the network', 
   t.match(withDisk, 'file=/x/disk.img')
   t.match(withDisk, /virtio-net-pci[^ ]*bootindex=1 /, 'it still boots over the network first')
   const withUefi = qemuArguments({ ...blank, firmware: 'uefi' }, '/x/serial.log').join(' ')
-  t.match(withUefi, /virtio-net-pci[^ ]*bootindex=1,romfile= /, "the firmware's own PXE boots")
+  t.match(withUefi, /virtio-net-pci[^ ]*bootindex=1,romfile= /, "it uses the firmware's own PXE")
   t.match(withUefi, 'file=/x/firmware-variables', 'its boot entries survive power cuts')
   t.notMatch(withUefi, 'secure')
   const secure = qemuArguments({ ...blank, firmware: 'secure-boot' }, '/x/serial.log').join(' ')
   t.match(secure, /smm=on .*property=secure,value=on/)
 })
 
-await t.test('only items with the name of the rack count as left behind', async (t) => {
-  const cgroupItem = (id: string, belongsToRack: boolean): SystemResource => ({
-    kind: 'cgroup',
-    id,
-    label: id,
-    belongsToRack,
-  })
-  const before = [cgroupItem('/a', false), cgroupItem('/jgd-n9', true)]
-  const after = [...before, cgroupItem('/b', false), cgroupItem('/jgd-n1', true)]
-  const ids = (items: readonly SystemResource[]): string[] => items.map(({ id }) => id)
-  t.same(ids(findLeftovers(before, after)), ['/jgd-n1'])
-  t.same(ids(findLeftovers(before, after, 'all')), ['/b', '/jgd-n1'])
-  t.ok(inRackCgroup('4:memory:/outer/jgd-n1/docker/0af\n', 'jgd'))
-  t.notOk(inRackCgroup('4:memory:/outer/jgdx-n1\n0::/jgd\n', 'jgd'))
-})
+await t.test(
+  'only new resources with the name of the rack are reported as leftovers',
+  async (t) => {
+    const cgroupItem = (id: string, belongsToRack: boolean): SystemResource => ({
+      kind: 'cgroup',
+      id,
+      label: id,
+      belongsToRack,
+    })
+    const before = [cgroupItem('/a', false), cgroupItem('/jgd-n9', true)]
+    const after = [...before, cgroupItem('/b', false), cgroupItem('/jgd-n1', true)]
+    const ids = (items: readonly SystemResource[]): string[] => items.map(({ id }) => id)
+    t.same(ids(findLeftovers(before, after)), ['/jgd-n1'])
+    t.same(ids(findLeftovers(before, after, 'all')), ['/b', '/jgd-n1'])
+    t.ok(inRackCgroup('4:memory:/outer/jgd-n1/docker/0af\n', 'jgd'))
+    t.notOk(inRackCgroup('4:memory:/outer/jgdx-n1\n0::/jgd\n', 'jgd'))
+  },
+)
 
 await t.test('hosts share the working directory, unless it is a system directory', async (t) => {
   const shared = ['/home/ann/jangada', '/root', '/tmp/clone', '/usr/src/jangada', '/var/lib/ci/job']

@@ -37,7 +37,7 @@ t.test('memory and processors are reserved, and placed units stay if the capacit
       capacity: { memoryBytes: gib, nanoCpus: 0 },
     })),
   }
-  t.same(plan(small).decisions, [], 'a machine with less capacity now keeps its units')
+  t.same(plan(small).decisions, [], 'a machine keeps its units when its capacity shrinks')
   const more = [machine(1), machine(2), machine(3), machine(4)]
   t.same(applyPlan({ ...first.after, machines: more }).where['d.service'], [4])
 
@@ -138,12 +138,12 @@ t.test('a unit whose new file needs no additional capacity stays, even on a full
     placements: [placement],
     leaving: [stoppingUnit],
   }
-  t.same(plan(snapshot).decisions, [], 'another unit is being stopped there')
+  t.same(plan(snapshot).decisions, [], 'it stays although a stopping unit fills the machine')
   const small = { ...machine(1), capacity: { memoryBytes: gib, nanoCpus: 0 } }
   t.same(
     plan({ ...snapshot, machines: [small] }).decisions,
     [],
-    'the machine has less capacity now',
+    'it stays although the machine has less capacity now',
   )
   const placements = [
     { unit: neighbour.name, machine: id(1) },

@@ -33,25 +33,28 @@ t.test('a conflict holds in both directions, and ends when one unit is destroyed
   t.end()
 })
 
-t.test('if a new file causes a conflict, its own unit leaves and the others stay', (t) => {
-  const [bank, shop] = [
-    unit('bank.service', { priority: 90 }),
-    unit('shop.service', { priority: 10 }),
-  ]
-  for (const priority of [10, 50, 95]) {
-    const toy = unit('toy.service', { priority, conflicts: ['bank.*', 'shop.*'] })
-    const units = [bank, shop, toy]
-    // `previousNeeds` says that the unit's file has changed since the unit was placed.
-    const placements = units.map(({ name }) => ({
-      unit: name,
-      machine: id(1),
-      ...(name === toy.name && { previousNeeds: noNeeds }),
-    }))
-    const { where } = applyPlan({ machines: [machine(1)], units, placements })
-    t.same(where, { 'bank.service': [1], 'shop.service': [1] })
-  }
-  t.end()
-})
+t.test(
+  'if a changed unit file causes a conflict, the changed unit leaves and the others stay',
+  (t) => {
+    const [bank, shop] = [
+      unit('bank.service', { priority: 90 }),
+      unit('shop.service', { priority: 10 }),
+    ]
+    for (const priority of [10, 50, 95]) {
+      const toy = unit('toy.service', { priority, conflicts: ['bank.*', 'shop.*'] })
+      const units = [bank, shop, toy]
+      // `previousNeeds` says that the unit's file has changed since the unit was placed.
+      const placements = units.map(({ name }) => ({
+        unit: name,
+        machine: id(1),
+        ...(name === toy.name && { previousNeeds: noNeeds }),
+      }))
+      const { where } = applyPlan({ machines: [machine(1)], units, placements })
+      t.same(where, { 'bank.service': [1], 'shop.service': [1] })
+    }
+    t.end()
+  },
+)
 
 t.test(
   'a unit that has to leave anyway causes no conflict, and the unit of highest priority stays',

@@ -1,4 +1,4 @@
-/** Machines that drain. */
+/** Tests placement on machines that are being drained. */
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
@@ -18,7 +18,7 @@ t.test('a draining machine keeps a unit until its replacement runs', (t) => {
   t.same(first.where, { 'a.service': [1], 'b.service': [2], 'all.service': [1, 2] })
   const machines = [machine(1, {}, 'ready', 'replacing'), machine(2), machine(3)]
   const started = applyPlan({ ...first.after, machines })
-  t.same(started.where['a.service'], [1, 3], 'both copies, until the new one runs')
+  t.same(started.where['a.service'], [1, 3], 'both copies stay until the new one runs')
   t.same(started.where['all.service'], [1, 2, 3], 'a global unit stays')
   t.same(
     plan(withRunState(started.after, false)).decisions,
@@ -31,7 +31,7 @@ t.test('a draining machine keeps a unit until its replacement runs', (t) => {
     isDown: true,
   }))
   const failed = applyPlan({ ...started.after, placements: failing })
-  t.same(failed.where['a.service'], [3], 'a unit that runs nowhere has nothing to wait for')
+  t.same(failed.where['a.service'], [3], 'a unit that is down leaves at once')
   const done = applyPlan(withRunState(started.after, true))
   t.same(done.where, { 'a.service': [3], 'b.service': [2], 'all.service': [1, 2, 3] })
   const later = applyPlan({ ...done.after, units: [...units, unit('new.service')] })
@@ -53,7 +53,7 @@ t.test('a unit stays until the drain deadline if it cannot run anywhere else', (
   t.same(applyPlan({ ...first.after, machines: pastDeadline }).where, {})
   const movable = unit('only.service')
   const moved = applyPlan({ ...first.after, units: [movable], machines: pastDeadline })
-  t.same(moved.where, { 'only.service': [2] }, 'immediately, because the deadline has passed')
+  t.same(moved.where, { 'only.service': [2] }, 'after the deadline, it moves at once')
   t.end()
 })
 
@@ -94,7 +94,7 @@ t.test('when both machines of a unit drain, the running copy stays', (t) => {
   const units = [unit('a.service')]
   t.same(applyPlan({ machines: draining, units, placements }).where, { 'a.service': [2] })
   const withThirdMachine = applyPlan({ machines: [...draining, machine(3)], units, placements })
-  t.same(withThirdMachine.where, { 'a.service': [2, 3] }, 'until its replacement runs')
+  t.same(withThirdMachine.where, { 'a.service': [2, 3] }, 'it stays until its replacement runs')
   const pastDeadline = [machine(1, {}, 'ready', 'replacing'), machine(2, {}, 'ready', 'now')]
   const afterDeadline = applyPlan({ machines: pastDeadline, units, placements })
   t.same(afterDeadline.where, { 'a.service': [1] }, 'machine 2 keeps no unit')
@@ -114,7 +114,7 @@ t.test('an instance of a job finishes on a draining machine', (t) => {
     applyPlan({ ...placed, machines: [first, machine(2)] }).where['load@1.service']
   t.same(where(draining), [1])
   t.same(where({ ...draining, drain: 'now' }), [2], 'at the deadline, it leaves at once')
-  t.same(where({ ...draining, movesJobInstances: true }), [1, 2], 'its time to finish is over')
+  t.same(where({ ...draining, movesJobInstances: true }), [1, 2], 'it moves when its time is up')
   t.same(where({ ...draining, status: 'lost' }), [1, 2], 'it cannot finish on a lost machine')
 
   const snapshot = { ...placed, machines: [draining, machine(2)] }

@@ -6,7 +6,11 @@ t.test('no unit is placed on a machine whose container engine does not answer', 
   const units = [unit('a.service'), unit('b.service')]
   const snapshot = { machines: [silent, machine(2)], units, placements: [] }
   t.same(applyPlan(snapshot).where, { 'a.service': [2], 'b.service': [2] })
-  t.same(applyPlan({ ...snapshot, machines: [silent] }).where, {}, 'not even if it is the only one')
+  t.same(
+    applyPlan({ ...snapshot, machines: [silent] }).where,
+    {},
+    'the units wait if it is the only one',
+  )
   t.match(placementReasons(snapshot, unit('a.service')), [
     { verdict: 'refused', text: 'the container engine of the machine does not answer' },
     { verdict: 'possible' },

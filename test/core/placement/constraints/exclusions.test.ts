@@ -6,16 +6,19 @@ import { applyPlan, id, machine, unit, placementReasons } from '../fixture.ts'
 const machines = [machine(1, { zone: 'a' }), machine(2, { zone: 'b' }), machine(3)]
 const notZoneA = { excludedMetadata: [{ key: 'zone', value: 'a' }] }
 
-t.test('a unit runs on machines with another value of the label, or without it', async (t) => {
-  const units = [unit('agent.service', { ...notZoneA, global: true })]
-  const { where, after } = applyPlan({ machines, units, placements: [] })
-  t.same(where, { 'agent.service': [2, 3] })
-  t.same(
-    applyPlan({ ...after, machines: machines.with(2, machine(3, { zone: 'a' })) }).where,
-    { 'agent.service': [2] },
-    'it leaves a machine that gets the label',
-  )
-})
+t.test(
+  'a unit that excludes zone=a runs on machines in another zone or without a zone',
+  async (t) => {
+    const units = [unit('agent.service', { ...notZoneA, global: true })]
+    const { where, after } = applyPlan({ machines, units, placements: [] })
+    t.same(where, { 'agent.service': [2, 3] })
+    t.same(
+      applyPlan({ ...after, machines: machines.with(2, machine(3, { zone: 'a' })) }).where,
+      { 'agent.service': [2] },
+      'it leaves a machine that gets the label',
+    )
+  },
+)
 
 t.test('a unit stays off a machine that it excludes by its id or its short id', async (t) => {
   const other = { ...machine(4), id: machineId('f'.repeat(32)) }
@@ -39,7 +42,7 @@ t.test('a group avoids the machines that any of its units excludes', async (t) =
   })
 })
 
-t.test('"why" and the verifier name the exclusion', async (t) => {
+t.test('`jangada why` and the plan verifier report the exclusion', async (t) => {
   const web = unit('web.service', { ...notZoneA, excludedMachineIds: [id(2)] })
   const snapshot = { machines: machines.slice(0, 2), units: [web], placements: [] }
   t.same(

@@ -1,4 +1,7 @@
-/** `Fencing=stop`: no copy of a unit starts while another copy may still run elsewhere. */
+/**
+ * A *fenced* unit has `Fencing=stop`: no copy of it starts while another copy might still run elsewhere. The *fencer*
+ * is the process that kills such units on a partitioned machine.
+ */
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
 import { noNeeds } from '../../../../src/base/units/resources.ts'
@@ -54,7 +57,7 @@ t.test('a fenced unit waits if the only machine with free memory has no fencer',
   t.end()
 })
 
-t.test('a unit that follows a fenced unit moves with it', (t) => {
+t.test('a unit moves with the fenced unit in its MachineOf=', (t) => {
   const db = unit('db.service', { fencing: 'stop' })
   const app = unit('app.service', { machineOf: ['db.service'] })
   const placements = [
@@ -112,7 +115,7 @@ t.test('a unit stays when its machine comes back in time', (t) => {
 })
 
 t.test(
-  'a unit on a draining machine stops first, if another machine can run it, then starts there',
+  'a unit on a draining machine stops before it starts elsewhere, and only if another machine can run it',
   (t) => {
     const leaving = { isLeaving: true, hasStopped: false }
     const stopped = { isLeaving: true, hasStopped: true }
@@ -137,7 +140,7 @@ t.test(
     t.same(
       planFor(threeMachines, [placementOn(1, running)], []).decisions,
       ['stopFirst 1'],
-      'destroyed',
+      'a destroyed unit is also stopped first',
     )
     t.same(
       planFor([lost], [placementOn(1, running)], [unwanted]).decisions,
@@ -148,7 +151,7 @@ t.test(
     t.same(
       planFor([machine(2)], [placementOn(1, running)]).decisions,
       [],
-      'its machine has left the cluster',
+      'it also waits if its machine has left the cluster',
     )
     t.same(planFor([machine(2)], [placementOn(1, stoppedByFencer)]).decisions, [
       'unplace 1',

@@ -55,7 +55,7 @@ const stopped = { fence: { isLeaving: true, hasStopped: true } }
 const running = { isRunning: true }
 const bothOn = (...numbers: number[]) => ({ 'app.service': numbers, 'db.service': numbers })
 
-t.test('a new group goes to a machine that may run all its units', async (t) => {
+t.test('a new group goes to a machine that is eligible for all its units', async (t) => {
   const machines = [machine(1), machine(2), machine(3, { disk: 'ssd' })]
   const units = [app, member('db', {}, { metadata: { disk: ['ssd'] } })]
   const snapshot = { machines, units, placements: [] }
@@ -178,7 +178,7 @@ t.test('a drained machine keeps a group until all its units run elsewhere', asyn
   const whereWith = (...added: SchedulerPlacement[]) =>
     applyPlan({ ...cluster, placements: [...old, ...added] }).where
   t.same(whereWith(on(2, app, running), on(2, db)), bothOn(1, 2))
-  t.same(whereWith(on(2, app, running)), bothOn(1, 2), 'the last plan was committed in part')
+  t.same(whereWith(on(2, app, running)), bothOn(1, 2), 'a partly committed move is completed')
   t.same(whereWith(on(2, app, running), on(2, db, running)), bothOn(2))
 })
 
@@ -195,7 +195,7 @@ t.test('a group that has begun to leave a lost machine does not move back', asyn
   })
 })
 
-t.test('a unit that has ended follows its group, unless all units have ended', async (t) => {
+t.test('a unit that has ended moves with its group, unless all units have ended', async (t) => {
   const job = { ...db, endedOnMachine: id(1) }
   const snapshot = { machines: [lost, machine(2)], placements: [on(1, app), on(1, job)] }
   t.same(decisionsOf({ ...snapshot, units: [app, job] }), ['move app 2', 'move db 2'])
@@ -251,7 +251,7 @@ const drainWith = (minAvailable: number): Snapshot => {
 }
 const machinesOf = ({ placements }: Snapshot) => [...new Set(placements.map((p) => p.machine))]
 
-t.test('a drain moves the fenced instances of a group one by one until it completes', async (t) => {
+t.test('a drain completes by moving the fenced instances of a group one by one', async (t) => {
   const after = settle(drainWith(1), ({ placements }) => {
     t.ok(placements.some((each) => each.unit.startsWith('db@') && each.fence?.isLeaving === false))
   })
@@ -279,7 +279,10 @@ t.test(
   },
 )
 
-/** Most units are in one of two groups. The rules reset here cannot be combined with `Group=`. */
+/**
+ * Most units are in one of two groups. Their `global`, `machineOf` and `replaces` rules are cleared, because these
+ * cannot be combined with `Group=`.
+ */
 const unitInGroups: fc.Arbitrary<SchedulerUnit> = fc
   .tuple(unitArbitrary, fc.constantFrom('shop', 'shop', 'blog', undefined))
   .map(([each, group]) => {

@@ -101,19 +101,22 @@ t.test('if a new file lowers the limit, the surplus instances leave, the last on
   t.end()
 })
 
-t.test('an instance that has ended does not count until it is started again', (t) => {
-  const ended = { ...web(1, 1), endedOnMachine: id(1) }
-  const units = [ended, web(2, 1), web(3, 1)]
-  const first = applyPlan({ machines: [machine(1)], units, placements: placementsOn(1, [ended]) })
-  t.same(first.where, { 'web@1.service': [1], 'web@2.service': [1] })
-  // A unit that is started again is checked like one whose file has changed.
-  const placements = first.after.placements.map((each) =>
-    each.unit === ended.name ? { ...each, previousNeeds: noNeeds } : each,
-  )
-  const again = applyPlan({ ...first.after, units: [web(1, 1), web(2, 1)], placements })
-  t.same(again.where, { 'web@2.service': [1] })
-  t.end()
-})
+t.test(
+  'an instance that has ended does not count towards the limit until it is started again',
+  (t) => {
+    const ended = { ...web(1, 1), endedOnMachine: id(1) }
+    const units = [ended, web(2, 1), web(3, 1)]
+    const first = applyPlan({ machines: [machine(1)], units, placements: placementsOn(1, [ended]) })
+    t.same(first.where, { 'web@1.service': [1], 'web@2.service': [1] })
+    // A unit that is started again is checked like one whose file has changed.
+    const placements = first.after.placements.map((each) =>
+      each.unit === ended.name ? { ...each, previousNeeds: noNeeds } : each,
+    )
+    const again = applyPlan({ ...first.after, units: [web(1, 1), web(2, 1)], placements })
+    t.same(again.where, { 'web@2.service': [1] })
+    t.end()
+  },
+)
 
 t.test('the limit refuses a waiting instance, but not one that has ended', (t) => {
   const ended = { ...web(2, 1), endedOnMachine: id(2) }
@@ -140,7 +143,7 @@ t.test('an instance may replace another one on a full machine', (t) => {
   t.end()
 })
 
-t.test('plans respect the limit after any history', (t) => {
+t.test('plans respect the limit after any sequence of cluster changes', (t) => {
   const limited = fc
     .tuple(unitArbitrary, fc.constantFrom(undefined, 1, 2))
     .map(([each, maxPerMachine]) => ({ ...each, rules: { ...each.rules, maxPerMachine } }))

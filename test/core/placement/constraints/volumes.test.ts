@@ -11,7 +11,7 @@ const unitWithVolumes = (name: string, ...volumes: string[]) => unit(name, {}, t
 const volumeOn = (name: string, n: number) => ({ name, machine: id(n) })
 
 t.test(
-  'a unit whose new file names a volume moves to that volume, and creates no second one',
+  'a unit whose new file adds an existing volume moves to its machine, and creates no second one',
   (t) => {
     const names = ['db.service', 'other.service', 'third.service']
     const units = names.map((name) => unitWithVolumes(name, 'data'))

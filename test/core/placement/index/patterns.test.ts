@@ -51,7 +51,7 @@ t.test('the index finds the matching patterns after patterns were added and remo
   t.ok(found > 5000, `${found} matches`)
 })
 
-t.test('few of many patterns are compared with a name', async (t) => {
+t.test('a lookup compares the name with only a few of 20,000 patterns', async (t) => {
   const patternsOf: Record<string, (n: number) => string> = {
     'begin with a star': (n) => `*-db${n}@*.service`,
     'have the same beginning': (n) => `team-*-db${n}@*.service`,

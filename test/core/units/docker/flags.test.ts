@@ -3,7 +3,7 @@ import t from 'tap'
 import { dockerFlags, longFlag, shortFlag } from '../../../../src/core/units/docker/flags.ts'
 import { dockerRun } from '../helpers.ts'
 
-/** Each flag with its letter and the type of its value, from the help text of Docker 20.10. */
+/** Each flag with its one-letter short form and the type of its value, from the help text of Docker 20.10. */
 const listed = readFileSync(new URL('docker-run-20.10-flags.txt', import.meta.url), 'utf8')
   .trim()
   .split('\n')

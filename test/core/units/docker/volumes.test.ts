@@ -9,7 +9,7 @@ const volumesOf = (flags: string, name = 'db@3.service'): readonly string[] | un
   return parsed.spec.needs.volumes
 }
 
-t.test('the needs of a unit include its named volumes of the local driver', (t) => {
+t.test('a unit is tied to a machine by its named volumes of the local driver', (t) => {
   t.same(volumesOf('-v data:/d -v logs:/l:ro -v data:/e'), ['data', 'logs'])
   t.same(volumesOf('-v data-%i:/d'), ['data-3'], 'each instance has its own')
   t.same(volumesOf('--mount type=volume,source=data,target=/d'), ['data'])
@@ -21,7 +21,7 @@ t.test('the needs of a unit include its named volumes of the local driver', (t) 
   t.end()
 })
 
-t.test('the needs of a unit include no binds, anonymous volumes or network volumes', (t) => {
+t.test('bind mounts, anonymous volumes and network volumes do not tie a unit to a machine', (t) => {
   t.equal(volumesOf('-v /srv/data:/d -v /anonymous --tmpfs /t'), undefined)
   t.equal(volumesOf('--volume-driver rexray -v data:/d'), undefined)
   t.equal(volumesOf('--mount source=data,target=/d,volume-driver=rexray'), undefined)

@@ -18,18 +18,21 @@ const warnings = (text: string): string =>
     .warnings.map(({ reason }) => reason)
     .join('\n')
 
-t.test('a service is a host unit only if it needs systemd', async (t) => {
-  t.equal(outcome(service(run)), 'container')
-  t.equal(outcome(service('ExecStart=/bin/sh -c "docker run busybox"')), 'container')
-  t.equal(outcome(service('ExecStart=/opt/bin/agent')), 'host, line 2')
-  t.equal(
-    outcome(service('ExecStart=/bin/sh -c "docker run -e A=$(date) busybox"')),
-    'host, line 2',
-  )
-  t.equal(outcome(service(run, 'ExecStartPost=/usr/bin/etcdctl set /a up')), 'host, line 3')
-  t.equal(outcome(service(run, 'KillSignal=SIGINT')), 'host, line 3')
-  t.equal(outcome(service('Type=oneshot', run, run)), 'host, line 4')
-})
+t.test(
+  'a service runs outside a container (as a host unit) only if it needs systemd',
+  async (t) => {
+    t.equal(outcome(service(run)), 'container')
+    t.equal(outcome(service('ExecStart=/bin/sh -c "docker run busybox"')), 'container')
+    t.equal(outcome(service('ExecStart=/opt/bin/agent')), 'host, line 2')
+    t.equal(
+      outcome(service('ExecStart=/bin/sh -c "docker run -e A=$(date) busybox"')),
+      'host, line 2',
+    )
+    t.equal(outcome(service(run, 'ExecStartPost=/usr/bin/etcdctl set /a up')), 'host, line 3')
+    t.equal(outcome(service(run, 'KillSignal=SIGINT')), 'host, line 3')
+    t.equal(outcome(service('Type=oneshot', run, run)), 'host, line 4')
+  },
+)
 
 t.test('a mistake in a container unit does not make it a host unit', async (t) => {
   t.match(outcome(service(run, 'Restrat=always')), /^refused.*did you mean Restart=/)
@@ -39,7 +42,7 @@ t.test('a mistake in a container unit does not make it a host unit', async (t) =
   t.match(outcome('[Container]\nImage=busybox\n[Service]\nKillSignal=SIGINT'), /^refused/)
 })
 
-t.test('RunAs= overrides the choice', async (t) => {
+t.test('RunAs= overrides the choice between container and host', async (t) => {
   t.equal(outcome(service(run, '[X-Fleet]', 'RunAs=host')), 'host, line 4')
   t.match(
     outcome(service('ExecStart=/opt/bin/agent', '[X-Fleet]', 'RunAs=container')),
@@ -68,7 +71,7 @@ t.test('other unit types are host units, and name the unit that they activate', 
 })
 
 t.test(
-  'a file is refused if systemd would refuse it, or if it has keys of containers',
+  'a file is refused if systemd would refuse it, or if it has keys that apply only to containers',
   async (t) => {
     const agent = 'ExecStart=/opt/bin/agent'
     t.match(outcome(service(agent, agent)), 'systemd allows only one')
@@ -102,7 +105,7 @@ t.test('unknown keys and CoreOS-specific settings cause warnings', async (t) => 
 })
 
 t.test(
-  'with Fencing=stop, a unit may not avoid the Docker proxy or leave its cgroup',
+  'with Fencing=stop, a unit must not bypass the Docker proxy or leave its cgroup',
   async (t) => {
     for (const line of [
       'ExecStartPre=/usr/bin/sudo -u web /usr/bin/docker run -d busybox',

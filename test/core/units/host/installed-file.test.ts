@@ -46,7 +46,7 @@ Environment="DOCKER_HOST=unix:///run/proxy.sock"
 )
 
 t.test(
-  "a fenced unit's slice and permit come last, so that its own lines cannot undo them",
+  "the lines that enforce fencing come last, so that the unit's own lines cannot undo them",
   async (t) => {
     const text =
       '[Unit]\nConditionPathExists=\n[Service]\nSlice=own.slice\nExecCondition=\nExecStart=/bin/a'
@@ -59,18 +59,21 @@ t.test(
   },
 )
 
-t.test('a timer gets no settings of services', async (t) => {
+t.test('no [Service] settings are added to a timer', async (t) => {
   t.equal(install('[Timer]\nOnCalendar=daily', {}, 'a.timer'), '[Timer]\nOnCalendar=daily\n')
 })
 
-t.test('only a container that reads /etc/environment gets the file of addresses', async (t) => {
-  const getsFile = (command: string): boolean =>
-    install(`[Service]\nExecStart=${command}\n`).includes(
-      ' --env-file=/run/jangada-addresses.env --env-file',
-    )
-  t.ok(getsFile('/usr/bin/docker run --env-file=/etc/environment web'))
-  t.ok(getsFile(`/bin/sh -c "docker create --env-file '/etc/environment' web"`))
-  t.notOk(getsFile('docker run --env-file=/etc/environment.web web'))
-  t.notOk(getsFile('/bin/sh -c "docker run a; docker-compose --env-file /etc/environment up"'))
-  t.notOk(getsFile('/usr/bin/node --env-file=/etc/environment web.js'))
-})
+t.test(
+  'only a container that reads /etc/environment gets an --env-file with the machine addresses',
+  async (t) => {
+    const getsFile = (command: string): boolean =>
+      install(`[Service]\nExecStart=${command}\n`).includes(
+        ' --env-file=/run/jangada-addresses.env --env-file',
+      )
+    t.ok(getsFile('/usr/bin/docker run --env-file=/etc/environment web'))
+    t.ok(getsFile(`/bin/sh -c "docker create --env-file '/etc/environment' web"`))
+    t.notOk(getsFile('docker run --env-file=/etc/environment.web web'))
+    t.notOk(getsFile('/bin/sh -c "docker run a; docker-compose --env-file /etc/environment up"'))
+    t.notOk(getsFile('/usr/bin/node --env-file=/etc/environment web.js'))
+  },
+)

@@ -18,27 +18,42 @@ function commandOf(file: string, values: Record<string, string>) {
   return result?.kind === 'ready' ? result.container.Cmd : parsed
 }
 
-t.test('a value stays one word, even with special characters of unit files', async (t) => {
-  const values = ['', ' a  b ', '100%n', '${HOME} $X', '"\'\\', 'a\n[Service]\nb=c', 'ç😀\x7f', ';']
-  for (const file of [
-    '[Service]\nExecStart=/usr/bin/docker run busybox echo ${V} %i',
-    '[Container]\nImage=busybox\nExec=echo ${V} ${JANGADA_ROW} \\',
-  ]) {
-    for (const V of values) t.same(commandOf(file, { V }), ['echo', V, '7'], JSON.stringify(V))
-  }
-})
+t.test(
+  'a value from the parameter table of a job stays one word, even with special characters of unit files',
+  async (t) => {
+    const values = [
+      '',
+      ' a  b ',
+      '100%n',
+      '${HOME} $X',
+      '"\'\\',
+      'a\n[Service]\nb=c',
+      'ç😀\x7f',
+      ';',
+    ]
+    for (const file of [
+      '[Service]\nExecStart=/usr/bin/docker run busybox echo ${V} %i',
+      '[Container]\nImage=busybox\nExec=echo ${V} ${JANGADA_ROW} \\',
+    ]) {
+      for (const V of values) t.same(commandOf(file, { V }), ['echo', V, '7'], JSON.stringify(V))
+    }
+  },
+)
 
-t.test('a column overrides Environment=, and the agent restarts no instance', async (t) => {
-  const file = `[Service]
+t.test(
+  'a table column overrides Environment=, and Restart= is ignored for a job instance',
+  async (t) => {
+    const file = `[Service]
 Restart=always
 Environment=A=file B=file
 ExecStart=/usr/bin/docker run busybox echo \${A} \${B} \${C}`
-  t.same(commandOf(file, { A: 'row', C: 'row' }), ['echo', 'row', 'file', 'row'])
-  t.has(parse(file, { C: '' }), { spec: { restart: 'no' } })
-  t.match(parse(`${file}\n[X-Fleet]\nGlobal=true`, {}), {
-    problems: [{ reason: /cannot be global/ }],
-  })
-})
+    t.same(commandOf(file, { A: 'row', C: 'row' }), ['echo', 'row', 'file', 'row'])
+    t.has(parse(file, { C: '' }), { spec: { restart: 'no' } })
+    t.match(parse(`${file}\n[X-Fleet]\nGlobal=true`, {}), {
+      problems: [{ reason: /cannot be global/ }],
+    })
+  },
+)
 
 t.test('the warning for an unset variable lists the columns of the table', async (t) => {
   const warningOf = (name: string, values: Record<string, string>) => {

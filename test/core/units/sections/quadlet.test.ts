@@ -67,7 +67,7 @@ t.test('an undefined variable is passed to the container unexpanded', async (t) 
   t.same(
     containerOf(specOf(text)).Cmd,
     ['sh', '-c', 'rm -rf ${CACHE}/*', '$CACHE'],
-    'in a stored unit',
+    'a stored unit passes it on, although a new one is refused',
   )
   t.match(refusals(text), [
     /^4: Exec=.*: \$\{CACHE\} is not set in \[Service\].* write \$\$\{CACHE\}/,

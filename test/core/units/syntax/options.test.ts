@@ -35,7 +35,7 @@ Environment=
   ])
 })
 
-t.test('a continued line at the end of the file still counts', async (t) => {
+t.test('a continued line at the end of the file is still read', async (t) => {
   t.same(withoutLines(parseOptions('[Unit]\nDescription=a\\')), [[2, 'Unit', 'Description', 'a']])
 })
 

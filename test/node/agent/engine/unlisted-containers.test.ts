@@ -1,7 +1,7 @@
 import t from 'tap'
 import { AgentFixture, sleepUnitLines } from '../fixture.ts'
 
-t.test('a unit gets no second container while the engine does not list the first', async (t) => {
+t.test('no second container starts while the engine omits the first from its list', async (t) => {
   const fixture = new AgentFixture()
   fixture.place('db.service', [...sleepUnitLines, 'Restart=always'])
   fixture.agent.start()

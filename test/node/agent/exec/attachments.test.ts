@@ -29,7 +29,7 @@ t.test('a container starts after its client is attached, and has only one client
   t.throws(
     () => attach('old'),
     { code: 'JGD_CONFLICT' },
-    'the permissions were checked for another file',
+    'a client that was authorized for another version of the unit file is refused',
   )
   const process = attach('new')
   t.throws(() => attach(), { code: 'JGD_CONFLICT' })

@@ -1,4 +1,4 @@
-/** Commands in the container of a unit, on its machine. */
+/** How the agent runs commands in the container of a unit (`jangada exec`). */
 import t from 'tap'
 import type { ExecProcess } from '../../../../src/ports/engine/containers.ts'
 import { AgentFixture, sleepUnitLines } from '../fixture.ts'
@@ -50,7 +50,8 @@ t.test('commands that are still starting count towards the limit', async (t) => 
 /**
  * After a unit file was replaced, the old container runs until the new one can start, for example until the
  * new image can be pulled. The old container may be privileged, but the permissions of a token are checked against
- * the new file. So the request names the hash of that file, and the agent compares it with the container's.
+ * the new file. To close this gap, the request carries the hash of the file that was checked, and the agent compares it
+ * with the container's.
  */
 t.test('a command does not run in the container of an earlier unit file', async (t) => {
   const fixture = new AgentFixture()

@@ -1,4 +1,4 @@
-/** Machines whose disks fill up with old images. Simulated clusters. */
+/** Image garbage collection in simulated clusters whose disks fill up with old images. */
 import t from 'tap'
 import type { SettingsResponse } from '../../../../src/node/api/operation-response-schemas.ts'
 import type { SimulatedMachine } from '../../../sim/machine.ts'

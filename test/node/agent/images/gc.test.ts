@@ -136,7 +136,7 @@ t.test('images that a unit, a container or a user needs are kept', async (t) => 
   t.same(others, [], 'it is reported once')
   fixture.unplace('next.service')
   await fixture.time.runFor(gcWaitMs)
-  t.notOk(fixture.images.includes('app:1'), 'it is no longer needed')
+  t.notOk(fixture.images.includes('app:1'), 'the image is removed once no unit needs it')
   t.equal((await fixture.eventsOf('images.no-space')).length, 1)
 })
 
@@ -255,14 +255,17 @@ t.test('a cleanup resumes after an engine crash', async (t) => {
   t.same(fixture.images, ['app:9'])
 })
 
-t.test('a disk above the ceiling with recently used images is not reported', async (t) => {
-  const fixture = new FillingDiskFixture()
-  await fixture.runImage('app:1')
-  fixture.engine.imageStore.otherBytes = 800 * mebibyte
-  await fixture.runImage('app:2')
-  await fixture.time.runFor(minuteMs)
-  t.same(await fixture.eventsOf('images.no-space'), [])
-  t.equal(fixture.images.length, 2)
-  await fixture.time.runFor(gcWaitMs)
-  t.same(fixture.images, ['app:2'])
-})
+t.test(
+  'no warning is raised while the images above the ceiling are too new to remove',
+  async (t) => {
+    const fixture = new FillingDiskFixture()
+    await fixture.runImage('app:1')
+    fixture.engine.imageStore.otherBytes = 800 * mebibyte
+    await fixture.runImage('app:2')
+    await fixture.time.runFor(minuteMs)
+    t.same(await fixture.eventsOf('images.no-space'), [])
+    t.equal(fixture.images.length, 2)
+    await fixture.time.runFor(gcWaitMs)
+    t.same(fixture.images, ['app:2'])
+  },
+)

@@ -1,4 +1,4 @@
-/** A registry that stalls in the middle of a layer. Simulated clusters. */
+/** Tests a simulated cluster with a registry that stalls in the middle of a layer. */
 import t from 'tap'
 import { startCluster, timeoutMs } from '../../../sim/helpers/cluster-helpers.ts'
 import {

@@ -101,7 +101,7 @@ t.test(
     t.equal(
       broken.explain('c1', 'exit code 3'),
       'exit code 3: "half a li"',
-      'the part that arrived',
+      'the part that arrived is shown',
     )
     broken.lastOutput.keepOnly(new Map<UnitName, unknown>())
     broken.explain('c1', 'exit code 3')

@@ -65,7 +65,7 @@ t.test('saved outputs are limited in size and number, and the newest are kept', 
   t.same(await textsOf(next, 'u139.service'), ['next'])
 })
 
-t.test('a file that is damaged or has another format counts as no run', async (t) => {
+t.test('a saved file that is damaged or has another format is ignored', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   await make(disk, () => ['one']).save('web.service', 'c', 1)
   const [name] = await disk.mount().list('previous-runs')

@@ -1,4 +1,7 @@
-/** A proxy on a worker finds the containers of all machines through `ClusterSocket=`. */
+/**
+ * A reverse proxy on a worker finds the containers of all machines through `ClusterSocket=`, a read-only Docker API
+ * socket for the whole cluster.
+ */
 import t from 'tap'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import { timeoutMs } from '../../../sim/helpers/cluster-helpers.ts'
@@ -52,7 +55,7 @@ t.test(
     await waitUntilUnitsRunExactlyOnce(cluster, 'private.service')
     const rules = `OverlayNetwork=edge\nClusterSocket=/var/run/docker.sock\nMachineID=${worker.id}`
     await startUnit(cluster, 'proxy.service', unitFile(rules))
-    t.ok(await waitForRoutes('a'), 'only the container on the same network')
+    t.ok(await waitForRoutes('a'), 'only the container on the same network is listed')
     await waitUntilUnitsRunExactlyOnce(cluster, 'proxy.service')
     t.same(machinesRunning(cluster, 'proxy.service'), [worker.name])
     t.equal(otherWorker.socketServer.get('/_ping'), undefined, 'other machines serve no socket')

@@ -1,4 +1,7 @@
-/** How the WireGuard key of a machine reaches the tables of its peers, and how failures affect this. */
+/**
+ * How the WireGuard key of a machine reaches the overlay network configuration (`tables`) of its peers, and how
+ * failures affect this.
+ */
 import t from 'tap'
 import { parseSubnet } from '../../../../src/base/network/ipv4.ts'
 import type { MachinesResponse } from '../../../../src/node/api/response-schemas.ts'

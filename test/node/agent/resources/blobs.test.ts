@@ -101,10 +101,10 @@ t.test('files are removed only when no unit and no container needs them', async 
   const { blobs, machine } = setUp('placed', 'mounted', 'written', 'unused')
   const specs = [{ blobs: ['placed'] } as unknown as ContainerUnitSpec]
   machine.specs = specs
-  t.notOk(await blobs.removeUnused(), 'the engine does not answer')
+  t.notOk(await blobs.removeUnused(), 'the cleanup waits for the container list')
   machine.specs = undefined
   machine.containers = [{ hostPaths: ['/files/mounted'] } as unknown as ContainerFacts]
-  t.notOk(await blobs.removeUnused(), 'the units are not known')
+  t.notOk(await blobs.removeUnused(), 'the cleanup waits for the list of units')
   t.equal(machine.unpacked.size, 4)
   machine.specs = specs
   t.notOk(await blobs.removeUnused())

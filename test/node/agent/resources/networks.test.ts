@@ -20,7 +20,7 @@ t.test('a network is created once, and removed when no unit or container uses it
   const { agent, networks, placed, names } = setUp()
   const spec = specWithNetwork('shop')
   await Promise.all([agent.create(spec), agent.create(spec)])
-  t.notOk(await agent.removeUnused(), 'after a restart, the units are not known yet')
+  t.notOk(await agent.removeUnused(), 'the cleanup waits until the units are known')
   placed.specs = [spec]
   t.ok(await agent.removeUnused())
   placed.specs = []

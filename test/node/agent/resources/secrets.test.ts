@@ -93,7 +93,7 @@ t.test('a partitioned machine restarts a container with the last known secret', 
   const fixture = withSecrets(new Map([['password', 'hunter2']]))
   fixture.place(unit, [run('--secret password'), 'Restart=always'])
   await fixture.untilState(unit, 'active/running')
-  // A restarted agent must know the secret too, although it never opened it.
+  // A restarted agent must be able to reuse the secret, although it never fetched it itself.
   await fixture.restartAgent()
   await fixture.untilState(unit, 'active/running')
   fixture.fetchSecret = neverAnswers

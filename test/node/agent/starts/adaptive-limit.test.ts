@@ -45,7 +45,7 @@ t.test('a slow start halves the limit N, and N quick starts raise it by one', as
   await start(10_000)
   t.equal(await countConcurrent(), 1, 'never less than one')
   await start(6000)
-  t.equal(await countConcurrent(), 1, 'neither slow nor quick')
+  t.equal(await countConcurrent(), 1, 'a start of medium duration changes nothing')
   await start(1000)
   t.equal(await countConcurrent(), 2)
   await start(1000)

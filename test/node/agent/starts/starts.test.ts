@@ -242,7 +242,7 @@ t.test(
     await fixture.restartAgent()
     await fixture.until('all run', allRun(first), 600_000)
     t.equal(Math.max(...concurrentStarts), 4)
-    t.equal(concurrentStarts.at(-1), 1, 'in the end, one at a time')
+    t.equal(concurrentStarts.at(-1), 1, 'the last starts run one at a time')
 
     startMs = 1_000
     concurrentStarts.length = 0
@@ -449,7 +449,7 @@ t.test('a running unit keeps running while its record is missing', async (t) => 
   t.equal(fixture.stateText('web.service'), 'active/running', 'the running container is left alone')
   await fixture.restartAgent()
   await fixture.until('it is reported', () => fixture.state('web.service') !== undefined)
-  t.equal(fixture.stateText('web.service'), 'active/running', 'even after an agent restart')
+  t.equal(fixture.stateText('web.service'), 'active/running', 'it survives an agent restart')
 })
 
 t.test('an engine error shows no value from an environment file', async (t) => {

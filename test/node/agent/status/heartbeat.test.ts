@@ -1,4 +1,7 @@
-/** The heartbeats of a machine, which also report the states of its units. */
+/**
+ * The heartbeats of a machine, which also report the states of its units. An agent that restarts announces a planned
+ * silence: a pause in its heartbeats during which the machine is not declared lost.
+ */
 import t from 'tap'
 import { assertPresent } from '../../../../src/base/assert.ts'
 import { machineId } from '../../../../src/base/ids.ts'
@@ -16,12 +19,12 @@ t.test('each heartbeat goes to two voters, at least one of them on another machi
   for (const id of ids) {
     const chosen = chooseTargets(targets, id, avoidsNone)
     t.equal(chosen.length, 2)
-    t.equal(chosen[0]?.machine, id, 'the voter on its own machine')
+    t.equal(chosen[0]?.machine, id, 'the local voter comes first')
     t.not(chosen[1]?.machine, id)
     t.same(
       chooseTargets(targets.toReversed(), id, avoidsNone),
       chosen,
-      'whatever the order of the voters',
+      'the order of the voters does not matter',
     )
   }
   const withDuplicate = [...targets, { machine: ids[0]! }]
@@ -268,11 +271,11 @@ t.test('a machine registers when it starts, and when the leader asks', async (t)
   t.equal(await ready(), 2, 'a repeated registration writes no new event')
   await fixture.restartAgent()
   await fixture.time.runFor(1_000)
-  t.equal(await ready(), 2, 'nor does a new agent')
+  t.equal(await ready(), 2, 'a restarted agent writes no new event')
   fixture.bootId = 'boot-2'
   await fixture.restartAgent()
   await fixture.time.runFor(1_000)
-  t.equal(await ready(), 3, 'a rebooted machine does')
+  t.equal(await ready(), 3, 'a reboot writes a new event')
 })
 
 t.test('an engine without live-restore causes one warning', async (t) => {

@@ -20,7 +20,7 @@ const facts: MachineFacts = {
 }
 
 t.test(
-  'a machine has the labels of its profile, unless its own labels or an operator override them',
+  'a machine has the labels of its boot profile, unless its own labels or an operator override them',
   async (t) => {
     const store = new LocalStore()
     const admission: AdmissionRecord = {

@@ -1,4 +1,7 @@
-/** Named volumes when the engine starts without the disk that holds them. */
+/**
+ * The agent guards named volumes: if the engine starts without the disk that holds a volume, the unit waits instead of
+ * starting with an empty one.
+ */
 import t from 'tap'
 import { binaryFeatureLevel, features } from '../../../../src/core/records/features.ts'
 import { clusterSettings, volumes } from '../../../../src/core/records/keyspace.ts'
@@ -54,7 +57,7 @@ const alarms = async (fixture: AgentFixture): Promise<number> =>
   (await fixture.events()).filter(({ kind }) => kind === 'volume.missing').length
 
 t.test(
-  'a unit waits for the disk that holds its volume, rather than start with an empty one',
+  'a unit waits for the disk that holds its volume, instead of starting with an empty volume',
   async (t) => {
     const fixture = await withVolume()
     await restartWithoutDisk(fixture)
@@ -101,7 +104,7 @@ t.test('a volume that was removed by hand or forgotten is created anew', async (
 
   await stop(fixture)
   fixture.engine.restartOnDisk('new')
-  // This replaces the record, as `jangada volumes forget` and the next start do. The new record names no disk
+  // This replaces the record, as `jangada volumes forget` and the next start do. The new record contains no disk id
   // yet, so an empty volume is allowed.
   recordVolume(fixture)
   place(fixture)

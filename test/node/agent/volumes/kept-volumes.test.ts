@@ -34,7 +34,7 @@ function setUp(declared: readonly string[]) {
   return { kept, state }
 }
 
-t.test('only paths without a mount get a kept volume', async (t) => {
+t.test('only VOLUME paths without a mount get a volume that outlives the container', async (t) => {
   const { kept } = setUp(['/named/', 'mounted', '/memory', '/data'])
   const HostConfig = {
     Binds: ['named:/named:ro'],
@@ -51,7 +51,7 @@ t.test('only paths without a mount get a kept volume', async (t) => {
   )
 })
 
-t.test('a volume is removed only a day after its unit has left', async (t) => {
+t.test('a volume is not removed until a day after its unit has left the machine', async (t) => {
   const { kept, state } = setUp(['/data'])
   const [mount] = (await kept.addToContainer({ Image: 'db' }, unit)).HostConfig?.Mounts ?? []
   const labels = mount?.VolumeOptions?.Labels ?? {}
@@ -65,7 +65,7 @@ t.test('a volume is removed only a day after its unit has left', async (t) => {
   }
   t.notOk(await afterADay(undefined), 'after a restart, the placements are not known yet')
   t.notOk(await afterADay([]), 'the unit has only just left')
-  t.ok(await afterADay([{ name: unit }]), 'it has come back')
+  t.ok(await afterADay([{ name: unit }]), 'the unit has come back')
   t.notOk(await afterADay([]))
   t.equal(state.volumes.length, 2)
   t.ok(await afterADay([]))

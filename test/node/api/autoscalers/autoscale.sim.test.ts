@@ -1,4 +1,4 @@
-/** Autoscalers in whole clusters. */
+/** Autoscalers in simulated clusters. An autoscaler evaluates the load in a round every 15 s. */
 import t from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import { autoscalers } from '../../../../src/core/records/keyspace.ts'
@@ -40,7 +40,7 @@ async function waitForCount(cluster: SimulatedCluster, count: number): Promise<v
   throw new Error(`wanted ${count} instances, found ${running(cluster).join()}: ${round}`)
 }
 
-/** Asks a follower, which has to ask the leader. */
+/** Returns the autoscaler's latest evaluation. The request goes to a follower, which has to ask the leader. */
 async function lastRound(cluster: SimulatedCluster) {
   const follower = nonLeaders(cluster).find(({ process }) => process?.server !== undefined)!
   const { value } = await requestFrom(cluster, follower, 'GET', '/v1/autoscalers')
@@ -62,7 +62,7 @@ function addLoad(cluster: SimulatedCluster): { cpus: number } {
   return load
 }
 
-t.test('a template follows its CPU load, and a new leader waits a whole window', async (t) => {
+t.test('a template scales with CPU, and a new leader restarts the scale-down window', async (t) => {
   const cluster = await startCluster()
   const load = addLoad(cluster)
   load.cpus = 0.35
@@ -93,13 +93,14 @@ t.test('a template follows its CPU load, and a new leader waits a whole window',
   const preview = await request(cluster, 'POST', '/v1/autoscalers/web@.service/dry-run', settings)
   t.match(preview, { instances: 2, replay: { changes: Array }, url: null })
 
-  // The history now has frames with the low load for the times that the leader's clock will show next.
+  // Set the leader's clock back. The metrics history already has frames for the times that this clock will show next,
+  // and they contain the old, low load.
   load.cpus = 0.55
   next!.stepWallClock(-100_000)
   t.ok(await cluster.runUntil(() => running(cluster).length > 2, 50_000), 'old frames are not used')
 })
 
-t.test('a template follows its use of memory', async (t) => {
+t.test('a template scales with its memory use', async (t) => {
   const cluster = await startCluster()
   for (const { engine } of cluster.machines) {
     engine.usageSince = () => ({ cpuMs: 0, memoryBytes: (250 * 2 ** 20) / running(cluster).length })
@@ -114,7 +115,7 @@ t.test('a template follows its use of memory', async (t) => {
   )
 })
 
-t.test('a URL scales to zero and back, and its failure removes nothing', async (t) => {
+t.test('a URL metric scales to zero and back, and a failing URL removes no instance', async (t) => {
   const cluster = await startCluster()
   await submitUnit(cluster, 'worker@.service', unitFile(''))
   cluster.urls.bodies.set(address, '25')
@@ -150,7 +151,7 @@ t.test('a URL scales to zero and back, and its failure removes nothing', async (
 })
 
 t.test(
-  'a service scales within its revision, and deployments keep its replica count',
+  'scaling a service creates no project revision, and deployments keep its replica count',
   async (t) => {
     const cluster = await startCluster()
     const fileOf = (version: string): string =>
@@ -178,7 +179,7 @@ t.test(
     await deploy(1, 'v2', { canary: { replicas: 1, otherFile: fileOf('v1') } })
     cluster.urls.bodies.set(address, '5')
     await waitForCount(cluster, 5)
-    t.same(versions(), ['v1', 'v1', 'v1', 'v1', 'v2'], 'a new instance is no canary')
+    t.same(versions(), ['v1', 'v1', 'v1', 'v1', 'v2'], 'a new instance is not a canary')
     cluster.urls.bodies.set(address, '1')
     await waitForCount(cluster, 2)
     await cluster.runFor(1000)
@@ -193,7 +194,7 @@ t.test(
   },
 )
 
-t.test('a stopped service without containers gets none until it is started', async (t) => {
+t.test('a service stopped at zero replicas is not scaled up until it is started', async (t) => {
   const cluster = await startCluster()
   const services = [{ name: 'worker', file: unitFile(''), replicas: 0, ports: [] }]
   const deploy = (basedOn: number, start: string[], more: unknown[] = []) =>

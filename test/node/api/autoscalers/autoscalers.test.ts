@@ -32,7 +32,7 @@ async function nodeWithTemplate(file = unitFile()): Promise<Node> {
   return node
 }
 
-/** Changes the instances as a round of the autoscaler does. */
+/** Changes the instances as the autoscaler does after it has evaluated the load. */
 async function scale({ context, store }: Node, count: number, name = 'web@.service') {
   const { permissions } = (await readRecord(store, autoscalers, name))!.value
   const target = await readScaleTarget(context, name)
@@ -79,7 +79,7 @@ t.test("a limited token's template gets no secret, even if an admin starts it", 
   t.match(
     await start({ file }),
     /may not use the secret payroll5/,
-    'fleetctl sends the file of the template',
+    'it is also refused if the request repeats the file of the template, as fleetctl does',
   )
   t.equal(await start({ file: unitFile('--secret payroll5 busybox true') }), 'accepted')
 })
@@ -91,7 +91,7 @@ t.test('a service gets privileged instances only if a privileged caller deployed
     const services = [{ name: 'web', file, replicas: 1, ports: [] }]
     return ask('PUT', '/v1/projects/shop', { services, start: [], basedOn })
   }
-  // The seventh instance would take the port of the API.
+  // The seventh instance would publish port 7381, which is the port of the API, and so would be privileged.
   const laterPrivileged = unitFile('-p %i381:80 busybox')
   t.equal(messageOf(await deploy(await deployToken(node), 0, laterPrivileged)), 'accepted')
   await node.ask('PUT', `/v1/autoscalers/${name}`, onCpu)
@@ -121,7 +121,7 @@ t.test('a limited token sees and changes only the autoscalers of its instances',
   t.equal((await own('DELETE', web)).status, 200)
 })
 
-t.test('only a privileged token without limits makes the leader read a URL', async (t) => {
+t.test('only a privileged token without limits may make the leader read a URL', async (t) => {
   const node = await nodeWithTemplate()
   for (const permissions of [{}, { privileged: true as const, units: ['web@*'] }]) {
     const weak = await deployToken(node, permissions)
@@ -135,7 +135,7 @@ t.test('only a privileged token without limits makes the leader read a URL', asy
   t.notMatch(listed.text + (await node.ask('GET', '/v1/events')).text, /secret/)
 })
 
-t.test('scaling uses free numbers, and leaves named and unloaded instances alone', async (t) => {
+t.test('scaling picks unused numbers, and leaves named and unloaded instances alone', async (t) => {
   const node = await nodeWithTemplate()
   for (const instance of ['2', '10', 'blue']) {
     await node.ask('PUT', `/v1/units/web@${instance}.service`, { desired: 'launched' })

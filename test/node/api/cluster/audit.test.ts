@@ -1,4 +1,4 @@
-/** Every change and every refusal is recorded, whatever the route. */
+/** The audit log records every change and every refused request, on all routes. */
 import t from 'tap'
 import type { AuditResponse } from '../../../../src/node/api/operation-response-schemas.ts'
 import type { TokensResponse } from '../../../../src/node/api/response-schemas.ts'

@@ -22,7 +22,7 @@ t.test(
     t.match(refused.value.error.message, /floor-percent=75 is not below .*ceiling-percent=70/)
     t.equal(await valueOf(ceiling), '85', 'nothing has changed')
 
-    t.equal((await set({ [ceiling]: '70', [floor]: '60' })).status, 200, 'both in one request')
+    t.equal((await set({ [ceiling]: '70', [floor]: '60' })).status, 200, 'both can change at once')
     t.same([await valueOf(ceiling), await valueOf(floor)], ['70', '60'])
     t.equal((await set({ [floor]: '70' })).status, 400, 'the two cannot be equal')
 

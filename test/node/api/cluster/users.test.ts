@@ -82,7 +82,7 @@ t.test(
       const fields = ['scope', 'privileged', 'units', 'machines']
       return Object.fromEntries(Object.entries(row).filter(([field]) => fields.includes(field)))
     }
-    t.same(await permissionsAfter({}), { scope: 'read' }, 'a new user')
+    t.same(await permissionsAfter({}), { scope: 'read' }, 'a new user gets the scope read')
     const limits = { units: ['web-*'], machines: { disk: ['ssd'] } }
     const team = { scope: 'deploy', privileged: true, ...limits }
     t.same(await permissionsAfter(team), team)

@@ -15,7 +15,7 @@ const example = route({
 
 /**
  * Returns a function that advances the clock by a minute, reads from the cache, and resolves with whether the response
- * is urgent.
+ * is urgent. An urgent response updates open pages at once, instead of at their next periodic refresh (tick).
  */
 function makeCacheReader(): (maxAgeMs: number, dependsOn?: number) => Promise<boolean> {
   let nowMs = 0
@@ -33,7 +33,7 @@ function makeCacheReader(): (maxAgeMs: number, dependsOn?: number) => Promise<bo
 t.test('only the routine refresh of a long-lived response waits for the next tick', async (t) => {
   const ask = makeCacheReader()
   t.ok(await ask(5000), 'the first response is urgent')
-  t.notOk(await ask(5000), 'its routine refresh is not')
+  t.notOk(await ask(5000), 'its routine refresh is not urgent')
   t.ok(await ask(5000, 1), 'a refresh after a change is urgent')
   t.ok(await ask(500, 1), 'the refresh of a short-lived response is urgent')
 })

@@ -53,7 +53,7 @@ t.test(
     for (const { next } of browsers) await next()
     await t.rejects(open('another').next(), { code: 'JGD_OVERLOADED' })
     const joined = open('0')
-    t.ok(await joined.next(), 'a feed that is already open')
+    t.ok(await joined.next(), 'a browser can still subscribe to a feed that is open')
     for (const { stop } of [...browsers, joined]) stop.abort()
     t.ok(feeds.isEmpty)
   },

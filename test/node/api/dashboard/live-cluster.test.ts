@@ -20,7 +20,7 @@ import {
 } from '../fixture.ts'
 import { putInstance, putJob } from '../sample-jobs.ts'
 
-/** A write or a deletion of any record on which the rows of units depend. */
+/** Returns a random write or deletion of a record that affects the dashboard's table of units. */
 function randomChange(node: Node, random: SeededRandom): Operation {
   const unit = random.pick(['a.service', 'b@1.service', 'data.service'])
   const [name, id] = random.pick(Object.entries(ids))
@@ -44,7 +44,7 @@ function randomChange(node: Node, random: SeededRandom): Operation {
   return put.kind === 'put' && random.pick([true, false]) ? { kind: 'delete', key: put.key } : put
 }
 
-t.test('after any changes, the rows are those of a complete read', async (t) => {
+t.test('after random changes, the incrementally updated rows match a full read', async (t) => {
   const node = await makeNode()
   const random = new SeededRandom(1)
   const stop = new AbortController()
@@ -99,7 +99,7 @@ t.test('job instances trigger no rebuild of the pages, and leave nothing behind'
   await until(() => jobInstances.onMachine(ids.n1).get('load') === 1)
   node.store.put({ kind: 'delete', key: keyspace.units.key(unit) })
   await until(() => jobInstances.of('load').size === 0)
-  t.same(live.units.sorted, [], 'an instance that still stops is no unit')
+  t.same(live.units.sorted, [], 'an instance that is still stopping is not listed as a unit')
   node.store.put({ kind: 'delete', key: keyspace.placements.key(ids.n1, unit) })
   await until(() => live.units.get(unit) === undefined)
   t.same([changes - before, jobInstances.onMachine(ids.n1).size], [0, 0])

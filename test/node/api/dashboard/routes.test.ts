@@ -1,4 +1,4 @@
-/** The things that each viewer may see. `test/dashboard` looks at the pages in a browser. */
+/** Tests what the dashboard shows to each kind of client. `test/dashboard` looks at the pages in a browser. */
 import t, { type Test } from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
@@ -38,7 +38,7 @@ async function open(node: Node, url: string, client: AskOptions) {
   return { ...response, screen: JSON.parse(json) as Screen }
 }
 
-/** The texts of `secrets` that any page shows to this client. */
+/** Returns those of `secrets` that appear on at least one page that this client opens. */
 async function shownOf(
   node: Node,
   client: AskOptions,
@@ -49,7 +49,7 @@ async function shownOf(
   return secrets.filter((secret) => all.includes(secret))
 }
 
-t.test('each scope sees what the API gives to it', async (t) => {
+t.test('the dashboard shows each scope only what the API would return to it', async (t) => {
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']
   secrets.push('Olinda', 'Recife', 'no response within', 'person:3', 'Next run')
@@ -60,9 +60,9 @@ t.test('each scope sees what the API gives to it', async (t) => {
   ])
   t.same(await shownOf(node, withToken(await tokenOf(node, 'read')), secrets), secrets)
   const { screen } = await open(node, '/events?filter=hunter2', anyone)
-  t.match(screen.view.page, { events: { total: 0 } }, 'a filter cannot guess a hidden text')
+  t.match(screen.view.page, { events: { total: 0 } }, 'a filter does not reveal hidden text')
   const system = await open(node, '/keys?filter=/jangada/', withToken(node.init.adminToken))
-  t.equal(system.status, 401, 'the records of the system are not shown to anyone')
+  t.equal(system.status, 401, 'not even an admin sees the system records')
 })
 
 t.test('a token that is limited to some units sees no others', async (t) => {
@@ -114,7 +114,7 @@ t.test('the instances of a job are on its page, and do not count as units', asyn
   t.has(await pageAt('/machine?name=n5'), { jobs: [{ name: 'load', instances: 6 }] })
 })
 
-t.test('port 7381 asks a browser for its password', async (t) => {
+t.test('the TLS listener makes the browser prompt for a password', async (t) => {
   const node = await clusterFor(t)
   for (const url of ['/', '/live?view=cluster']) {
     t.match(await node.ask('GET', url, undefined, { listener: 'tls' }), {
@@ -124,7 +124,7 @@ t.test('port 7381 asks a browser for its password', async (t) => {
   }
 })
 
-t.test('the setting status hides the details, also from a page that is open', async (t) => {
+t.test('the setting status=counts hides the details, even on an open page', async (t) => {
   const node = await clusterFor(t)
   await open(node, '/', anyone)
   const stop = new AbortController()
@@ -164,7 +164,7 @@ t.test('text from records and from the URL is escaped', async (t) => {
   }
 })
 
-t.test('a long list has pages, in the order of its numbers', async (t) => {
+t.test('a long list is paginated, and sorts names numerically', async (t) => {
   const node = await clusterFor(t)
   for (let number = 13; number <= 130; number += 1)
     node.store.put(machine(idOf(number), `n${number}`))
@@ -178,5 +178,5 @@ t.test('a long list has pages, in the order of its numbers', async (t) => {
     'problems come first',
   )
   t.equal((await namesOn('/machines?page=2'))[0], 'n101')
-  t.equal((await namesOn('/machines?page=9')).length, 30, 'the last page')
+  t.equal((await namesOn('/machines?page=9')).length, 30, 'a page past the end shows the last page')
 })

@@ -163,7 +163,9 @@ export async function sampleCluster(
   return node
 }
 
-/** Adds sample jobs. The job named `load` is running, and the loss of a machine has interrupted some of its rows. */
+/**
+ * Adds sample jobs. The job named `load` is running, and the loss of a machine has interrupted some of its instances.
+ */
 async function addJobs(node: Node): Promise<void> {
   const nowMs = clock.wallMs()
   const file = unitFile('-m 512m person:3 --name ${NAME} --city ${CITY}')

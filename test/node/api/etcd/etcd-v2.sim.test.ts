@@ -1,4 +1,7 @@
-/** Clients of etcd's v2 API on different machines of a simulated cluster. */
+/**
+ * Clients of etcd's v2 API on different machines of a simulated cluster. A sidekick, as in fleet, announces a service
+ * by refreshing a key with a TTL.
+ */
 import t from 'tap'
 import { etcdV2Nodes } from '../../../../src/core/records/keyspace.ts'
 import type { Caller } from '../../../../src/node/api/route.ts'
@@ -60,7 +63,7 @@ t.test(
   },
 )
 
-t.test('the leader sweeps the contents of an expired directory', async (t) => {
+t.test('the leader deletes the contents of an expired directory', async (t) => {
   const { cluster, settle } = await start(2)
   const v2 = clientOn(nonLeaders(cluster)[0]!)
   await settle(v2.send('PUT /session?dir=true&ttl=2'))
@@ -158,7 +161,7 @@ t.test('no increment by compare-and-swap is lost, even when the leader changes',
   t.ok(total >= swapped.length && total <= swapped.length + timeouts, `${total} increments`)
 })
 
-t.test('a follower reads its own writes, and without a quorum it only reads', async (t) => {
+t.test('a follower reads its own writes, and serves only local reads without quorum', async (t) => {
   const { cluster, settle } = await start(6)
   const [follower] = nonLeaders(cluster)
   const v2 = clientOn(follower!)

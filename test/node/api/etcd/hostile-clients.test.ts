@@ -33,15 +33,12 @@ function send(
   })
 }
 
-t.test(
-  'a certificate without a subject is no credential, and does not end the process',
-  async (t) => {
-    const { url, init } = await listeningNode(t, 'tls')
-    const options = { ca: init.files.caCertificatePem, ...forgeCertificate({}), agent: false }
-    const [response] = await once(get(`${url}/v2/keys/a`, options), 'response')
-    t.equal(response.resume().statusCode, 401)
-  },
-)
+t.test('a certificate without a subject is refused, and does not crash the process', async (t) => {
+  const { url, init } = await listeningNode(t, 'tls')
+  const options = { ca: init.files.caCertificatePem, ...forgeCertificate({}), agent: false }
+  const [response] = await once(get(`${url}/v2/keys/a`, options), 'response')
+  t.equal(response.resume().statusCode, 401)
+})
 
 t.test('a web page cannot probe keys with an image or a script', async (t) => {
   const { url } = await listeningNode(t)
@@ -77,7 +74,7 @@ t.test('a worker does not forward an anonymous TLS client as a local client', as
   t.equal(await statusOf(forwarder(true), localClient), 503, 'a worker answers no other worker')
 })
 
-t.test('an incomplete gRPC message does not keep the buffers of its socket', async (t) => {
+t.test('the gRPC reader copies partial messages out of the socket buffer', async (t) => {
   const reader = new GrpcFrameReader(100)
   const socketBuffer = new Uint8Array(1)
   const messages = [...grpcFrame(utf8('drip'))].flatMap((byte) =>
@@ -97,11 +94,11 @@ t.test('requests that would take long to decode are refused', async (t) => {
     rawCall(url, `/etcdserverpb.${method}`, grpcFrame(message))
   const emptyKeys = utf8('\x1a\0'.repeat(100_000))
   const tooMany = /^3 .*too many operations/
-  t.match(await call('KV/Txn', field(1, emptyKeys)), tooMany, 'nested fields')
+  t.match(await call('KV/Txn', field(1, emptyKeys)), tooMany, 'nested fields are counted')
   t.match(
     await call('KV/Txn', field(1, emptyKeys, WireType.Varint)),
     tooMany,
-    'nested fields with a wrong wire type',
+    'nested fields are counted even with a wrong wire type',
   )
   t.match(
     await call('Watch/Watch', field(1, field(5, new Uint8Array(100_000)))),

@@ -1,4 +1,4 @@
-/** etcd's APIs on a free port of this process, over the store of `makeNode`. */
+/** Serves etcd's APIs on a free port in this process, backed by the store of `makeNode`. */
 import { once } from 'node:events'
 import { connect } from 'node:http2'
 import { Etcd3, type IOptions } from 'etcd3'
@@ -14,7 +14,7 @@ export interface ListeningNode extends Node {
   readonly etcd: EtcdApi
   readonly url: string
   readonly port: number
-  /** Connects npm's client, which uses gRPC. It is closed when the test ends. */
+  /** Connects the `etcd3` client from npm, which uses gRPC. It is closed when the test ends. */
   readonly connect: (options?: Partial<IOptions>) => Etcd3
 }
 

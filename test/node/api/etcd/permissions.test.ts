@@ -12,7 +12,7 @@ const createToken = async (node: ListeningNode, permissions: object) =>
 
 const key = base64('a')
 
-t.test('each scope allows what it allows on /v1/kv', async (t) => {
+t.test('each scope has the same permissions as on /v1/kv', async (t) => {
   const node = await listeningNode(t, 'tls')
   const requests = [
     ['kv/range', { key }],

@@ -18,9 +18,9 @@ function start(t: Test) {
     t.teardown(() => client.close())
     return client
   }
-  /** Does what the leader does when the TTL of this node has passed. */
+  /** Does what the leader does when the TTL of this key or directory has passed. */
   const expire = (...path: string[]) => store.leaseRevoke(store.store.get(nodeKey(path))!.lease!)
-  /** Runs `rival` between the next decision and its transaction. */
+  /** Runs `rival` after the next request has read the store, but before it commits its transaction. */
   const beforeNextCommit = (rival: () => Promise<unknown>): void => {
     const { transact } = store
     store.transact = async (transaction) => {
@@ -68,7 +68,7 @@ t.test('a new directory does not inherit the contents of an expired one', async 
   t.same(await v2.files('/'), { '/top/app/newest': '3' })
 })
 
-t.test('the sweep spares a directory that is alive', async (t) => {
+t.test('the cleanup of expired directories keeps those that still exist', async (t) => {
   const { store, v2, other, expire, beforeNextCommit } = start(t)
   await v2.send('PUT /app?dir=true&ttl=60')
   await v2.send('PUT /app/old?value=1')
@@ -81,7 +81,7 @@ t.test('the sweep spares a directory that is alive', async (t) => {
 })
 
 t.test(
-  'a directory that is too large for a list or a transaction is deleted at once',
+  'a directory that is too large to list or to delete key by key can still be deleted in one request',
   async (t) => {
     const { store, v2 } = start(t)
     await v2.send('PUT /big?dir=true')
@@ -133,7 +133,7 @@ t.test('a write into a directory that has just expired creates it again', async 
   t.same(await v2.files('/'), { '/app/key': '1' })
 })
 
-t.test('a key has one lease, and keeps it while its TTL is the same', async (t) => {
+t.test('a key has one lease, which is reused as long as the TTL does not change', async (t) => {
   const { store, v2, other, beforeNextCommit } = start(t)
   const leases = async () => (await store.leaseList('')).leases.map(({ id }) => id)
   await v2.send('PUT /d/k?ttl=60')

@@ -88,7 +88,7 @@ t.test('a stream has at most 4,096 watches, and a cancellation makes room', asyn
 
 t.test('a node has at most 16,384 watches, and a closed stream makes room', async (t) => {
   const { time, node, open } = await start(t)
-  // Opening this many watches would take seconds.
+  // Set the counter directly, because opening this many watches would take seconds.
   node.watches = 16_382
   const first = await open([create()])
   t.match((await open([create(), create()])).responses, [accepted, refusal])

@@ -18,7 +18,7 @@ function fill(store: LocalStore, count: number, value = utf8('old')): void {
   for (let at = 0; at < count; at += 1) store.put({ kind: 'put', key: keyOf(at), value })
 }
 
-t.test("npm's client reads, locks, and runs its software transactions", async (t) => {
+t.test('the etcd3 client from npm can read, lock and run STM transactions', async (t) => {
   const node = await listeningNode(t)
   const client = node.connect()
   await client.put('counter').value(0)
@@ -28,7 +28,7 @@ t.test("npm's client reads, locks, and runs its software transactions", async (t
     })
   await Promise.all(Array.from({ length: 10 }, increment))
   t.equal(await client.get('counter').number(), 10)
-  t.equal((await node.ask('GET', '/v1/kv?key=counter')).value.item.value, '10', 'as in /v1/kv')
+  t.equal((await node.ask('GET', '/v1/kv?key=counter')).value.item.value, '10', '/v1/kv agrees')
   await client
     .lock('mutex')
     .do(() => t.rejects(client.lock('mutex').acquire(), /Failed to acquire/))
@@ -55,7 +55,7 @@ t.test('a range of many pages is counted, sorted and read at one revision', asyn
   }
   const { header, count } = await post(node.etcd, 'kv/range', allKeys)
   const atRevision = { ...allKeys, revision: header.revision, count_only: true }
-  t.equal(count, (await post(node.etcd, 'kv/range', atRevision)).count, 'despite writes meanwhile')
+  t.equal(count, (await post(node.etcd, 'kv/range', atRevision)).count, 'writes have no effect')
 })
 
 t.test('a large range in a transaction sees the writes before it, and none after it', async (t) => {

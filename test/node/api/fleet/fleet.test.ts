@@ -68,14 +68,14 @@ t.test('a unit is created, changed, replaced and destroyed', async (t) => {
   t.same(
     await fleet('PUT', '/units/web.service', { options }),
     emptyResponse(201),
-    'different content',
+    'different content replaces the unit',
   )
   t.equal(
     (await fleet('GET', '/units/web.service')).text,
     '{"currentState":"inactive","desiredState":"inactive","name":"web.service","options":[' +
       '{"name":"ExecStart","section":"Service","value":"/usr/bin/docker run busybox sleep 60"},' +
       '{"name":"Conflicts","section":"X-Fleet","value":"web*"},{"name":"After","section":"Unit"}]}',
-    'as fleet writes it, without empty values',
+    'the response omits empty values, as in fleet',
   )
 
   t.same(await fleet('DELETE', '/units/web.service'), emptyResponse(204))
@@ -236,11 +236,11 @@ t.test('currentState follows a unit from submitted to launched and back', async 
   putState('failed', 'c')
   t.same(await readState(), ['launched', ids.n2], 'fleetctl start does not wait for a failed unit')
   putState('inactive', 'c')
-  t.same(await readState(), ['launched', ids.n2], 'nor for a completed one')
+  t.same(await readState(), ['launched', ids.n2], 'a completed unit is still launched')
   node.store.put(placement('web.service', ids.n2, { desired: 'loaded' }))
   t.same(await readState(), ['loaded', ids.n2])
   putState('active', 'c')
-  t.same(await readState(), ['launched', ids.n2], 'until the unit has stopped')
+  t.same(await readState(), ['launched', ids.n2], 'it stays launched until it has stopped')
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
   t.same(await readState(), ['inactive', ids.n2])
 })
@@ -289,7 +289,7 @@ t.test('unit states use systemd terms, and are ordered by unit and machine', asy
   )
 })
 
-t.test('lists have 100 entries per page, and a token names the next page', async (t) => {
+t.test('lists have 100 entries per page, and a token points to the next page', async (t) => {
   const node = await makeNode()
   const fleet = callFleet(node)
   const record = (name: string) =>
@@ -426,7 +426,11 @@ t.test('labels set for an unknown machine are applied when it joins', async (t) 
   t.notOk('disk' in machines[0].metadata)
   t.equal(await register(context, () => ({ ...facts, bootId: 'again' })), 'written')
   const secondResponse = JSON.parse((await fleet('GET', '/machines')).text)
-  t.match(secondResponse.machines, [{ metadata: { rack: '1', zone: 'b' } }], 'and keeps them')
+  t.match(
+    secondResponse.machines,
+    [{ metadata: { rack: '1', zone: 'b' } }],
+    'the labels survive a reboot',
+  )
 })
 
 t.test('the discovery document names every method and entity of the API', async (t) => {

@@ -119,7 +119,7 @@ t.test('invalid requests get the same message as in fleet', async (t) => {
   t.equal(
     await refused(of, conflicts, id),
     'MachineID cannot be used with Peers',
-    "the first rule in fleet's order",
+    'the error is the one that fleet checks first',
   )
   t.equal(await refused(global, of), 'Global cannot be used with Peers')
   t.equal(await refused(conflicts, replaces), 'Conflicts cannot be used with Replaces')
@@ -180,6 +180,6 @@ t.test('labels can be patched with curl -d, which sends the form content type', 
   t.match((await ask('GET', '/fleet/v1/machines')).body, '"metadata":{"zone":"a"}')
   await ask('PATCH', '/fleet/v1/machines', patch.replace('zone', 'disk'), form)
   const both = '"metadata":{"disk":"a","zone":"a"}'
-  t.match((await ask('GET', '/fleet/v1/machines')).body, both, 'ordered by name')
+  t.match((await ask('GET', '/fleet/v1/machines')).body, both, 'labels are sorted by name')
   t.match(await ask('PATCH', '/fleet/v1/machines', ''), { status: 400, body: '"message":"EOF"' })
 })

@@ -1,4 +1,6 @@
-/** A node that stores blobs, and the records that a leader would write for a job. */
+/**
+ * A node that stores blobs (archives addressed by their SHA-256), and the records that a leader would write for a job.
+ */
 import type { RowResult } from '../../../../src/core/jobs/results.ts'
 import { toRanges } from '../../../../src/core/jobs/rows.ts'
 import type { JobStatusRecord } from '../../../../src/core/records/schemas/job.ts'
@@ -22,7 +24,7 @@ export async function makeJobsNode(changes: Partial<ApiContext> = {}): Promise<J
   return { ...(await makeNode({ blobs: { ...blobs, exists }, ...changes })), blobs }
 }
 
-/** The options of a request with a new token. */
+/** Creates a token, and returns the request options that use it. */
 export async function tokenOf(
   node: Node,
   permissions: Pick<TokenRecord, 'scope'> & Partial<TokenRecord>,
@@ -44,7 +46,7 @@ export async function changeStatus(
   store.put(jobStatuses.put({ ...status, ...changes }, name))
 }
 
-/** Stores one pack with these results, and resolves with its digest. */
+/** Stores these results together in one blob (a pack), and resolves with its digest. */
 export async function storeResults(
   node: JobsNode,
   name: string,

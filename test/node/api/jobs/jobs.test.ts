@@ -124,7 +124,7 @@ t.test('uploads and the tables of jobs share a quota', async (t) => {
     message: 'the tables of all jobs fill their quota of 1 MiB',
   })
   t.equal(node.blobs.stored.size, blobCount)
-  t.equal((await upload(node, tableOf('used', 1001))).status, 200, 'it needs no more space')
+  t.equal((await upload(node, tableOf('used', 1001))).status, 200, 'a duplicate needs no space')
 
   nowMs += 3_600_000
   t.equal((await upload(node, tableOf('more', 1001))).status, 200, 'unused uploads have expired')
@@ -213,7 +213,7 @@ t.test('a monitor token sees counts, but no file, columns or results', async (t)
   t.equal((await node.ask('GET', '/v1/jobs/load/results', undefined, monitor)).status, 403)
 })
 
-t.test('a limited token reaches only jobs whose instances it covers', async (t) => {
+t.test('a limited token can access a job only if its limits cover the instances', async (t) => {
   const node = await makeJobsNode()
   const { ask } = node
   const onSsd = `${file}[X-Fleet]\nMachineMetadata=disk=ssd\n`
@@ -251,7 +251,7 @@ t.test('only a privileged caller starts or reruns a privileged job', async (t) =
   t.equal((await node.ask('POST', '/v1/jobs/load/rerun', {}, privileged)).status, 200)
 })
 
-t.test("a later row cannot give a limited token another team's secret", async (t) => {
+t.test("a limited token cannot reach another team's secret via a later table row", async (t) => {
   const node = await makeJobsNode()
   await node.ask('PUT', '/v1/secrets/own', { value: 'x', allowed: ['web-*'] })
   await node.ask('PUT', '/v1/secrets/shared', { value: 'x' })

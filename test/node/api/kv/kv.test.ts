@@ -286,7 +286,7 @@ t.test('an invalid request is refused with the reason, and changes nothing', asy
   t.equal(node.store.store.revision, before)
 })
 
-t.test('without a quorum writes fail, and local reads return their age', async (t) => {
+t.test('without a quorum writes fail, and local reads report their staleness', async (t) => {
   const node = await makeNode()
   const { ask, store } = node
   await put(node, 'a', '1')

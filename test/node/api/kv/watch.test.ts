@@ -134,7 +134,7 @@ t.test(
     t.match([compactedWatch.status, compactedWatch.refusal?.code], [410, 'JGD_COMPACTED'])
     const futureWatch = await Client.open(t, node, `key=a&revision=${r + 50}`)
     t.match(futureWatch.refusal, { code: 'JGD_FUTURE_REVISION', details: { revision: r + 5 } })
-    t.match(await slowClient.next(), `"revision":${r + 2},`, 'the changes that were already queued')
+    t.match(await slowClient.next(), `"revision":${r + 2},`, 'queued changes are still delivered')
     const end = await slowClient.next()
     t.match(end, /^error \{"code":"JGD_COMPACTED"/)
     t.match(end, `"compactRevision":${r + 5}`)
@@ -196,7 +196,7 @@ t.test('a stream of events is read correctly however it is split', async (t) => 
   }
 })
 
-t.test('comments keep a quiet watch open, and no change is lost', async (t) => {
+t.test('SSE comment lines keep an idle watch open, and no change is lost', async (t) => {
   const timers: { readonly delayMs: number; fire: (() => void) | undefined }[] = []
   const clock = {
     monotonicMs: () => 0,

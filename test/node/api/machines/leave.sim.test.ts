@@ -186,7 +186,7 @@ async function cutOffWhileLeaving() {
   return started
 }
 
-t.test('a machine that is cut off keeps its key, comes back and stops its units', async (t) => {
+t.test('a cut-off machine keeps its key until it is back and has stopped its units', async (t) => {
   const { cluster, worker, hasKey } = await cutOffWhileLeaving()
   await skipMinutes(cluster, 1, 1, 50)
   t.ok(hasKey())
@@ -207,7 +207,10 @@ t.test('the command needs --force to revoke the key of a machine that is cut off
   t.notOk(hasKey())
 })
 
-/** A unit gets `Fencing=stop` on the worker and is told to stop. The worker stays ready, but its engine hangs. */
+/**
+ * A unit on the worker is changed to `Fencing=stop`, and a drain then tells it to stop. The worker stays ready, but its
+ * engine hangs, so the stop is not reported.
+ */
 async function withUnreportedStop() {
   const started = await startWithWorker()
   const { cluster, worker } = started

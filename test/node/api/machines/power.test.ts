@@ -24,7 +24,7 @@ t.test('a machine is woken by a node on its link, even if no record shows that l
   t.match(value, { sender: 'n40', links: ['eth1'] })
 })
 
-t.test('only an administrator cancels the power-off of an administrator', async (t) => {
+t.test('only an administrator may cancel a power-off that an administrator ordered', async (t) => {
   const { ask, store, context, init } = await makeNode()
   const [admission] = await listRecords(store, admissions, 'local')
   const id = machineId(admission!.value.machineId)

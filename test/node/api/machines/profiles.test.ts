@@ -5,7 +5,7 @@ import { makeNode } from '../fixture.ts'
 
 const mac = '52:54:00:12:34:56'
 
-t.test('an operator sees which profile applies to a machine, and why', async (t) => {
+t.test('an operator sees which boot profile applies to a machine, and why', async (t) => {
   const node = await makeNode()
   const set = (name: string, settings: Record<string, string>) =>
     node.ask('PATCH', '/v1/profiles', { name, settings })
@@ -54,7 +54,7 @@ t.test('an operator sees which profile applies to a machine, and why', async (t)
   } as const
   const metadata = { gpu: 'yes' }
   node.store.put(keyspace.machines.put({ ...machine, metadata }, id))
-  t.match(await show('n2'), { profile: 'vendor' }, 'self-reported labels do not count')
+  t.match(await show('n2'), { profile: 'vendor' }, 'self-reported labels select no profile')
   // `overrides` holds the labels that an operator has set.
   node.store.put(keyspace.machines.put({ ...machine, metadata, overrides: metadata }, id))
   t.match(await show('n2'), { machine: 'n2', profile: 'gpu', others: ['vendor'] })

@@ -52,7 +52,7 @@ async function makeNodeWithLeases(): Promise<Node> {
 
 const list = async (node: Node) => (await node.ask('GET', '/v1/leases')).value.leases
 
-t.test('leases show which machine has an address, and whether another may get it', async (t) => {
+t.test('the DHCP lease list shows the owner and the state of each address', async (t) => {
   const node = await makeNodeWithLeases()
   t.match(await list(node), [
     { address: '10.77.0.9', mac: server, state: 'leased', isAdmitted: true, machineName: 'rack7' },
@@ -131,7 +131,7 @@ t.test('a machine that is ready keeps its address', async (t) => {
   const declined = { v: 1, mac: newcomer, address: '10.77.0.11', subnet } as const
   const times = { boundMs: 1, seenMs: 1, declinedMs: Date.now() }
   node.store.put(keyspace.bindingsByAddress.put({ ...declined, ...times }, declined.address))
-  t.match(await reserve(newcomer), { status: 409 }, 'nor for a card that has declined it')
+  t.match(await reserve(newcomer), { status: 409 }, 'it is refused for a card that declined it')
   t.match(await reserve(server), { status: 200 })
 })
 

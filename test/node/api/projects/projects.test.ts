@@ -122,7 +122,7 @@ t.test('projects are refused until all members support them', async (t) => {
   t.equal(codeOf(stored), 'JGD_FEATURE_LEVEL')
 })
 
-t.test('a project does not touch a foreign unit that reuses one of its unit names', async (t) => {
+t.test('a project does not touch a unit of another project that took its unit name', async (t) => {
   const node = await makeNode()
   const name = 'shop-eu-db@1.service'
   await deploy(node, 0, [service('eu-db')])
@@ -134,7 +134,7 @@ t.test('a project does not touch a foreign unit that reuses one of its unit name
   t.equal((await readRecord(node.store, units, name))?.value.file, file)
 })
 
-t.test('a project with a canary also owns the port of its other replicas', async (t) => {
+t.test('a project with a canary also reserves the port of its non-canary replicas', async (t) => {
   const node = await makeNode()
   const withPort = (port: number): string =>
     unitFile('busybox', `[X-Fleet]\nOverlayNetwork=net\nServicePort=${port}:80\n`)
@@ -162,7 +162,11 @@ t.test('an unprivileged token has no way to deploy a privileged file', async (t)
   t.equal(codeOf(await deploy(client, 1, [{ ...agent, replicas: 2 }])), 'JGD_FORBIDDEN')
   t.equal((await deploy(client, 1, [agent, service('web')])).status, 200, 'the file is the same')
   t.equal((await deploy(client, 2, [{ ...agent, replicas: 0 }])).status, 200, 'it may be stopped')
-  t.equal(codeOf(await deploy(client, 3, [agent])), 'JGD_FORBIDDEN', 'a rollback')
+  t.equal(
+    codeOf(await deploy(client, 3, [agent])),
+    'JGD_FORBIDDEN',
+    'a rollback to the privileged file is refused',
+  )
 })
 
 t.test('projects, blobs and builds need an unlimited token with the right scope', async (t) => {

@@ -58,7 +58,7 @@ t.test('short URLs lead to their pages, and no URL leads out of the site', async
   }
 })
 
-t.test('a browser gets a compressed page, and does not get it twice', async (t) => {
+t.test('a browser gets a compressed page, and 304 if its copy is current', async (t) => {
   const { ask } = await serve(t)
   const { headers, body } = await ask('/docs/', { 'accept-encoding': 'br, gzip;q=0.5' })
   t.match(headers, { 'content-encoding': 'gzip', 'content-security-policy': "default-src 'none'" })

@@ -189,7 +189,7 @@ t.test('all requests share one rendering of the status until something changes',
   const more = await Promise.all(Array.from({ length: 100 }, () => read('*/*')))
   t.ok(
     more.every((response) => response === first),
-    'the same bytes',
+    'all responses share the same bytes',
   )
   node.store.put(machine(ids.n3, 'n3'))
   const changed = await Promise.all(Array.from({ length: 100 }, () => read('*/*')))
@@ -205,7 +205,9 @@ t.test('a browser that asks for /status is sent to the dashboard', async (t) => 
   })
 })
 
-/** Replaces every string in a record, at any depth, with a canary that names its path. */
+/**
+ * Replaces every string in a record, at any depth, with a canary: a marker string that contains the path of the field.
+ */
 function withCanaries(value: unknown, place: string, keep: ReadonlySet<string>): unknown {
   if (typeof value === 'string') return keep.has(place) ? value : `canary-${place}-end`
   if (Array.isArray(value)) return value.map((item) => withCanaries(item, place, keep))

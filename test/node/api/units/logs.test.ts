@@ -1,4 +1,7 @@
-/** The checks of `GET /v1/logs`. `test/node/logs/logs.sim.test.ts` reads the output of whole clusters. */
+/**
+ * The permission and argument checks of `GET /v1/logs`. `test/node/logs/logs.sim.test.ts` reads logs in simulated
+ * clusters.
+ */
 import t from 'tap'
 import { crashes } from '../../../../src/core/records/keyspace.ts'
 import type { LogRecord } from '../../../../src/node/api/units/logs.ts'

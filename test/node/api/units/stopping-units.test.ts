@@ -28,7 +28,7 @@ for (const change of ['unloaded', 'destroyed'] as const) {
     t.same(
       await listUnits(node),
       [['a.service', 'n1', 'active', 'running']],
-      'the leader has not planned yet',
+      'it is running until the leader removes its placement',
     )
 
     node.store.put(

@@ -1,4 +1,7 @@
-/** A file never gets more permissions than its submitter had, even if an administrator makes units of it. */
+/**
+ * A file never gets more permissions than its submitter had, even if an administrator creates instances or jobs from
+ * it.
+ */
 import t from 'tap'
 import { units } from '../../../../src/core/records/keyspace.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
@@ -7,7 +10,7 @@ import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { type TestResponse, unitFile } from '../fixture.ts'
 import { makeJobsNode, recordOf, tokenOf } from '../jobs/fixture.ts'
 
-/** Only instance 7 is privileged: it would take the port of the API. */
+/** Only instance 7 is privileged: it would publish port 7381, the port of the API. */
 const file = unitFile('-p %i381:80 busybox')
 const template = '/v1/units/web@.service'
 const refusal = /the submitter of .* may not submit privileged units/
@@ -27,7 +30,11 @@ t.test("an administrator's instance stays within the permissions of the submitte
   const { node, start } = await withTemplate()
   t.equal(await start('1'), 'accepted')
   t.match(await start('7'), refusal)
-  t.match(await start('7', { file }), refusal, 'fleetctl sends the file of the template')
+  t.match(
+    await start('7', { file }),
+    refusal,
+    'it is also refused if the request repeats the file of the template, as fleetctl does',
+  )
   const plan = await node.ask('POST', '/v1/plan', { units: [{ name: 'web@7.service' }] })
   t.match(plan.value.rows, [{ change: 'refused', reason: refusal }])
   await node.ask('DELETE', template)
@@ -81,7 +88,7 @@ t.test(
 )
 
 t.test(
-  'a job or schedule with the file of a unit has the permissions of its submitter',
+  'a job or schedule created from a unit has the permissions of the submitter of that unit',
   async (t) => {
     const { node, start } = await withTemplate()
     const jobOf = (fromUnit = 'web@.service') =>
@@ -96,7 +103,7 @@ t.test(
   },
 )
 
-t.test('each row stays within the limits of both the caller and the submitter', async (t) => {
+t.test('each job row stays within the limits of both the caller and the submitter', async (t) => {
   const text = unitFile('-v web-%i:/data busybox')
   const { node } = await withTemplate({ units: ['web@*', 'web-1', 'web-i*'] }, text)
   const sender = await tokenOf(node, { scope: 'deploy', units: ['web*'] })

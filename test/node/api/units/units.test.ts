@@ -248,7 +248,7 @@ t.test('a client that writes through a follower can read its write there', async
   t.match(stop, { status: 200 }, 'a committed write is not refused because the leader is gone')
 })
 
-t.test('why explains the placement of a unit, machine by machine', async (t) => {
+t.test('`jangada why` explains the placement of a unit, machine by machine', async (t) => {
   const node = await makeNode()
   node.store.put(
     machine(ids.n1, 'n1', { metadata: { disk: 'ssd' } }),
@@ -276,7 +276,7 @@ t.test('why explains the placement of a unit, machine by machine', async (t) => 
   })
 })
 
-t.test('why says when replacements are rate-limited', async (t) => {
+t.test('`jangada why` says when replacements are rate-limited', async (t) => {
   const node = await makeNode()
   // Two minutes after the machines were lost, the rate limit still applies to their units.
   const lostEarlier = { status: 'lost', statusSinceMs: clock.wallMs() - 120_000 } as const
@@ -376,7 +376,7 @@ t.test('a unit that an older member cannot read is refused until the upgrade', a
 })
 
 t.test(
-  'a committed write is reported as committed, even if the state of this node is unknown',
+  'a committed write is reported as committed, even if the node then cannot reach a member',
   async (t) => {
     const node = await makeNode()
     node.store.view = async () => {
@@ -408,7 +408,7 @@ t.test('a plan names each machine that a global unit would leave', async (t) => 
   )
 })
 
-t.test('removed labels do not count towards the limit of a machine', async (t) => {
+t.test('removed labels do not count towards the label limit of a machine', async (t) => {
   const node = await makeNode()
   node.store.put(machine(ids.n2, 'n2'))
   const setLabels = (metadata: Record<string, string | null>) =>

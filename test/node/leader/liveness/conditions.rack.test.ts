@@ -1,7 +1,7 @@
 /**
- * The environment of a host fails while its units run, on four hosts with real engines. The container engine hangs
- * while the agent is healthy: SIGSTOP pauses either dockerd, or only containerd so that dockerd still answers a ping.
- * A firewall is reloaded. A disk is not mounted.
+ * Faults on a host whose units are running, tested on four hosts with real Docker engines. There are three faults: a
+ * reloaded firewall, an unmounted disk, and an engine that hangs while the agent is healthy. For the hang, SIGSTOP
+ * pauses either dockerd or only containerd. In the second case, dockerd still answers a ping.
  */
 import t from 'tap'
 import type { StatusReport } from '../../../../src/node/api/response-schemas.ts'
@@ -191,7 +191,7 @@ await t.test('while dockerd or containerd hangs, new units go to other hosts', a
 })
 
 await t.test(
-  'a host without firewall rules reports this, and a restart of its engine restores them',
+  'a host without firewall rules reports this, and a restart of its engine restores the rules',
   async (t) => {
     await waitForStatus(
       rack,

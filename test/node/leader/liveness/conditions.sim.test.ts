@@ -56,7 +56,7 @@ t.test(
     const [machine] = nonLeaders(cluster)
     const before = runningContainers(cluster.machines)
     machine!.engine.hang()
-    // The condition is not known yet, so some of these units are placed on the machine.
+    // The leader does not know yet that the engine hangs, so some of these units are placed on the machine.
     const earlyUnits = [1, 2, 3].map((number) => `early-${number}.service`)
     for (const name of earlyUnits) await startUnit(cluster, name, plainUnit)
     t.ok(await waitForConditions(cluster, machine!, ['EngineReady=false']))
@@ -142,7 +142,7 @@ t.test('a machine with a read-only disk keeps its units and gets no new ones', a
     'old-4.service',
   )
   machine!.engine.imageStore.isReadOnly = true
-  // The condition is not known yet, and this machine has the fewest units.
+  // This unit is placed on the machine: it has the fewest units, and has not reported the condition yet.
   await startUnit(cluster, 'early.service', plainUnit)
   t.ok(await waitForConditions(cluster, machine!, ['ReadonlyFilesystem=true']))
   const lateUnits = [1, 2].map((number) => `late-${number}.service`)

@@ -1,4 +1,7 @@
-/** Machines with late heartbeats, and lost machines. The leader distinguishes them with probes. */
+/**
+ * Machines with late heartbeats, and lost machines. The leader distinguishes them with probes: TCP connection attempts,
+ * which the kernel answers even if the agent is stalled.
+ */
 import t from 'tap'
 import { startCluster, eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
 import {

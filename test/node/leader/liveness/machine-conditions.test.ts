@@ -1,4 +1,4 @@
-/** The leader records the conditions of machines. */
+/** The leader records the conditions (problems such as a hanging engine) that machines report in heartbeats. */
 import t, { type Test } from 'tap'
 import { term } from '../../../../src/base/ids.ts'
 import { clusterSettings, events, machines } from '../../../../src/core/records/keyspace.ts'
@@ -96,7 +96,7 @@ t.test('the message of a condition may change while the condition lasts', async 
   t.same(await report('restart b.service'), { ...first, message: 'restart b.service' })
   const { items } = await store.range(events.range, 'local')
   const kinds = items.map((item) => events.read(item)?.value.kind)
-  t.equal(kinds.filter((kind) => kind === 'machine.condition').length, 1, 'it is the same problem')
+  t.equal(kinds.filter((kind) => kind === 'machine.condition').length, 1, 'no second event')
 })
 
 t.test('a machine that reports new conditions all the time does not fill the store', async (t) => {

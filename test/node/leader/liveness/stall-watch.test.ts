@@ -31,9 +31,9 @@ t.test(
     const unreliableMs = watch.unreliableForMs(5000)
     t.ok(
       unreliableMs > 1000 && unreliableMs <= 1200,
-      `before any timer of the watch has run: ${unreliableMs}`,
+      `the stall is detected before any timer of the watch has run: ${unreliableMs}`,
     )
-    t.equal(watch.unreliableForMs(400), 400, 'at most the period that was asked about')
+    t.equal(watch.unreliableForMs(400), 400, 'the result is capped at the argument')
     await time.runFor(500)
     t.equal(watch.unreliableForMs(400), 0)
     t.equal(watch.unreliableForMs(5000), unreliableMs - 500)

@@ -1,4 +1,4 @@
-/** A unit in a crash loop: its placement and its reservations. */
+/** What the leader does with the placement and the reserved capacity of a unit that is in a crash loop. */
 import t from 'tap'
 import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
 import {
@@ -37,8 +37,8 @@ async function leaderOf(level: number = binaryFeatureLevel) {
   const place = (unit: string, changes: Partial<PlacementRecord> = {}): void =>
     node.store.put(placement(unit, ids.n1, changes))
   /**
-   * Resolves when the leader has handled all reports. It handles them in order, so it is done when it has
-   * taken `last.service` off its machine.
+   * Resolves when the leader has handled all reports. An extra report, for `last.service`, marks the end: reports are
+   * handled in order, so the leader is done when it has removed that unit's placement.
    */
   const report = async (...units: readonly string[]): Promise<void> => {
     place('last.service')
@@ -70,7 +70,7 @@ t.test('the capacity of a unit stays reserved until its container is gone', asyn
   t.match(await read(leavingUnits, ids.n1, 'bare.service'), { needs: nothing })
 })
 
-t.test('feature level 3 has no leaving records, so none is written', async (t) => {
+t.test('no `leavingUnits` record is written at feature level 3, which predates them', async (t) => {
   const { read, place, report } = await leaderOf(3)
   place('port.service', { needs })
   await report('port.service')

@@ -17,7 +17,7 @@ t.test('a drain gets its full duration, even if the wall clock is wrong', async 
     nowMs += 500
     t.equal(drains.leftMs(machine(sinceMs)), 0)
   }
-  t.equal(drains.leftMs({ id: 'n1', drain: { sinceMs: 1 } }), Infinity, 'without a deadline')
+  t.equal(drains.leftMs({ id: 'n1', drain: { sinceMs: 1 } }), Infinity, 'no deadline is set')
   t.equal(drains.leftMs({ id: 'n1' }), Infinity)
   t.equal(drains.leftMs(machine(yearMs)), 600, 'a new drain gets its full duration')
 })

@@ -1,4 +1,4 @@
-/** Machines are drained. Simulated clusters, with all invariants checked. */
+/** Draining machines in simulated clusters, with all invariants checked. */
 import t from 'tap'
 import type { MachinesResponse } from '../../../../src/node/api/response-schemas.ts'
 import { machines, placements, units } from '../../../../src/core/records/keyspace.ts'
@@ -262,7 +262,7 @@ t.test('the next drain retries the failed move of a unit that has a sidecar', as
   t.ok(await cluster.runUntil(isDrained, timeoutMs))
 })
 
-t.test('a failed replacement is tried again, and its followers keep running', async (t) => {
+t.test('a failed replacement is retried, and its MachineOf= units keep running', async (t) => {
   const files = {
     'web.service': unitFile('', { service: 'Restart=no' }),
     'sidecar.service': unitFile('MachineOf=web.service'),
@@ -277,7 +277,7 @@ t.test('a failed replacement is tried again, and its followers keep running', as
   t.ok(cluster.machines.some((each) => each !== original && allRunOn(each)))
 })
 
-t.test('a failed replacement does not stop the only copy of a follower', async (t) => {
+t.test('a failed replacement does not stop the only copy of a MachineOf= unit', async (t) => {
   const { cluster } = await drainWithFailingReplacement({
     'web.service': unitFile('', { service: 'Restart=no' }),
     'db.service': unitFile('MachineOf=web.service\nFencing=stop'),

@@ -1,5 +1,5 @@
 /**
- * More behaviour that users of fleet expect: admission, shutdowns, changed metadata, network partitions, and
+ * More behaviour that users of CoreOS fleet expect: admission, shutdowns, changed metadata, network partitions, and
  * failures of engines, images and disks. Simulated clusters, as in test/node/leader/placement/fleet.sim.test.ts.
  */
 import t from 'tap'
@@ -158,7 +158,7 @@ t.test('removing metadata moves or stops only the units that require it', async 
   await setMetadata(cluster, first!, { disk: 'hdd' })
   const isMoved = (): boolean =>
     ['fast.service', 'aide.service'].every((name) => machinesRunning(cluster, name).join() === 'm2')
-  t.ok(await cluster.runUntil(isMoved, timeoutMs), 'the unit moves together with its follower')
+  t.ok(await cluster.runUntil(isMoved, timeoutMs), 'both units move together')
   await setMetadata(cluster, second!, { disk: null })
   const isGone = (): boolean => machinesRunning(cluster, 'fast.service').length === 0
   t.ok(await cluster.runUntil(isGone, timeoutMs), 'it stops when no machine has the metadata')

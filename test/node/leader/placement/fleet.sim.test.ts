@@ -1,5 +1,5 @@
 /**
- * Behaviour that users of fleet expect. Simulated clusters, with all invariants checked.
+ * Behaviour that users of CoreOS fleet expect. Simulated clusters, with all invariants checked.
  * docs/scenarios.md lists which test covers which scenario.
  */
 import t from 'tap'

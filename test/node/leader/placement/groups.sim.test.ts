@@ -1,6 +1,6 @@
 /**
- * Groups with `DependsOn=` in simulated clusters, under crashes, power cuts, partitions and drains. All invariants are
- * checked, and the verifier checks each plan for the group rule.
+ * Groups of units (`Group=`) with `DependsOn=` in simulated clusters, under crashes, power cuts, partitions and drains.
+ * All invariants are checked, and the verifier checks that each placement plan keeps a group on one machine.
  */
 import t from 'tap'
 import { readLabels } from '../../../../src/core/reconcile/labels.ts'
@@ -51,7 +51,10 @@ async function startGroups(cluster: SimulatedCluster): Promise<void> {
   if (!(await cluster.runUntil(hasEnded, timeoutMs))) throw new Error('the job has not ended')
 }
 
-/** The shop runs only on the machine with its volume. The job runs once, and ends before the blog starts. */
+/**
+ * An invariant: the shop runs only on the machine with its volume, and the job `blog-setup.service` runs once and ends
+ * before the rest of the blog starts.
+ */
 function groupRules(cluster: SimulatedCluster): Invariant {
   const name = 'groups'
   const shopMachines = new Set<string>()
@@ -78,7 +81,7 @@ function groupRules(cluster: SimulatedCluster): Invariant {
   }
 }
 
-/** Each fault starts on a machine, and returns the function that ends it. */
+/** Each function injects a fault on a machine, and returns a function that ends the fault. */
 const faults: readonly ((cluster: SimulatedCluster, machine: SimulatedMachine) => () => void)[] = [
   (_, machine) => {
     machine.losePower()

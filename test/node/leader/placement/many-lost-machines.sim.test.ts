@@ -14,7 +14,7 @@ import {
 } from '../../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedCluster } from '../../../sim/cluster.ts'
 
-/** So slow that some replacements start more than a minute after the losses. */
+/** The rate limit for replacements. It is so low that some replacements start more than a minute after the losses. */
 const perSecond = 0.1
 
 async function launch(cluster: SimulatedCluster, name: string, rules: string): Promise<void> {

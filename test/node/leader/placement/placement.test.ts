@@ -52,7 +52,7 @@ function startController(
   let nowMs = 0
   const controllerClock = {
     ...clock,
-    // The summary of a large plan need not wait for seconds.
+    // Shorten the timers, so that the test does not wait seconds for the summary event of a large plan.
     after: (delayMs: number, fire: () => void) => clock.after(Math.min(delayMs, 250), fire),
     ...(tinySlices && { monotonicMs: () => (nowMs += 1) }),
     ...(mayMove && { monotonicMs: () => 0 }),
@@ -139,7 +139,7 @@ for (const [what, desired] of [
   )
 }
 
-t.test('plans are smaller after records have changed during a plan', async (t) => {
+t.test('the next plan is smaller if records have changed during planning', async (t) => {
   const store = new LocalStore()
   store.put(machine(ids.n1, 'n1'))
   const count = 2000
@@ -165,7 +165,7 @@ t.test('plans are smaller after records have changed during a plan', async (t) =
   t.same([...placedByPlan.values()], [1024, count - 1024], 'a small plan, then the rest')
 })
 
-t.test('a unit that is started again during a plan is not stopped', async (t) => {
+t.test('a unit that is started again during planning is not stopped', async (t) => {
   let stopped = 0
   // Each round starts the unit two time slices later than the previous round. In the last round, the plan is
   // committed before the unit starts.

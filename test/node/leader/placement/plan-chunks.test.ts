@@ -1,4 +1,4 @@
-/** A plan, split into transactions that the store accepts. */
+/** A placement plan is split into transactions that are small enough for the store. */
 import t from 'tap'
 import { machineId, unitName } from '../../../../src/base/ids.ts'
 import { leavingUnits, placements } from '../../../../src/core/records/keyspace.ts'

@@ -45,7 +45,7 @@ const flags = ['', '', '--memory 700m ', '-v data:/data ', '-p 80:80 ']
 const conditionTypes = ['EngineReady', 'ReadonlyFilesystem', 'DiskPressure'] as const
 const fencedAfterMs = 3_000
 
-/** The leader's copies of the records, and the scheduler that follows them. */
+/** The leader's copies of the records, and the scheduler that is updated from them. */
 class Leader {
   readonly records: SchedulerRecords
   readonly planWrites: PlanWrites
@@ -85,7 +85,8 @@ class Leader {
   }
 
   /**
-   * Needs no `await`: `catchUp` yields only when its time slice is over, and the clock of this test stands still.
+   * Applies the changed records to the scheduler. This needs no `await`: `updater.catchUp` yields only when its time
+   * slice is over, and the clock of this test stands still.
    */
   catchUp({ context }: TestCluster): void {
     void this.updater.catchUp(context.clock, new AbortController().signal)
@@ -115,7 +116,7 @@ class TestCluster {
       clock: clock as Clock,
       entropy,
       log: silentLog,
-      // The test applies the changes to the copies itself.
+      // Reads never resolve, because `#write` updates the leader's copies of the records directly.
       store: { range: () => new Promise(() => undefined) },
     } as unknown as ControllerContext
     this.drains = new DrainDeadlines(clock)

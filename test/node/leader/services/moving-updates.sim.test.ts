@@ -1,6 +1,7 @@
 /**
- * Rolling updates whose new file forces instances onto other machines. `Stack` checks at every event that enough instances
- * are healthy. The machine m2 has the label `disk=hdd`, and the others have `disk=ssd`.
+ * Rolling updates whose new file forces instances onto other machines. The fixture `Stack` deploys a service and checks
+ * after every simulation event that enough instances are healthy. The machine m2 has the label `disk=hdd`, and the
+ * others have `disk=ssd`.
  */
 import t from 'tap'
 import { drain, runStory, Stack, versionsThatMove } from '../../../sim/helpers/stack-story.ts'
@@ -45,14 +46,14 @@ t.test('a stop-first update that fails on the new machine stops only one instanc
   t.same(stack.healthyVersions(), ['v1-on-ssd', 'v1-on-ssd'])
 })
 
-t.test('a replacement that exits with 0 does not end the old container', async (t) => {
+t.test('the old container keeps running if its replacement exits with 0', async (t) => {
   const stack = await startOnSsd({ restart: 'no' })
   await stack.deploy('exiting-on-hdd', { rollsBack: false })
   await stack.cluster.runFor(10_000)
   t.same(stack.healthyVersions(), ['v1-on-ssd', 'v1-on-ssd', 'v1-on-ssd'])
 })
 
-t.test('the old containers outlast restarts of all nodes while no machine fits', async (t) => {
+t.test('old containers survive node restarts while no machine may run the new file', async (t) => {
   const stack = await startOnSsd()
   const ids = () =>
     stack.cluster.machines.flatMap(({ engine }) => engine.running.map(({ id }) => id))
@@ -105,7 +106,7 @@ t.test('a drain moves an instance that waits for its turn in a paused update', a
   }
 })
 
-t.test('a further update in the middle of a move completes', async (t) => {
+t.test('a second update completes if it starts while instances are moving', async (t) => {
   for (const next of ['v3-on-hdd', 'v3-on-ssd']) {
     const stack = await startOnSsd()
     await stack.deploy('v2-on-hdd', { rollsBack: false })

@@ -1,6 +1,6 @@
 /**
  * A service with health checks and start-first updates in simulated clusters, under crashes, partitions, power cuts and
- * drains. `npm run test:long -- stacks` runs the same story with many seeds.
+ * drains. `npm run test:long -- stacks` runs the same scenario (`runStory`) with many seeds.
  */
 import t from 'tap'
 import { readLabels } from '../../../../src/core/reconcile/labels.ts'
@@ -87,7 +87,8 @@ t.test(
 t.test('a cancelled drain keeps the old container of a paused update', async (t) => {
   const stack = await Stack.start(3)
   await stack.deploy('unhealthy', { rollsBack: false })
-  // If neither copy counted as running, the scheduler would keep the copy on the machine with the lower id.
+  // Drain the machine with the highest id that runs an instance, so that the replacement gets a lower id. If the
+  // scheduler regarded neither copy as running, it would then keep the replacement, and this test would fail.
   const { machines } = stack.cluster
   const last = machines.findLast(({ engine }) => engine.running.length > 0)!
   for (const machine of machines.slice(machines.indexOf(last)).toReversed())

@@ -1,4 +1,7 @@
-/** A job that has ended does not run again after failures of its container, its host or its cluster. */
+/**
+ * A one-shot unit (`Restart=no`, "the job" below) that has ended does not run again after failures of its container,
+ * its host or its cluster.
+ */
 import t from 'tap'
 import {
   waitForNode,
@@ -23,7 +26,7 @@ const metadata = Object.fromEntries(hosts.map((hostname) => [hostname, { hostnam
 const rack = await startRack(t, { hosts: 3, cluster: { metadata } })
 await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
 
-/** Files outside of the container that survive power cuts. */
+/** Each run appends a line to one of these files. They are on the host, and survive power cuts. */
 const runsFile = '/var/lib/jobs/runs'
 const serverRunsFile = '/var/lib/jobs/servers'
 const flags = '--pull never --volume /var/lib/jobs:/jobs'
@@ -52,8 +55,8 @@ const others = hosts.filter((name) => name !== host)
 const [observer = ''] = others
 const client = new UnitClient(rack, observer)
 /**
- * A control unit: it moves whenever an unfinished job would. Once it runs elsewhere, the cluster has handled all
- * units of the host.
+ * A long-running unit for comparison: it moves whenever an unfinished job would. When it runs elsewhere, the cluster
+ * has handled all units of the host, so the job would have moved too.
  */
 const witness = unitFile(`Prefer=hostname=${host}:100`)
 const waitForWitness = (on: readonly string[]): Promise<unknown> =>
@@ -114,8 +117,8 @@ await t.test(
       'the server handles SIGTERM',
       async () => (await countRuns(host, serverRunsFile)) === 1,
     )
-    // dockerd waits for this container while it shuts down, and still reports container exits on open
-    // connections.
+    // This container is slow to stop, which prolongs the shutdown of dockerd. Meanwhile dockerd still reports container
+    // exits on open connections.
     const stubborn = ['run', '--detach', '--stop-timeout', '5', 'busybox:jangada', 'sleep', '1000']
     await rack.sh(host, ['docker', ...stubborn])
     for (const [at, agent] of ['the same agent', 'a restarted agent'].entries()) {

@@ -200,7 +200,7 @@ t.test('MachineOf= can name a finished unit without starting it again', async (t
   })
   t.ok(
     await cluster.runUntil(() => machine.engine.running.length === 1, timeoutMs),
-    'on the same machine',
+    'web.service runs on the machine of the finished unit',
   )
   machine.losePower()
   const isElsewhere = (): boolean =>

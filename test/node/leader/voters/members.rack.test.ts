@@ -1,4 +1,7 @@
-/** Four hosts: which of them are voters and standbys, and how this changes when machines come and go. */
+/**
+ * Four hosts: which of them are voters and standbys (Raft learners that are ready to become voters), and how this
+ * changes when machines come and go.
+ */
 import path from 'node:path'
 import t from 'tap'
 import type { MembersResponse, QuorumResponse } from '../../../../src/node/api/response-schemas.ts'
@@ -68,7 +71,7 @@ function waitForQuorumText(host: string, pattern: RegExp): Promise<string> {
 interface RoleChange {
   readonly role: string
   readonly term: number
-  /** All hosts share the computer's clock. */
+  /** The time of the log line. Times of different hosts are comparable, because all use this computer's clock. */
   readonly time: string
 }
 
@@ -99,7 +102,7 @@ await t.test('when the leader is stopped, another host leads in the next term', 
   await waitForStatus(rack, observer, 'another host leads', (report) => {
     return report.leader !== null && report.leader.name !== old
   })
-  // The logs show the terms at the transfer. Other elections may come before and after it.
+  // Read the terms from the logs, because other elections may have happened before and after the transfer.
   const roles = await rolesOf(old)
   const lastLed = roles.findLastIndex(({ role }) => role === 'leader')
   const [led, resigned] = roles.slice(lastLed)
@@ -147,7 +150,7 @@ await t.test('a voter that lost its log returns as a new member', async (t) => {
   })
   await waitForRoles(observer, 3, 1)
   const now = (await membersAt(observer)).find(({ name }) => name === victim)
-  t.ok(now === undefined || now.id > (before ?? Infinity), 'with a new member id')
+  t.ok(now === undefined || now.id > (before ?? Infinity), 'it has a new member id')
 })
 
 await t.test(

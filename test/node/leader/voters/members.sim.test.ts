@@ -263,7 +263,7 @@ t.test('a cluster uses a new feature level only after all machines are upgraded'
   t.equal(featureLevel(), 1, 'the third machine does not support level 2')
   await write(cluster, putVotingRecord(first, 'worker'))
   await cluster.runFor(3000)
-  t.ok(votersOf(cluster).includes(first), 'a record of level 2 has no effect at level 1')
+  t.ok(votersOf(cluster).includes(first), 'the demotion is ignored at feature level 1')
   await cluster.time.runUntilSettled(upgrade(third), timeoutMs)
   t.ok(await cluster.runUntil(() => featureLevel() === 2, timeoutMs), 'the level rises')
   t.match(
@@ -272,7 +272,7 @@ t.test('a cluster uses a new feature level only after all machines are upgraded'
   )
   t.ok(
     await cluster.runUntil(() => !votersOf(cluster).includes(first), timeoutMs),
-    'now the record has an effect',
+    'the demotion now takes effect',
   )
 })
 

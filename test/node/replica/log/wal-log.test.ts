@@ -1,4 +1,4 @@
-/** The snapshots that the log of a member keeps: its own, and received ones. */
+/** Which snapshots a member keeps on disk, both those that it wrote and those that it received from the leader. */
 import t from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { type MemberLog } from '../../../../src/node/replica/log/member-log.ts'
@@ -44,6 +44,7 @@ const pathOf = async (disk: Disk, at: number): Promise<string> => {
 
 /**
  * Under load, a follower that is far behind receives one snapshot after another, and never gets to write its own.
+ * Receiving a snapshot must therefore delete old ones too.
  */
 t.test('the last two received snapshots are kept, and no more', async (t) => {
   const disk = newDisk()

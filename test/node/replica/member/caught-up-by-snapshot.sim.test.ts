@@ -12,7 +12,7 @@ const limitMs = 60_000
 const pauseAfterBreakMs = 200
 const writesPerBatch = 100
 const entriesBetweenSnapshots = 1000
-/** These tests write many megabytes, so their log segments have the size of production. */
+/** These tests write many megabytes, so their log segments are as large as in production. */
 const memberSizes = { entriesBetweenSnapshots, segmentBytes: defaultSegmentBytes }
 const shape = { machines: 3, voters: 3, memberSizes } as const
 
@@ -170,7 +170,7 @@ t.test('a lagging member catches up while clients write without a pause', async 
   t.ok(await cluster.runUntil(isAlmostCaughtUp, 15_000), 'it is almost up to date')
   isStopped.now = true
   await cluster.time.runUntilSettled(Promise.all(writing), limitMs)
-  t.ok(written > 3 * entriesBetweenSnapshots, `${written} writes at the same time`)
+  t.ok(written > 3 * entriesBetweenSnapshots, `${written} writes during the catch-up`)
 })
 
 /** Records how many bytes of the snapshot the receiver already has at each attempt. */

@@ -63,7 +63,7 @@ function newMember() {
   return { member, writes, sent }
 }
 
-/** Runs all promise callbacks that are due. */
+/** Lets all pending promise callbacks run. */
 async function settled(): Promise<void> {
   for (let turn = 0; turn < 100; turn += 1) await Promise.resolve()
 }

@@ -30,7 +30,7 @@ const snapshotMessage: Message = {
   snapshot,
 }
 
-/** What a member with this log reports when it fails after receiving a snapshot. */
+/** Sends a snapshot to a member that uses this log. Returns the failure that the member then reports. */
 async function failureOf(
   log: Partial<MemberLog>,
 ): Promise<readonly [reason: string, failureKind: string]> {

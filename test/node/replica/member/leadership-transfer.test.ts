@@ -38,20 +38,20 @@ t.test('leadership goes to the most up-to-date voter that is responsive', (t) =>
   t.equal(
     chooseSuccessor(status(follower(2, 95), follower(3, 95))),
     memberId(2),
-    'with equal logs, to the older voter',
+    'with equal logs, the older voter is chosen',
   )
   t.equal(chooseSuccessor(status(follower(2, 90), follower(3, 100, false))), memberId(2))
   t.equal(
     chooseSuccessor(status(follower(2, 90), follower(4, 100))),
     memberId(2),
-    'not to a learner',
+    'a learner is not chosen',
   )
   t.equal(chooseSuccessor(status()), undefined, 'there is no other voter')
   const alreadyTried: ReadonlySet<MemberId> = new Set([memberId(3)])
   t.equal(
     chooseSuccessor(status(follower(2, 90), follower(3, 95)), alreadyTried),
     memberId(2),
-    'the next voter',
+    'a voter that was already tried is skipped',
   )
   t.end()
 })

@@ -27,7 +27,7 @@ t.test('heartbeats that are repeatedly late count as a delay', async (t) => {
   t.equal(delays.endWindow(), lateMs)
   // A window is one second.
   for (let window = 0; window < 60; window += 1) delays.endWindow()
-  t.equal(delays.endWindow(), 0, 'that was a minute ago')
+  t.equal(delays.endWindow(), 0, 'the delay is forgotten after a minute')
   recordHeartbeats(delays, 5, nowMs + 1, 0)
   t.ok(delays.endWindow() <= 1)
 })
@@ -64,7 +64,7 @@ t.test('slow heartbeats lengthen the election timeout, not the heartbeat interva
   t.same(
     timersByDelay.map(({ voteRefusalMs }) => voteRefusalMs),
     [150, 150, 150, 150, 165, 315, 600],
-    'half of the election timeout, but never less than the shortest election timeout',
+    'votes are refused for half of the election timeout, but never less than the shortest election timeout',
   )
   t.equal(timers(5000).heartbeatMs, raftHeartbeatMs)
 })

@@ -46,12 +46,12 @@ t.test('under load, a batch waits until it is as large as the proposals in fligh
   await propose(3)
   t.strictSame(batchSizes, [4], 'three new proposals wait while four are in flight')
   await propose(1)
-  t.strictSame(batchSizes, [4, 4], 'the batch has grown')
+  t.strictSame(batchSizes, [4, 4], 'the batch is appended when it has four proposals')
   await propose(2)
   await commit(5)
   t.strictSame(batchSizes, [4, 4], 'two new proposals wait while three are in flight')
   await commit(1)
-  t.strictSame(batchSizes, [4, 4, 2], 'fewer are in flight')
+  t.strictSame(batchSizes, [4, 4, 2], 'the two proposals are appended when only two are in flight')
 })
 
 t.test('a batch does not wait long for proposals that are never committed', async (t) => {

@@ -88,27 +88,30 @@ t.test('a read that is not urgent waits for the next tick, or for an urgent read
   t.same([rounds.length, served], [2, ['first', 'second', 'urgent']])
 })
 
-t.test('a read that timed out in a stall does not fail the next read of its turn', async (t) => {
-  const timeouts: (() => void)[] = []
-  const clock: Clock = {
-    monotonicMs: () => 0,
-    wallMs: () => 0,
-    after: (_delayMs, fire) => {
-      timeouts.push(fire)
-      return { cancel: () => undefined }
-    },
-    atEndOfLoopTurn: () => undefined,
-  }
-  const reads: Reads = new Reads(
-    clock,
-    (id) => reads.onReady(id, index(1)),
-    () => index(1),
-    () => true,
-  )
-  const stalled = reads.barrier()
-  timeouts[0]?.()
-  await t.rejects(stalled, { code: 'JGD_NO_QUORUM' })
-  const next = reads.barrier()
-  reads.onTick()
-  await t.resolves(next)
-})
+t.test(
+  'a read that timed out does not fail the next read in the same event loop turn',
+  async (t) => {
+    const timeouts: (() => void)[] = []
+    const clock: Clock = {
+      monotonicMs: () => 0,
+      wallMs: () => 0,
+      after: (_delayMs, fire) => {
+        timeouts.push(fire)
+        return { cancel: () => undefined }
+      },
+      atEndOfLoopTurn: () => undefined,
+    }
+    const reads: Reads = new Reads(
+      clock,
+      (id) => reads.onReady(id, index(1)),
+      () => index(1),
+      () => true,
+    )
+    const stalled = reads.barrier()
+    timeouts[0]?.()
+    await t.rejects(stalled, { code: 'JGD_NO_QUORUM' })
+    const next = reads.barrier()
+    reads.onTick()
+    await t.resolves(next)
+  },
+)

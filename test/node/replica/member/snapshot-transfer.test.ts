@@ -182,7 +182,7 @@ t.test('another leader may continue a transfer with pieces of another size', asy
   t.same(
     last.map(({ body }) => body['at']),
     [2000, 3400, 5100],
-    'from the byte at which the transfer broke off',
+    'the transfer resumes at the byte where it was interrupted',
   )
   t.same(await receiver.readAll(), content)
 })
@@ -231,7 +231,7 @@ t.test('between different releases a snapshot is sent whole, from the start', as
   t.equal(
     await send(receiver.dial([{ call: 4, arrives: true }], answerAsOlder)),
     'ok',
-    'to an older member',
+    'the transfer to a member of an older release succeeds',
   )
   t.equal(receiver.arrivedPieces(), 3 + pieces.length)
   t.same(await receiver.readAll(), concat(pieces))
@@ -425,7 +425,7 @@ t.test('a partial snapshot is dropped once the log has caught up with it', async
   applied = 39
   receiver.snapshots.writeIfDue(0)
   await waitBriefly()
-  t.equal(await countPartFiles(), 1, 'it would still be useful')
+  t.equal(await countPartFiles(), 1, 'the partial snapshot is kept while it is ahead of the log')
   applied = 40
   receiver.snapshots.writeIfDue(0)
   await waitBriefly()

@@ -30,10 +30,10 @@ t.test(
     t.ok(large > 100_000, `${large} entries: a large state is not written every ten thousand`)
     // In memory, an entry takes 256 bytes more than its content.
     t.ok(large * (350 + 256) < 65 * mib, 'but it is written after at most 64 MiB of log')
-    t.equal(entriesBetween(mib, 500 * mib), 64, 'large entries')
+    t.equal(entriesBetween(mib, 500 * mib), 64, '64 entries of 1 MiB reach the limit')
     t.ok(
       entriesBetween(1, 500 * mib) < 270_000,
-      'small entries, which cost more memory than their bytes',
+      'tiny entries reach the limit through their overhead in memory',
     )
   },
 )

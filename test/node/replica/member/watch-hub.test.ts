@@ -195,7 +195,7 @@ t.test('each reader gets every change once and in order, or a compaction error',
           t.same(
             reader.received,
             expected.slice(0, reader.received.length),
-            'no gap before the end',
+            'no change is missing before the compaction error',
           )
           t.ok(
             reader.reached + 1 < fixture.store.compactRevision,
@@ -315,16 +315,19 @@ t.test('a slow reader gets only the latest progress notification', async (t) => 
   )
 })
 
-t.test('watchers of the same events share them, and others get only their own', async (t) => {
-  const fixture = new HubFixture()
-  const { signal } = new AbortController()
-  const ranges = [{ key: 'a/', rangeEnd: 'a0' }, { key: 'a', rangeEnd: 'b' }, { key: 'a/2' }]
-  const firsts = ranges.map((keys) =>
-    fixture.hub.watch({ ...keys, fromRevision: revision(1) }, signal).next(),
-  )
-  fixture.apply(transaction(['b', 'a/2', 'a/1'].map((name) => put(name, ''))))
-  const [prefix, span, single] = (await Promise.all(firsts)).map(({ value }) => value.events)
-  t.equal(prefix, span)
-  t.equal(prefix.length, 2)
-  t.same(single, [prefix[1]])
-})
+t.test(
+  'watchers that match the same events share one array, and others get a subset',
+  async (t) => {
+    const fixture = new HubFixture()
+    const { signal } = new AbortController()
+    const ranges = [{ key: 'a/', rangeEnd: 'a0' }, { key: 'a', rangeEnd: 'b' }, { key: 'a/2' }]
+    const firsts = ranges.map((keys) =>
+      fixture.hub.watch({ ...keys, fromRevision: revision(1) }, signal).next(),
+    )
+    fixture.apply(transaction(['b', 'a/2', 'a/1'].map((name) => put(name, ''))))
+    const [prefix, span, single] = (await Promise.all(firsts)).map(({ value }) => value.events)
+    t.equal(prefix, span)
+    t.equal(prefix.length, 2)
+    t.same(single, [prefix[1]])
+  },
+)

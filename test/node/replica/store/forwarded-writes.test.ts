@@ -38,13 +38,13 @@ t.test('the largest transaction response fits into a frame', async (t) => {
   for (let from = 0; from < 100; from += 1) {
     small.write(...Array.from({ length: 512 }, (_, i): Operation => put(`${from}.${i}`, '')))
   }
-  t.ok(bytesOf(small) < maxFrameBytes, 'rows of small keys')
-  // Three bytes for each UTF-16 unit, which is the maximum.
+  t.ok(bytesOf(small) < maxFrameBytes, 'a response with many short keys fits')
+  // The euro sign takes three bytes in UTF-8, which is the maximum for one UTF-16 code unit.
   const long = new TestStore()
   for (let n = 0; n < 1000; n += 1) {
     long.write(put('\u20ac'.repeat(maxKeyLength - 4) + String(n).padStart(4, '0'), ''))
   }
-  t.ok(bytesOf(long) < maxFrameBytes, 'rows of the longest keys')
+  t.ok(bytesOf(long) < maxFrameBytes, 'a response with the longest keys fits')
 })
 
 t.test(

@@ -3,7 +3,7 @@ import { SeededRandom } from '../../../../src/base/random.ts'
 import { FreshnessCheck, upToDateMs } from '../../../../src/node/replica/store/freshness-check.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 
-/** The part of a member that reports the age of its copy. */
+/** A fake Raft member that reports how stale its copy of the store is. `respond` settles its pending read barriers. */
 class TestMember {
   staleForMs = 0
   readonly #waiting: { readonly resolve: () => void; readonly reject: (error: Error) => void }[] =
@@ -48,7 +48,7 @@ t.test('a local copy that keeps up is checked occasionally, and only on demand',
   const { time, replica, freshness, caughtUp } = newCheck()
   const own = replica.own
   await time.runFor(10_000)
-  t.equal(own.requests, 0, 'no caller asked')
+  t.equal(own.requests, 0, 'no check runs before the first call')
   for (let n = 0; n < 5; n += 1) t.ok(freshness.isUpToDate())
   t.equal(own.requests, 1)
   own.respond('resolve')
@@ -64,17 +64,17 @@ t.test('a local copy that keeps up is checked occasionally, and only on demand',
 t.test('a member that gets heartbeats but cannot read is not up to date', async (t) => {
   const { time, replica, freshness, caughtUp, refreshed } = newCheck()
   const own = replica.own
-  t.ok(freshness.isUpToDate(), 'not known yet')
+  t.ok(freshness.isUpToDate(), 'the copy is assumed to be up to date at first')
   await time.runFor(upToDateMs + 1)
   t.notOk(freshness.isUpToDate(), 'the linearizable read has no response yet')
   own.respond('reject')
   await time.runFor(upToDateMs + 1)
   t.notOk(freshness.isUpToDate())
-  t.equal(own.requests, 2, 'it asks again by itself')
+  t.equal(own.requests, 2, 'the read is retried automatically')
   own.respond('resolve')
   await time.runFor(1)
   t.ok(freshness.isUpToDate())
-  t.equal(refreshed(), 1, 'everything that follows the copy has caught up')
+  t.equal(refreshed(), 1, 'the caches that are derived from the copy were refreshed')
   t.equal(caughtUp(), 1, 'the connections that were accepted meanwhile are checked')
 })
 

@@ -24,7 +24,7 @@ t.test('one read confirms to all callers that the copy is recent', async (t) => 
   await time.runUntilSettled(both, 100)
   await time.runFor(900)
   await copy.refresh(1000)
-  t.equal(reads.length, 1, 'it is recent enough')
+  t.equal(reads.length, 1, 'no new read is sent while the last one is recent enough')
   await time.runFor(200)
   const third = copy.refresh(1000)
   t.equal(reads.length, 2)

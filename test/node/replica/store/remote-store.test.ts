@@ -59,7 +59,7 @@ t.test('a node that is shutting down does not retry a failed request', async (t)
   t.equal(requests, 1)
 })
 
-/** Simulated time: each wait ends at once, and its duration counts as passed. */
+/** A fake clock: each timer fires at once, and advances the time by its delay. */
 function fastClock(): Clock {
   let nowMs = 0
   return {

@@ -2,8 +2,8 @@
  * Damages sectors that are already durable. Either a sector contains random bytes, or a write went to the
  * wrong sector, and the intended sector contains zeros.
  *
- * In the log, only sectors before the last valid frame are damaged. If the last frame is lost, a reader
- * cannot know whether the disk ever received it.
+ * In the log, only sectors before the last valid frame are damaged. Damage to the last frame would be undetectable: a
+ * reader cannot tell it from a write that never reached the disk.
  */
 import { concat } from '../../../../src/base/encoding/bytes.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'

@@ -19,7 +19,10 @@ export class FileNode {
   #view = new Content()
   #durable = new Content()
   #unsynced: Change[] = []
-  /** The number of changes that were removed from `#unsynced`. Marks include it, so that they stay valid. */
+  /**
+   * The number of changes that were removed from `#unsynced`. `mark()` adds it, so that a returned position stays valid
+   * when changes are removed.
+   */
   #resolvedCount = 0
 
   get length(): number {
@@ -46,7 +49,7 @@ export class FileNode {
     this.#addChange({ kind: 'truncate', length })
   }
 
-  /** Marks the current point in the list of changes, for `sync`. */
+  /** Returns the current position in the list of changes, to pass to `sync` later. */
   mark(): number {
     return this.#resolvedCount + this.#unsynced.length
   }

@@ -1,6 +1,6 @@
 /**
  * Simulated directories: the entries that processes see, the entries that are durable on disk, and the journal of
- * changes between them.
+ * changes that are not durable yet.
  */
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import { DiskError } from '../../../../src/ports/files/disk.ts'
@@ -71,7 +71,7 @@ export class DirectoryNode {
   }
 }
 
-/** The entry `name` of `directory` now refers to `node`; undefined when it was removed. */
+/** The entry `name` of `directory` now refers to `node`. `node` is undefined if the entry was removed. */
 export interface NameChange {
   readonly directory: DirectoryNode
   readonly name: string

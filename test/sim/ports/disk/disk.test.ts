@@ -1,4 +1,4 @@
-/** The simulated disk must be able to lose all data that the `Disk` port does not guarantee. */
+/** The simulated disk must be able to lose any data whose durability the interface `Disk` does not guarantee. */
 import t from 'tap'
 import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { SeededRandom } from '../../../../src/base/random.ts'

@@ -29,7 +29,7 @@ export class SimulatedImages {
   totalBytes = diskBytes
   /** Disk space used by anything other than images. */
   otherBytes = 0
-  /** Each image takes `inodesPerImage` inodes. */
+  /** The number of inodes on the disk. Each image takes `inodesPerImage` of them. */
   totalInodes = 1_000_000
   otherInodes = 0
   /** True when the engine refuses to remove any image. */

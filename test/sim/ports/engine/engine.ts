@@ -38,7 +38,7 @@ export interface SimulatedEngineOptions {
   readonly registry?: readonly string[]
 }
 
-/** The fields that `running` exposes must be changed through `#update`. */
+/** Change a container's facts only through `#update`, which clears the cached list `SimulatedEngine.running`. */
 interface SimulatedContainer {
   readonly id: string
   readonly name: string
@@ -88,10 +88,10 @@ export class SimulatedEngine implements Containers {
   readonly #subscribers = new Set<Subscriber>()
   readonly #waiters = new Set<() => void>()
   #isUp = true
-  /** Invariant: at most `downloadsMax`. */
+  /** The number of downloads in progress. Invariant: at most `downloadsMax`. */
   #downloads = 0
   #hangMode: 'never' | 'changes' | 'always' = 'never'
-  /** Increases whenever the engine goes down. Calls that began earlier fail. */
+  /** Increases whenever the engine goes down. A call that began in an earlier epoch fails. */
   #epoch = 0
   /** Increases whenever the engine goes down together with its containers. */
   #instance = 1
@@ -101,15 +101,15 @@ export class SimulatedEngine implements Containers {
   readonly #volumes = new Map<string, Set<string>>()
   /** The disk that currently holds the engine's data directory. */
   #volumesDisk = 'first'
-  /** Invariant: undefined, or the current value of `running`, which tests read after every event. */
+  /** Caches `running`, because tests read that list after every event. Undefined after a container has changed. */
   #running: readonly ContainerFacts[] | undefined
   /** The number of container starts so far, for tests. */
   starts = 0
   /** The offset by which the machine's wall clock was stepped. It is added to the timestamps of output lines. */
   wallStepMs = 0
   /**
-   * The longest delay before a container list is returned, and so its maximum staleness. Docker has such delays while
-   * its inspections wait for a lock.
+   * The longest delay between reading the container list and returning it. The list can be stale by this much. Docker
+   * has such delays while its inspections wait for a lock.
    */
   listDelayMsMax = 0
 
@@ -274,7 +274,9 @@ export class SimulatedEngine implements Containers {
     this.#remove(id)
   }
 
-  /** The containers that run, even while the engine is down. Invariants check them. */
+  /**
+   * The running containers, for the simulation's invariant checks. Unlike `list`, this works while the engine is down.
+   */
   get running(): readonly ContainerFacts[] {
     this.#running ??= [...this.#containers.values(), ...this.#hiddenContainers.values()]
       .filter(({ state }) => state === 'running')
@@ -485,7 +487,7 @@ export class SimulatedEngine implements Containers {
     })
   }
 
-  /** The counters of a running container. A test replaces this function to put a load on containers. */
+  /** Returns the memory and CPU usage of a running container. A test replaces this function to simulate load. */
   usageSince: (startedAtMs: number, nowMs: number, id: string) => ResourceUsage = usageSince
 
   async usage(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>> {

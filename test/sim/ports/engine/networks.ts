@@ -39,7 +39,7 @@ export class SimulatedNetworks implements Networks {
 const refuse = (): Promise<never> =>
   Promise.reject(new JangadaError('JGD_NOT_FOUND', 'there are no blobs'))
 
-/** For an agent whose units use no blobs. */
+/** A stub for an agent whose units use no blobs (archives that the cluster stores, such as files to mount). */
 export const noBlobs: AgentBlobs = {
   read: refuse,
   loadImage: refuse,

@@ -21,12 +21,12 @@ export class SimulatedOutput {
     this.#lines = lastItems(this.#lines, keptLines)
   }
 
-  /** Must be called when the result of `mayContinue` changes. */
+  /** Call this whenever the `mayContinue` callback of a `read` would return a different result. */
   wakeReaders(): void {
     for (const listener of Array.from(this.#listeners)) listener()
   }
 
-  /** Calls `listener` once. */
+  /** Calls `listener` once, at the next printed line or `wakeReaders` call. */
   watch(listener: () => void, signal: AbortSignal): void {
     const forget = (): void => {
       this.#listeners.delete(notify)
@@ -40,7 +40,7 @@ export class SimulatedOutput {
     signal.addEventListener('abort', forget)
   }
 
-  /** With `follow`, it waits for lines while `mayContinue` returns true. */
+  /** Yields the lines in batches. With `follow`, it then waits for new lines as long as `mayContinue` returns true. */
   async *read(
     { tail = Infinity, sinceUs = 0, follow }: LogOptions,
     signal: AbortSignal,

@@ -1,6 +1,6 @@
 import type { Volumes } from '../../../../src/ports/engine/volumes.ts'
 
-/** For an agent whose images declare no volumes. */
+/** A stub for an agent whose images declare no volumes. */
 export const noVolumes: Volumes = {
   declaredBy: async () => [],
   list: async () => [],

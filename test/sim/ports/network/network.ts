@@ -46,7 +46,10 @@ class NetworkHost {
   readonly paths = new Map<string, NetworkPath>()
 }
 
-/** One direction between two hosts. A connection keeps its paths, because it reads them several times per packet. */
+/**
+ * One direction between two hosts. A connection caches its two path objects, because it reads them several times per
+ * packet.
+ */
 export class NetworkPath {
   readonly from: NetworkHost
   readonly to: NetworkHost

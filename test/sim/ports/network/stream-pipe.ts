@@ -3,10 +3,10 @@
  * While the network path is cut, data waits. It arrives a short time after the path works again, as with
  * retransmissions.
  *
- * One thing differs from TCP: a Raft frame may arrive twice, or after frames that were written later, with
- * the probabilities of the path. This is possible in reality because two members have several connections.
- * They are read in varying order, and a frame that is resent after a connection broke may
- * arrive twice.
+ * One thing differs from TCP: a Raft frame may arrive twice, or after frames that were written later. The path's
+ * `PathQuality` sets both probabilities. This is possible in reality because two members have several connections. The
+ * receiver reads those connections in varying order, and a frame that is resent after a connection broke may arrive
+ * twice.
  */
 import { frameKind } from '../../../../src/node/wire/kinds.ts'
 import type { NetworkPath, SimulatedNetwork } from './network.ts'
@@ -32,7 +32,7 @@ export interface PipeOptions {
 const retransmitMs = 200
 /**
  * Linux closes a connection after 15 retransmissions, about 924 s. A simulated connection breaks after more
- * than five losses in a row, so that this happens in the simulation too.
+ * than five losses in a row, so that packet loss sometimes breaks connections in the simulation too.
  */
 const lossesInARowMax = 5
 const giveUpMs = 924_000

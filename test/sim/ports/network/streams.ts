@@ -132,7 +132,8 @@ export class SimulatedStreams implements PeerStreams {
   }
 
   /**
-   * The host's address has changed: no data arrives on any of its connections, and neither side is notified.
+   * Simulates a change of the host's address: no more data arrives on any of its connections, and neither side is
+   * notified.
    */
   loseConnections(): void {
     for (const end of this.#ends) end.loseConnection()
@@ -247,7 +248,7 @@ export class SimulatedStreams implements PeerStreams {
     }
   }
 
-  /** Breaks every stream with `host`, as when a firewall loses its connection table. */
+  /** Breaks every stream with `host`, as when a firewall loses its connection tracking table. */
   breakStreamsWith(host: string): void {
     for (const end of [...this.#ends]) {
       if (end.remoteHost === host) end.reset('connection reset')
@@ -454,7 +455,7 @@ class StreamEnd implements Stream {
     }
   }
 
-  /** Sends a reset. A lost reset is not sent again. A paused host receives it when it resumes. */
+  /** Sends a TCP reset. A lost reset is not sent again. A paused host receives it when it resumes. */
   sendReset(): void {
     if (this.#isLost) return
     const remote = this.#remote

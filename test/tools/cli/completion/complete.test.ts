@@ -1,4 +1,7 @@
-/** The candidates of `jangada __complete`. `real-shells.test.ts` shows that the shells insert them. */
+/**
+ * The completion candidates that `jangada __complete` prints for the shell. `real-shells.test.ts` shows that the shells
+ * insert them.
+ */
 import { writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import path from 'node:path'
@@ -19,7 +22,7 @@ import { makeTestCluster, simulateAgents } from '../fixture.ts'
 
 async function setUp(t: Test) {
   const cluster = await makeTestCluster(t)
-  /** The candidates without descriptions, and `<files>` or `<directories>`. */
+  /** Returns the candidates without descriptions, followed by `<files>` or `<directories>` if paths are offered too. */
   const complete = async (line: string, changes: Partial<CliEnvironment> = {}): Promise<string> => {
     const { code, out, err } = await cluster.jangada(['__complete', `jangada ${line}`], changes)
     if (code !== 0 || err !== '') t.fail(`${line}: exit code ${code}: ${err}`)
@@ -112,21 +115,24 @@ t.test('a parameter that is described as a file or a directory completes paths',
   )
 })
 
-t.test('names come from the cluster that the typed options choose', async (t) => {
-  const { jangada, complete } = await setUp(t)
-  const lab = await setUp(t)
-  await lab.submit('lab.service', 'other.service')
-  const endpoint = `unix://${lab.socket}`
-  await jangada(['context', 'add', 'lab', '--endpoint', endpoint])
-  t.equal(await complete('stop '), '')
-  t.equal(await complete('--context lab stop l'), 'lab.service')
-  t.equal(await complete(`stop --endpoint=${endpoint} l`), 'lab.service')
-  t.equal(await complete('stop --context l'), 'lab local')
-  t.equal(await complete('context use la'), 'lab')
-  t.equal(await complete('context add la'), '')
-  lab.files.set('limited', (await lab.jangada('token --scope read --units lab*')).out)
-  t.equal(await lab.complete('stop --token-file limited '), 'lab.service')
-})
+t.test(
+  'names are completed from the cluster that --context or --endpoint on the line selects',
+  async (t) => {
+    const { jangada, complete } = await setUp(t)
+    const lab = await setUp(t)
+    await lab.submit('lab.service', 'other.service')
+    const endpoint = `unix://${lab.socket}`
+    await jangada(['context', 'add', 'lab', '--endpoint', endpoint])
+    t.equal(await complete('stop '), '')
+    t.equal(await complete('--context lab stop l'), 'lab.service')
+    t.equal(await complete(`stop --endpoint=${endpoint} l`), 'lab.service')
+    t.equal(await complete('stop --context l'), 'lab local')
+    t.equal(await complete('context use la'), 'lab')
+    t.equal(await complete('context add la'), '')
+    lab.files.set('limited', (await lab.jangada('token --scope read --units lab*')).out)
+    t.equal(await lab.complete('stop --token-file limited '), 'lab.service')
+  },
+)
 
 t.test('services come from the Compose file, or from the named project', async (t) => {
   const { node, jangada, complete } = await setUp(t)
@@ -146,15 +152,18 @@ t.test('a machine with a hostile name is offered by its id', async (t) => {
   t.same((await complete('drain ')).split(' ').toSorted(), [ids.n2.slice(0, 8), 'n1'].toSorted())
 })
 
-t.test('a long list is cut, and its common prefix stays the same', async (t) => {
-  const { node, complete } = await setUp(t)
-  for (let n = 0; n < 1100; n += 1) {
-    node.store.put(machine(machineId(n.toString(16).padStart(32, '0')), `rack-a-${n}`))
-  }
-  node.store.put(machine(ids.n2, 'rack-b'))
-  const words = (await complete('drain rack')).split(' ')
-  t.same([words.length, words.at(-1)], [1000, 'rack-b'])
-})
+t.test(
+  'a long list is truncated without changing the common prefix of its candidates',
+  async (t) => {
+    const { node, complete } = await setUp(t)
+    for (let n = 0; n < 1100; n += 1) {
+      node.store.put(machine(machineId(n.toString(16).padStart(32, '0')), `rack-a-${n}`))
+    }
+    node.store.put(machine(ids.n2, 'rack-b'))
+    const words = (await complete('drain rack')).split(' ')
+    t.same([words.length, words.at(-1)], [1000, 'rack-b'])
+  },
+)
 
 t.test('a cluster that does not answer gives no names, and no message', async (t) => {
   const { node, files, complete } = await setUp(t)

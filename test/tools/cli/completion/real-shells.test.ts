@@ -1,4 +1,7 @@
-/** A user presses Tab in Debian's bash, zsh and fish, on a terminal. The binary asks a real node for the names. */
+/**
+ * A user presses Tab in Debian's bash, zsh and fish, on a terminal. The binary fetches the names of units and machines
+ * from a real node.
+ */
 import { execFileSync, spawn } from 'node:child_process'
 import { EventEmitter, once } from 'node:events'
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -42,8 +45,8 @@ const silentNode = createServer((connection) => connection.resume()).listen(inHo
 t.teardown(() => void silentNode.close())
 
 /**
- * Each shell gets a function `jangada` that prints its arguments, so Enter shows what Tab has inserted. The
- * scripts run the binary, because they use `command jangada`.
+ * Each shell gets a function `jangada` that prints its arguments, so Enter shows what Tab has inserted. The completion
+ * scripts still run the real binary, because `command jangada` bypasses the function.
  */
 const posixSetUp = `jangada() { printf '<%s>' "$@"; echo ' ran'; }; PS1='ready> '`
 const shells = {
@@ -96,7 +99,7 @@ async function openShell(t: Test, [program, setUp]: readonly [string, string]) {
   return type
 }
 
-/** The keys, and the last argument that the command then gets. */
+/** Each case has the typed keys, and the last argument that the command gets after completion. */
 const cases = [
   ['unit-f\t', 'unit-files'],
   ['kv lease gr\t', 'grant'],

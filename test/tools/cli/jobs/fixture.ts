@@ -1,4 +1,7 @@
-/** Runs the commands of jobs against a node without a leader. The tests write the records of the leader. */
+/**
+ * Runs the `jangada job` commands against a node whose leader controllers do not run. The tests write the records that
+ * those controllers would write.
+ */
 import type { Test } from 'tap'
 import type { JobRow } from '../../../../src/base/units/jobs.ts'
 import { rowCount } from '../../../../src/core/jobs/table.ts'
@@ -13,7 +16,7 @@ export interface JobsCluster extends TestCluster {
   readonly node: JobsNode
 }
 
-/** The commands find the file `load.service`. */
+/** Creates a test cluster in which the commands can read a local unit file `load.service`. */
 export async function makeJobsCluster(
   t: Test,
   apiChanges: Partial<ApiContext> = {},
@@ -25,7 +28,7 @@ export async function makeJobsCluster(
   return { ...cluster, node: { ...cluster.node, blobs } }
 }
 
-/** The values of all rows, as the leader would read them. */
+/** The rows of a job's parameter table, as the leader would read them. The job runs once for each row. */
 export async function rowsOf(node: JobsNode, job: string): Promise<JobRow['values'][]> {
   const { spec } = (await recordOf(node, job))!
   const [reader, rows] = [new TableReader(node.blobs, spec), [] as JobRow['values'][]]

@@ -14,7 +14,7 @@ import { pipedTerminal } from '../fixture.ts'
 import { startProgram } from '../program.ts'
 import { makeJobsCluster, rowsOf } from './fixture.ts'
 
-/** The bytes of a file, in one chunk. Standard input arrives byte by byte in these tests. */
+/** Makes any opened file return `content` in one chunk. Standard input, in contrast, arrives byte by byte here. */
 const asFile = (content: string | Uint8Array): Partial<CliEnvironment> => ({
   openFile: async () => ({
     bytes: 0,
@@ -24,7 +24,7 @@ const asFile = (content: string | Uint8Array): Partial<CliEnvironment> => ({
   }),
 })
 
-/** Each pause of the command runs the next step, and takes three seconds. */
+/** Each time the command sleeps, the next of `steps` runs and the clock advances by three seconds. */
 function stepping(...steps: readonly (() => unknown)[]): Partial<CliEnvironment> {
   let pauses = 0
   return { sleep: async () => void (await steps[pauses++]?.()), monotonicMs: () => 3000 * pauses }
@@ -99,7 +99,7 @@ t.test('"stop" waits until the containers have exited', async (t) => {
   t.match(err, 'warning: containers of the job may still run on lost machines: n2\n')
 })
 
-t.test('a template of the cluster is the file of a job, and its warnings are shown', async (t) => {
+t.test('a job can use a stored template as its unit file, and warnings are shown', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   await node.ask('PUT', '/v1/units/frame@.service', { file: unitFile('busybox', 'Restart=always') })
   t.match(await jangada('job start frame -d'), {
@@ -129,7 +129,7 @@ t.test('tables are read as CSV or as JSON lines', async (t) => {
   ])
 })
 
-t.test('a faulty table is refused with its line, and starts nothing', async (t) => {
+t.test('a faulty table is refused with the line number, and starts nothing', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   for (const [content, message] of [
     ['', 'people:1: the table is empty'],
@@ -221,7 +221,7 @@ t.test(
     const { code, err } = await jangada('job start load', { ...steps, signal: interrupt.signal })
     t.equal(code, 130)
     t.match(err, /load@1.service has no machine: .*disk=tape[^]*jangada why load@1.service/)
-    t.notMatch(err, '\r', 'a log gets whole lines')
+    t.notMatch(err, '\r', 'without a terminal, progress is printed as whole lines')
     t.equal((await recordOf(node, 'load'))?.desired, 'running')
     const end = stepping(() => changeStatus(node, 'load', { state: 'stopped' }))
     t.match(await jangada('job stop load', end), { code: 0, out: 'load stopped' })
@@ -231,7 +231,7 @@ t.test(
   },
 )
 
-t.test('the CSV has the table, the outcome, and a column for each small text', async (t) => {
+t.test('the CSV has the parameters, the outcome, and a column per small text file', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   await jangada('job start load -d --table t', asFile('NAME,status\n"A,B",new\nC,old\n'))
   const file = (name: string, text: string) => ({ name, bytes: utf8(text) })

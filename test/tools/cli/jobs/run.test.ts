@@ -15,7 +15,10 @@ import { makeJobsCluster } from './fixture.ts'
 const unit = 'once@1.service'
 type Exec = ApiContext['unitExec']
 
-/** Each of `starts` is one start of the container. Before the first one, the instance waits on n1. */
+/**
+ * Each of `starts` simulates one start of the container. Before the first, the job's unit waits on n1 for the client to
+ * attach.
+ */
 async function withInstance(t: Test, ...starts: readonly Exec[]) {
   let [count, nowMs] = [0, 0]
   const { node, jangada } = await makeJobsCluster(t, {
@@ -142,7 +145,7 @@ t.test('a command that has succeeded does not run again if its result is lost', 
   t.same(await run('--attempts 2 busybox'), { code: 0, out: 'all', err: '' })
 })
 
-t.test('a command that has read its input is not repeated without it', async (t) => {
+t.test('a command that has consumed its standard input is not retried', async (t) => {
   const { run, waitOn } = await withInstance(t, async function* (_target, _command, input) {
     yield { kind: 'stdout', bytes: utf8('>') }
     for await (const item of input) if (item.kind === 'end') break

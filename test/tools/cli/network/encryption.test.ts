@@ -8,7 +8,7 @@ const plain = (name: string, reason: PlainReason) => ({
   overlay: { isEncrypted: false, reason },
 })
 
-t.test('the status has no line for a cluster that does not use the overlay', async (t) => {
+t.test('the status has no encryption line if no machine uses the overlay network', async (t) => {
   t.equal(encryptionText([{ name: 'n1' }]), undefined)
 })
 

@@ -1,4 +1,4 @@
-/** The output of the demo, and whether its rack is kept at the end. */
+/** The output of the demo, and whether its rack (the local test cluster) is kept at the end. */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
@@ -70,7 +70,7 @@ t.test('the arguments of the demo are parsed', (t) => {
 
 t.test('a failed blank-machine step suggests --no-blank; --keep keeps the cluster', (t) => {
   const step = (name: string, ok = true) => ({ name, ok, seconds: 1 })
-  // The step `logs` reads the output of a unit on the blank machine.
+  // The step `logs` reads the output of a unit on the blank machine, which boots over the network.
   const outcomes = [step('build'), step('rack'), step('blank'), step('logs', false)]
   const kept = endingOf(outcomes, { keep: true, rack: 'jgd' })
   t.equal(kept.mustRemoveRack, false)

@@ -1,4 +1,4 @@
-/** Checks that the locations of containers obey the placement rules in their unit files. */
+/** Tests the demo's check that containers run where the placement rules in their unit files allow. */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
