@@ -332,6 +332,13 @@ export function approve(
 export const awaitsOperator = (admission: AdmissionRecord): boolean =>
   admission.state === 'pending' || admission.newKeyRequest !== undefined
 
+/** Whether a new key waits for an operator, although the machine has since registered again with its admitted key. */
+export const hasObsoleteKeyRequest = (
+  { newKeyRequest, keyHash }: AdmissionRecord,
+  machine: MachineRecord | undefined,
+): boolean =>
+  newKeyRequest !== undefined && machine?.status === 'ready' && machine.keyHash === keyHash
+
 /**
  * Maps each MAC address to an admission. A machine can report any MAC address, so admitted machines take precedence
  * over pending ones, and pending ones over refused ones. Within each of these groups the latest request wins, because a

@@ -6,7 +6,12 @@ import { admissions, clusterSettings, machines } from '../../core/records/keyspa
 import { adviseOnDisks, eraseCommand, permissionFor } from '../../core/disks/decide-disk.ts'
 import type { DiskPermission } from '../../core/records/schemas/machine.ts'
 import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
-import { approve, awaitsOperator, permissionForNewKey } from '../../core/trust/admission.ts'
+import {
+  approve,
+  awaitsOperator,
+  hasObsoleteKeyRequest,
+  permissionForNewKey,
+} from '../../core/trust/admission.ts'
 import { type Profile, profileInForce } from '../../core/netboot/profiles/profile.ts'
 import { hardwareOf, readProfileOf } from '../cluster-state/machine-profile.ts'
 import { putEvent } from '../cluster-state/events.ts'
@@ -53,6 +58,7 @@ export interface AdmitOptions {
  * Approves the machine that asks for admission as `machineId`. Idempotent. Rejects with JGD_NOT_FOUND when there is
  * no such request, with JGD_CONFLICT when its key differs from `options.keyHash` or data would be deleted without a
  * confirmation, and with JGD_NO_DISK.
+ * Rejects with JGD_MACHINE_LIVE when the approval would replace the key of a ready machine.
  */
 export function admit(
   context: OperatorContext,
@@ -73,6 +79,7 @@ export function admit(
         },
       )
     }
+    await requireCurrentRequest(store, found.value)
     const { disk } = options
     const { diskPermission, roleCeiling } = disk
       ? { diskPermission: requireDiskPermission(found.value, disk), roleCeiling: 'voter' as const }
@@ -88,6 +95,18 @@ export function admit(
       message: `${value.name} was approved`,
     })
     return value.state === 'joined' ? withRoleCeiling(store, value, approved) : approved
+  })
+}
+
+async function requireCurrentRequest(
+  store: RecordStore,
+  admission: AdmissionRecord,
+): Promise<void> {
+  const machine = await readRecord(store, machines, admission.machineId)
+  if (!hasObsoleteKeyRequest(admission, machine?.value)) return
+  const message = `${admission.name} is ready again with its admitted key, and a new key would cut it off`
+  throw new JangadaError('JGD_MACHINE_LIVE', message, {
+    hint: 'it needs no admission; the cluster deletes the request of the new key within a minute',
   })
 }
 

@@ -5,15 +5,24 @@
  */
 import { describeError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
-import { crashes, events, nonces, units } from '../../core/records/keyspace.ts'
+import {
+  admissions,
+  crashes,
+  events,
+  machines,
+  nonces,
+  units,
+} from '../../core/records/keyspace.ts'
 import { rangesToDelete } from '../../core/records/latest.ts'
 import { isObsolete } from '../../core/placement/constraints/crash-loop.ts'
 import type { Operation } from '../../core/store/types.ts'
+import { hasObsoleteKeyRequest } from '../../core/trust/admission.ts'
 import { sleep } from '../../ports/clock.ts'
 import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { sweepDirectories } from '../cluster-state/etcd-v2-sweep.ts'
+import { listRecords } from '../cluster-state/follow.ts'
 import { findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
-import { unchanged } from '../cluster-state/record-access.ts'
+import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 
 const roundEveryMs = 60_000
@@ -81,6 +90,7 @@ export class Housekeeping {
         await this.#deleteOldRecords()
         await this.#compactHistory()
         await this.#finishRemovals()
+        await this.#deleteObsoleteKeyRequests()
         this.#nextSweepKey = await sweepDirectories(this.#context.store, this.#nextSweepKey)
       } catch (error) {
         this.#context.log.debug('housekeeping failed; trying again later', {
@@ -112,6 +122,23 @@ export class Housekeeping {
       await this.#context.store.transact({
         compare: [unchanged(machine.key, machine), unchanged(admission.key, admission)],
         then: revocationOf(this.#context, machine.value, remaining),
+        otherwise: [],
+        term: this.#leaderTerm.term,
+      })
+    }
+  }
+
+  /** A machine whose disk was late or damaged has asked for admission with a key that it no longer has. */
+  async #deleteObsoleteKeyRequests(): Promise<void> {
+    const { store } = this.#context
+    for (const stored of await listRecords(timeSlicedReader(this.#context), admissions, 'local')) {
+      const { newKeyRequest, ...admission } = stored.value
+      if (newKeyRequest === undefined) continue
+      const machine = await readLocalRecord(store, machines, admission.machineId)
+      if (!hasObsoleteKeyRequest(stored.value, machine?.value)) continue
+      await store.transact({
+        compare: [unchanged(stored.key, stored)],
+        then: [admissions.put(admission, admission.machineId)],
         otherwise: [],
         term: this.#leaderTerm.term,
       })

@@ -296,6 +296,26 @@ t.test('a machine admitted with a disk may vote, and needs approval for a new ke
   t.same(renewed.disk, {}, 'an operator has allowed another disk')
 })
 
+t.test('admitting an old request does not revoke the key of a machine that is back', async (t) => {
+  const cluster = await makeCluster(t, 'auto')
+  const [facts, onDisk] = [factsOf(27), await crypto.generateKey()]
+  await boot(cluster, await nonceFor(cluster, facts), facts, onDisk)
+  await admit(cluster.context, idOf(facts), { roleCeiling: 'voter' })
+  await recordMachine(cluster, facts, onDisk.keyHash, 'lost', { durable: true })
+
+  // The file system is damaged, so the machine asks with a new key. Then an operator repairs it.
+  cluster.shiftWall(1000)
+  const proof = { nonce: await nonceFor(cluster, facts), pin: pinOf(cluster) }
+  const restart = new AbortController()
+  const input = { addresses: addressesOf(cluster), key: await crypto.generateKey(), facts }
+  const onPending = (): void => restart.abort()
+  await t.rejects(joinWithNonce(joinDeps, proof, { ...input, onPending, signal: restart.signal }))
+  await recordMachine(cluster, facts, onDisk.keyHash, 'ready', { durable: true })
+
+  await t.rejects(admit(cluster.context, idOf(facts)), { code: 'JGD_MACHINE_LIVE' })
+  t.match(await admissionOf(cluster, facts), { state: 'joined', keyHash: onDisk.keyHash })
+})
+
 t.test(
   'a machine rejoins when its disk returns, even if another key was admitted meanwhile',
   async (t) => {

@@ -13,6 +13,7 @@ import {
   votingPreferences,
 } from '../../../src/core/records/keyspace.ts'
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
+import { readLocalRecord } from '../../../src/node/cluster-state/record-access.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { Housekeeping } from '../../../src/node/leader/housekeeping.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
@@ -154,3 +155,19 @@ for (const changes of [{}, { silent: true }] as const) {
     )
   })
 }
+
+t.test('a machine no longer waits for admission once it is back with its own key', async (t) => {
+  const { store, runRoundAt } = await startHousekeeping(t)
+  const { value: first } = (await listRecords(store, admissions, 'local'))[0]!
+  const admission = { ...first, machineId: ids.n2 }
+  const key = { keyHash: 'b'.repeat(64), publicKey: '' }
+  const newKeyRequest = { ...key, name: 'n2', address: '', requestedMs: 1 }
+  store.put(admissions.put({ ...admission, newKeyRequest }, ids.n2))
+  const admissionAfterRound = async (status: 'lost' | 'ready') => {
+    store.put(machine(ids.n2, 'n2', { status, keyHash: admission.keyHash }))
+    await runRoundAt(0)
+    return (await readLocalRecord(store, admissions, ids.n2))?.value
+  }
+  t.same(await admissionAfterRound('lost'), { ...admission, newKeyRequest })
+  t.same(await admissionAfterRound('ready'), admission)
+})
