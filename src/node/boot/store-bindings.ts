@@ -188,7 +188,7 @@ export class StoreBindings implements Bindings {
         if (!this.#mayKeepAddress(existing, subnet)) await this.#bindFreeAddress(request, existing)
         // A free address may already belong to another machine, as this node's copy may lag. So wait for the write.
         else if (this.#stateOf(existing.value, subnet.settings().leaseSeconds) === 'free') {
-          await this.#startRenewal(existing, request)
+          await this.#renewFreeAddress(request, existing, binding.address)
         }
         // Without a quorum, the machine keeps its address, because the machine may be needed to repair the cluster.
         else if (!(await this.#renew(request, existing))) return { ...binding, isExpired: false }
@@ -260,6 +260,23 @@ export class StoreBindings implements Bindings {
       poolContains(subnet.settings().pool, address) &&
       !this.#reservedOn(subnet).has(address)
     )
+  }
+
+  /** A free binding does not count towards the limits for unadmitted clients, so its client is treated like a new one. */
+  async #renewFreeAddress(
+    request: BindRequest,
+    existing: StoredBinding,
+    address: Ipv4,
+  ): Promise<void> {
+    const isNetbootClient = request.isNetbootClient || existing.value.boots === true
+    const returning = { ...request, isNetbootClient }
+    this.#requireRoomFor(returning)
+    this.#claims.set(address, returning)
+    try {
+      await this.#startRenewal(existing, returning)
+    } finally {
+      this.#claims.delete(address)
+    }
   }
 
   /** Returns false when the store does not commit the write in time. */
@@ -408,7 +425,7 @@ export class StoreBindings implements Bindings {
    * operator what to do.
    */
   #chooseAddress(request: BindRequest): Ipv4 {
-    const { mac, subnet, isNetbootClient } = request
+    const { mac, subnet } = request
     const { pool, leaseSeconds } = subnet.settings()
     const name = formatSubnet(subnet)
     const nowMs = this.#options.clock.wallMs()
@@ -421,14 +438,7 @@ export class StoreBindings implements Bindings {
     )
     const reservedAddress = parseIpv4(reservation?.value.address ?? '')
     if (reservedAddress !== undefined) return reservedAddress
-    const count = this.#countUnadmitted(subnet)
-    if (!this.#isAdmitted(mac) && !mayAddUnadmitted(pool, count, isNetbootClient)) {
-      throw this.#poolFull(
-        subnet,
-        `${count.all} machines that are not admitted hold addresses of ${name}`,
-        'admit them (jangada machines --pending), or widen the range (jangada subnets set)',
-      )
-    }
+    this.#requireRoomFor(request)
     const reserved = this.#reservedOn(subnet)
     const address = chooseAddress(
       pool,
@@ -441,6 +451,18 @@ export class StoreBindings implements Bindings {
       subnet,
       `DHCP has no free address on ${name}`,
       'widen the range (jangada subnets set), or free addresses (jangada leases ls)',
+    )
+  }
+
+  /** Throws JGD_POOL_FULL if the client is not admitted, and such clients already use their share of the range. */
+  #requireRoomFor({ mac, subnet, isNetbootClient }: BindRequest): void {
+    if (this.#isAdmitted(mac)) return
+    const count = this.#countUnadmitted(subnet)
+    if (mayAddUnadmitted(subnet.settings().pool, count, isNetbootClient)) return
+    throw this.#poolFull(
+      subnet,
+      `${count.all} machines that are not admitted hold addresses of ${formatSubnet(subnet)}`,
+      'admit them (jangada machines --pending), or widen the range (jangada subnets set)',
     )
   }
 
@@ -477,11 +499,13 @@ export class StoreBindings implements Bindings {
 
   /** The clients without admission that hold addresses of the subnet, or are about to get one. */
   #countUnadmitted(subnet: ServedSubnet): UnadmittedClients {
-    const { pool } = subnet.settings()
+    const { pool, leaseSeconds } = subnet.settings()
     const holders = this.#unadmittedHolders(subnet)
     let [all, notBooting] = [holders.boots.size, holders.notBooting]
     for (const [address, request] of this.#claims) {
-      const isCounted = this.#copy.bindingAt(address)?.value.mac === request.mac
+      const record = this.#copy.bindingAt(address)?.value
+      const isCounted =
+        record?.mac === request.mac && this.#stateOf(record, leaseSeconds) !== 'free'
       if (isCounted || !poolContains(pool, address) || this.#isAdmitted(request.mac)) continue
       all += 1
       if (!request.isNetbootClient) notBooting += 1

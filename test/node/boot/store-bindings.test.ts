@@ -588,6 +588,26 @@ t.test('50 netbooting machines still get addresses after 50 BMCs have got theirs
   readBindings(t, cluster)
 })
 
+t.test('phones that return after their leases have expired get only half the range', async (t) => {
+  const cluster = localStore()
+  const { bindings, advanceClock } = makeBootNode(t, cluster.access)
+  await runLoopTurns()
+  const countBound = async (first: number, count: number, isNetbootClient: boolean) => {
+    const results = await Promise.allSettled(
+      Array.from({ length: count }, (_, at) =>
+        bindings.bind({ mac: macNumber(first + at), isNetbootClient, subnet }),
+      ),
+    )
+    return results.filter(({ status }) => status === 'fulfilled').length
+  }
+  for (let day = 0; day < 4; day += 1) {
+    t.equal(await countBound(day * 60, 60, false), 60)
+    advanceClock(24 * hourMs)
+  }
+  t.equal(await countBound(0, 240, false), 63)
+  t.equal(await countBound(1000, 40, true), 40, 'blank machines get addresses')
+})
+
 t.test('a thousand new machines are bound in a few transactions', async (t) => {
   const cluster = localStore()
   let transactions = 0
