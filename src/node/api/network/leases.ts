@@ -27,7 +27,7 @@ import {
   leasesFreedSchema,
 } from '../operation-response-schemas.ts'
 import { type Route, route } from '../route.ts'
-import { readSubnets } from './subnets.ts'
+import { type KnownSubnet, readSubnets } from './subnets.ts'
 
 const reservationSchema = Type.Object({
   address: Type.Optional(
@@ -84,7 +84,7 @@ async function readRows(context: ApiContext): Promise<readonly LeaseRow[]> {
   const { store, clock } = context
   const bindings = await listRecords(store, bindingsByAddress, 'linearizable')
   const subnets = await readSubnets(context)
-  const leaseSecondsOf = new Map(subnets.map(({ name, settings }) => [name, settings.leaseSeconds]))
+  const subnetsByName = new Map(subnets.map((subnet) => [subnet.name, subnet]))
   const namesById = new Map(
     (await listRecords(store, machines, 'local')).map(({ value }) => [value.id, value.name]),
   )
@@ -93,7 +93,8 @@ async function readRows(context: ApiContext): Promise<readonly LeaseRow[]> {
   const rows = bindings.map(({ value }): LeaseRow => {
     const admission = admissionOf.get(value.mac)
     const isAdmitted = admission !== undefined && isApproved(admission)
-    const leaseSeconds = leaseSecondsOf.get(value.subnet) ?? defaultLeaseSeconds
+    const subnet = subnetsByName.get(value.subnet) ?? findSubnet(subnets, value.address)
+    const leaseSeconds = subnet?.settings.leaseSeconds ?? defaultLeaseSeconds
     const state = bindingState(value, { leaseSeconds, isAdmitted, nowMs: clock.wallMs() })
     return {
       address: value.address,
@@ -121,10 +122,19 @@ const leaseStates = {
   declined: 'declined',
 } as const
 
-/**
- * The bindings (records of which network card has which address) that match a MAC address or an IP address. Throws
- * JGD_BAD_REQUEST for any other text.
- */
+/** Compares addresses, not names: the prefix length of a link may have changed since a binding was written. */
+function contains({ subnet }: KnownSubnet, text: string): boolean {
+  const address = parseIpv4(text)
+  return address !== undefined && isHostIn(subnet, address)
+}
+
+/** Prefers a subnet that is served to one that only has settings. */
+function findSubnet(subnets: readonly KnownSubnet[], address: string): KnownSubnet | undefined {
+  const found = subnets.filter((subnet) => contains(subnet, address))
+  return found.find(({ nodes }) => nodes.length > 0) ?? found[0]
+}
+
+/** The bindings of a MAC address or an IP address. Throws JGD_BAD_REQUEST for any other text. */
 function selectBindings(all: readonly StoredBinding[], text: string): readonly StoredBinding[] {
   const mac = parseMac(text)
   const address = parseIpv4(text)
@@ -170,13 +180,14 @@ async function decideReservation(
     await requireNoOtherUser(context, mac, text, holder?.value)
   }
   const currentBinding = all.find(
-    ({ value }) => value.mac === mac && value.subnet === subnet && value.declinedMs === undefined,
+    ({ value }) =>
+      value.mac === mac && contains(subnet, value.address) && value.declinedMs === undefined,
   )
   const record: BindingRecord = {
     v: 1,
     mac,
     address: text,
-    subnet,
+    subnet: subnet.name,
     boundMs: own?.boundMs ?? clock.wallMs(),
     seenMs: own?.seenMs ?? 0,
     ...(own?.leaseSeconds !== undefined && { leaseSeconds: own.leaseSeconds }),
@@ -217,11 +228,9 @@ async function requireNoOtherUser(
 }
 
 /** Resolves with the subnet of the address. Rejects when DHCP can never give the address to a machine. */
-async function requireAssignableAddress(context: ApiContext, text: string): Promise<string> {
+async function requireAssignableAddress(context: ApiContext, text: string): Promise<KnownSubnet> {
   const address = parseIpv4(text)
-  const found = (await readSubnets(context)).find(
-    ({ subnet }) => address !== undefined && isHostIn(subnet, address),
-  )
+  const found = findSubnet(await readSubnets(context), text)
   if (found === undefined || address === undefined) {
     throw badRequest(`${text} is on no subnet of the cluster`, 'see jangada subnets ls')
   }
@@ -232,7 +241,7 @@ async function requireAssignableAddress(context: ApiContext, text: string): Prom
   const node = (await listRecords(context.store, machines, 'local')).find(({ value }) =>
     value.bootAddresses?.includes(text),
   )
-  if (node === undefined) return found.name
+  if (node === undefined) return found
   throw badRequest(`${text} is the address of ${node.value.name}, which serves DHCP`)
 }
 

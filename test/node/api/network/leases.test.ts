@@ -175,3 +175,17 @@ t.test('the old address of a network card stays taken until its lease expires', 
   aheadMs = link.settings().leaseSeconds * 1000
   t.equal((await dhcp.bind(request)).address, ip('10.77.0.9'))
 })
+
+t.test('a reservation replaces a lease from before the subnet was widened', async (t) => {
+  const node = await makeNodeWithLeases()
+  await node.ask('PATCH', '/v1/subnets', { subnet, settings: { router: '' } })
+  const wider = { subnet: '10.77.0.0/23', settings: { 'lease-time': '30d' } }
+  await node.ask('PATCH', '/v1/subnets', wider)
+  t.match((await list(node))[1], { mac: phone, state: 'leased' }, 'the new lease time applies')
+  await node.ask('PUT', `/v1/leases/${server}`, { address: '10.77.1.20' })
+  const { items } = await node.store.range(keyspace.bindingsByMachine.under(server), 'local')
+  t.same(
+    items.map((item) => keyspace.bindingsByMachine.read(item)?.value.address),
+    ['10.77.1.20'],
+  )
+})
