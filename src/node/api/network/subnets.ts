@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'
-import { formatSubnet, parseIpv4, parseSubnet } from '../../../base/network/ipv4.ts'
+import { formatSubnet, overlap, parseIpv4, parseSubnet } from '../../../base/network/ipv4.ts'
 import type { Subnet } from '../../../base/network/ipv4.ts'
 import { isLeased } from '../../../core/netboot/binding-state.ts'
 import {
@@ -113,6 +113,9 @@ async function decide(
   const hasSettings = subnetSettings.some((setting) => setting.isSet(record))
   const fault = hasSettings ? findSubnetFault(record, others) : undefined
   if (fault !== undefined) throw badRequest(fault)
+  if (record.relays === undefined && changes.some(([, text]) => text !== '')) {
+    await requirePrefixOfLink(context, subnet)
+  }
   await requireChosenMode(context, record)
   await requireUnusedRouter(context, record)
   if (stored === undefined && others.length >= subnetsMax) {
@@ -130,6 +133,25 @@ async function decide(
     compare: [unchanged(key, stored)],
     then: [write, putEvent(context, { kind: 'subnet.changed', severity: 'info', message })],
   }
+}
+
+/** A node applies only the settings of a subnet that has exactly the prefix length of its link. */
+async function requirePrefixOfLink({ store }: ApiContext, subnet: Subnet): Promise<void> {
+  const overlapping = (await listRecords(store, machines, 'local'))
+    .filter(({ value }) => value.status === 'ready' && value.roleCeiling === 'voter')
+    .flatMap(({ value: { name, dhcpSubnets = [] } }) =>
+      dhcpSubnets.flatMap((each) => {
+        const served = parseSubnet(each.subnet)
+        return served !== undefined && overlap(served, subnet) ? [{ name, served }] : []
+      }),
+    )
+  const [first] = overlapping
+  if (first === undefined) return
+  if (overlapping.some(({ served }) => served.prefixLength === subnet.prefixLength)) return
+  throw badRequest(
+    `${first.name} serves ${formatSubnet(first.served)}, so settings for ${formatSubnet(subnet)} would have no effect`,
+    'name the subnet as "jangada subnets ls" shows it',
+  )
 }
 
 /**

@@ -69,6 +69,21 @@ t.test('subnets show the settings in force, and which of them are defaults', asy
   t.same(items, [], 'a subnet without settings has no record')
 })
 
+t.test('settings with another prefix length than that of the link are refused', async (t) => {
+  const node = await makeBootNode()
+  const set = (dhcp: string, of: string) =>
+    node.ask('PATCH', '/v1/subnets', { subnet: of, settings: { dhcp } })
+  for (const other of ['10.77.0.0/16', '10.77.0.128/25']) {
+    t.match(await set('proxy', other), {
+      status: 400,
+      value: { error: { message: /n1 serves 10\.77\.0\.0\/24/ } },
+    })
+  }
+  const earlier = { v: 1, subnet: '10.77.0.0/25', dhcp: 'proxy' } as const
+  node.store.put(keyspace.subnets.put(earlier, keyspace.subnetKeyPart(earlier.subnet)))
+  t.equal((await set('', earlier.subnet)).status, 200, 'such settings can be removed')
+})
+
 t.test('a subnet with a relay is served by every boot node', async (t) => {
   const node = await makeBootNode()
   const set = (settings: Record<string, string>, of: string) =>
