@@ -136,7 +136,7 @@ function whyNotEmpty({ label, signatures, hasUnknownData }: BlockDevice): string
 
 /** The records of the disks, for operators. `used` is the disk that holds the state of this machine now. */
 export function describeDisks(input: DiskInput, used: string | undefined): DiskRecord[] {
-  return input.disks.slice(0, disksMax).map((disk): DiskRecord => {
+  const records = input.disks.map((disk): DiskRecord => {
     const { name, bytes } = disk
     if (name === used) return { name, bytes, status: 'used', reason: '' }
     const label = labelOf(disk)
@@ -150,6 +150,15 @@ export function describeDisks(input: DiskInput, used: string | undefined): DiskR
       return { name, bytes, status: 'unusable', reason: cutText(reason, reasonCharactersMax) }
     return { name, bytes, status: 'empty', reason: '' }
   })
+  return limitRecords(records)
+}
+
+/** Keeps `disksMax` records in their order, with at least one of each kind, because admission decides by the kinds. */
+function limitRecords(records: readonly DiskRecord[]): DiskRecord[] {
+  const byKind = Map.groupBy(records, ({ status, isOwn }) => (isOwn === true ? 'own' : status))
+  const firstOfEach = [...byKind.values()].map(([first]) => first)
+  const kept = [...new Set([...firstOfEach, ...records])].slice(0, disksMax)
+  return records.filter((record) => kept.includes(record))
 }
 
 const isOfOtherCluster = ({ clusterId }: DiskInput, label: CompleteLabel): boolean =>

@@ -208,3 +208,22 @@ t.test('an operator cannot allow a disk that the machine does not have', async (
   t.same(permissionFor(describeDisks(diskInput([empty]), undefined), undefined), {})
   t.match(permissionFor(describeDisks(diskInput([empty]), undefined), 'abc'), /no disk with the id/)
 })
+
+t.test('a machine with many disks reports those that it can use', async (t) => {
+  const full = Array.from({ length: 24 }, (_, at) => ({
+    ...empty,
+    name: `sd${at}`,
+    signatures: ['zfs_member'],
+  }))
+  const last = { ...empty, name: 'sdy' }
+  const before = describeDisks(diskInput([...full, last]), undefined)
+  t.same(
+    before.map(({ name }) => name),
+    [...full.slice(0, 15), last].map(({ name }) => name),
+  )
+  t.same(permissionFor(before, undefined), {})
+  const prepared = diskInput([...full, labelled('sdx', { machineId: other }), labelled('sdy')])
+  t.match(describeDisks(prepared, 'sdy').at(-1), { name: 'sdy', status: 'used' })
+  const damaged = { ...prepared, failures: new Map([['sdy', 'cannot be used']]) }
+  t.match(adviseOnDisks(describeDisks(damaged, undefined), machineId), /^keep sdy/)
+})
