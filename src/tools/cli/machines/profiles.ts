@@ -128,7 +128,8 @@ const unset = defineCommand({
       ]),
   handler: async (args) => {
     const { profile, json, environment } = args
-    const names = args.settings.length > 0 ? args.settings : await settingsOf(args, profile)
+    const current = await settingsOf(args, profile)
+    const names = args.settings.length > 0 ? args.settings : current
     const response = await change(
       args,
       profile,

@@ -1,0 +1,10 @@
+import t from 'tap'
+import { makeTestCluster } from './fixture.ts'
+
+t.test('removing a setting of an unknown profile fails', async (t) => {
+  const { jangada } = await makeTestCluster(t)
+  t.match(await jangada('profiles set db match-labels=role=db disk=yes'), { code: 0 })
+  t.match(await jangada('profiles unset bd disk'), { code: 2, err: /there is no profile bd/ })
+  t.match(await jangada('profiles unset db disk'), { code: 0, out: /^db +match-labels=role=db/m })
+  t.match(await jangada('profiles unset db'), { code: 0, out: /Profile db deleted/ })
+})
