@@ -85,6 +85,8 @@ export const normalize = forKeys({
 const commandPath = /^\/services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)$/
 /** In these mappings, a key without a value has a meaning. Elsewhere, a key without a value keeps the earlier value. */
 const variablePath = /^\/services\/[^/]*\/(?:environment|labels|build\/args)\//
+/** These lists keep repeated items, because the last item for each target in the container wins. */
+const targetListPath = /^\/services\/[^/]*\/(?:volumes|devices|configs|secrets)$/
 
 /**
  * `path` is the position of the two mappings in a Compose file, such as `/services/web`. A value with `!reset` stays in
@@ -107,8 +109,12 @@ function merge(base: Value, override: Value, path: string): Value {
   if (base.kind === 'mapping' && override.kind === 'mapping')
     return changesLogDriver(base, override, path) ? override : mergeMappings(base, override, path)
   if (base.kind !== 'list' || override.kind !== 'list') return override
-  const texts = new Set(base.items.map(textOf))
-  const added = override.items.filter((item) => item.kind !== 'scalar' || !texts.has(item.text))
+  if (targetListPath.test(path)) return { ...base, items: [...base.items, ...override.items] }
+  // The same relative path in two directories names two files.
+  const keyOf = (item: Value): string =>
+    `${path.endsWith('/env_file') ? item.at.directory : ''}:${textOf(item)}`
+  const keys = new Set(base.items.map(keyOf))
+  const added = override.items.filter((item) => item.kind !== 'scalar' || !keys.has(keyOf(item)))
   return { ...base, items: [...base.items, ...added] }
 }
 

@@ -71,3 +71,35 @@ t.test(
     t.end()
   },
 )
+
+t.test('the same relative path in a service and in its base names two files', (t) => {
+  const { service } = compose(
+    'services: {web: {extends: {file: lib/base.yaml, service: app}, env_file: app.env, volumes: ["./conf:/conf:ro"]}}',
+    {
+      files: {
+        'lib/base.yaml':
+          'services: {app: {image: a, env_file: app.env, volumes: ["./conf:/conf:ro"]}}',
+        'lib/app.env': 'A=base\nB=base',
+        'app.env': 'A=own',
+        'lib/conf': '',
+        conf: '',
+      },
+    },
+  )
+  t.equal(new TextDecoder().decode(service().secrets[0]?.value), 'A="own"\nB="base"\n')
+  t.same(
+    service().blobMounts.map(({ label }) => label),
+    ['./conf'],
+  )
+  t.end()
+})
+
+t.test('a third file restores a mount that the second file has replaced', (t) => {
+  const files = {
+    two: 'services: {web: {volumes: ["/dev/b:/x"]}}',
+    three: 'services: {web: {volumes: ["/dev/a:/x"]}}',
+  }
+  const load = { files: ['compose.yaml', 'two', 'three'] }
+  t.same(composeWeb('volumes: ["/dev/a:/x"]', { files, load }).flags('volume'), ['/dev/a:/x'])
+  t.end()
+})
