@@ -164,6 +164,9 @@ export const placeOfFile = (
   directory,
 })
 
+/** The variables that the Compose file of `at` sees. */
+export const lookupAt = (project: LoadedProject, at: Place): Lookup => at.lookup ?? project.lookup
+
 /** Reports the first line that is not UTF-8, unless the whole line is a comment. */
 export function decodeFile(bytes: Uint8Array, file: Place, report: Report): string {
   const line = findInvalidUtf8Line(bytes, /^\s*#/)
@@ -203,7 +206,7 @@ function readDocuments(
   path: string,
   { computer, report, lookup, directory, depth, reads }: Context,
 ): readonly Mapping[] {
-  const at = placeOfFile(computer, path, directory)
+  const at = { ...placeOfFile(computer, path, directory), lookup }
   reads.count += 1
   const isBounded = depth <= depthMax && reads.count <= readsMax
   const bytes = isBounded ? computer.read(path) : undefined

@@ -10,7 +10,7 @@ import { sha1 } from '../../base/encoding/sha1.ts'
 import type { LocalComputer } from '../../base/units/projects.ts'
 import { declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
-import type { LoadedProject } from './load.ts'
+import { type LoadedProject, lookupAt } from './load.ts'
 import { relativePath, resolvePath, resolveWithHome } from './paths.ts'
 import { addFlag, taskSlotPlaceholder, joinFields, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
@@ -376,7 +376,7 @@ function contentOf(
   if (isExternal) return undefined
   if (text !== undefined) return { kind: 'text', text }
   if (variable !== undefined) {
-    const value = project.lookup(variable)
+    const value = lookupAt(project, declared.get('environment').at)(variable)
     return value === undefined
       ? declared.error(`the variable ${variable} is not set`)
       : { kind: 'text', text: value }

@@ -1,8 +1,8 @@
 /** The keys that describe a service's process: command, variables, health check, and keys that map to one flag. */
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { parseDuration } from '../units/docker-values.ts'
-import { isVariableName, parseEnvironmentFile } from '../units/syntax/environment.ts'
-import { decodeFile, placeOfFile } from './load.ts'
+import { isVariableName } from '../units/syntax/environment.ts'
+import { decodeFile, lookupAt, placeOfFile } from './load.ts'
 import { resolveWithHome } from './paths.ts'
 import { addFlag, type Flag, joinFields, type SecretPlan, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
@@ -190,12 +190,14 @@ function readEnvironment(context: ServiceContext): void {
   const { service, project, plan } = context
   const environment = service.get('environment')
   const fromFiles = new Map<string, string>()
-  const lookup: Lookup = (name) =>
-    project.lookup(name) ?? (environment.isMapping ? environment.get(name).text() : undefined)
-  for (const item of service.get('env_file').items())
+  for (const item of service.get('env_file').items()) {
+    const lookup: Lookup = (name) =>
+      lookupAt(project, item.at)(name) ??
+      (environment.isMapping ? environment.get(name).text() : undefined)
     readVariableFile(context, item, lookup, fromFiles)
+  }
   for (const [name, field] of environment.entries()) {
-    const value = field.text() ?? project.lookup(name)
+    const value = field.text() ?? lookupAt(project, field.at)(name)
     fromFiles.delete(name)
     if (value !== undefined) addFlag(context, field, 'env', `${name}=${value}`)
   }

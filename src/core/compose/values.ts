@@ -8,6 +8,8 @@ export interface Place {
   readonly line: number
   /** The absolute directory against which a relative path in the value is resolved. */
   readonly directory: string
+  /** The variables of a Compose file. An included file has more of them than the project. */
+  readonly lookup?: (name: string) => string | undefined
 }
 
 interface Common {

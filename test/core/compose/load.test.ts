@@ -111,3 +111,23 @@ t.test('a chain of includes that grows exponentially is refused', (t) => {
   t.match(lines(compose('include: [f0]', { files }).errors), /more than 2000 times/)
   t.end()
 })
+
+t.test('the .env of an included file fills its environment, env_file and secrets', (t) => {
+  const { flags, service } = compose(
+    'include: [db/compose.yaml]\nservices: {db: {environment: [OUTER]}}',
+    {
+      files: {
+        'db/compose.yaml': `services: {db: {image: a, environment: [PIN], env_file: db.env, secrets: [pin]}}
+secrets: {pin: {environment: PIN}}`,
+        'db/.env': 'PIN=1234\nOUTER=inner',
+        'db/db.env': 'COPY=$PIN',
+      },
+    },
+  )
+  t.same(flags('env', 'db'), ['PIN=1234'])
+  t.same(
+    service('db').secrets.map(({ value }) => new TextDecoder().decode(value)),
+    ['1234', 'COPY="1234"\n'],
+  )
+  t.end()
+})
