@@ -290,7 +290,8 @@ function extendService(service: Value, root: Mapping, context: Context): Value {
   const extended = extendService(base, baseRoot, deeper)
   if (extended.kind !== 'mapping') return without(service, 'extends')
   return {
-    ...mergeMappings(extended, without(service, 'extends'), `/services/${name}`),
+    ...mergeMappings(withoutResets(extended), without(service, 'extends'), `/services/${name}`),
     at: service.at,
+    ...(service.tag && { tag: service.tag }),
   }
 }

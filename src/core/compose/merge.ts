@@ -128,8 +128,13 @@ function changesLogDriver(base: Mapping, override: Mapping, path: string): boole
   return earlier !== undefined && later !== undefined && earlier !== later
 }
 
-/** Removes the values with the tag `!reset`. */
-export function withoutResets<T extends Value>(value: T): T {
+/**
+ * Removes the values with the tag `!reset`.
+ * The other values lose their tags, so that they do not affect a later merge.
+ */
+export function withoutResets<T extends Value>(tagged: T): T {
+  const { tag: _tag, ...untagged } = tagged
+  const value = untagged as T
   const isKept = ({ tag }: Value): boolean => tag !== 'reset'
   if (value.kind === 'scalar') return value
   if (value.kind === 'list')

@@ -131,3 +131,28 @@ secrets: {pin: {environment: PIN}}`,
   )
   t.end()
 })
+
+t.test('!reset and !override affect only the service or included project that has them', (t) => {
+  const base = `services:
+    root: {image: nginx, user: root}
+    app: {extends: root, user: !reset null, dns: !override [2.2.2.2]}
+    whole: !override {image: nginx}`
+  for (const [override, expected] of [
+    [
+      'services: {web: {extends: {file: base, service: app}}}',
+      { user: 'a', dns: ['1.1.1.1', '2.2.2.2'] },
+    ],
+    ['services: {web: {extends: {file: base, service: whole}}}', { user: 'a', dns: ['1.1.1.1'] }],
+    ['services: {web: !override {extends: {file: base, service: root}}}', { user: 'root' }],
+    ['include: [included]', { user: 'a', dns: ['1.1.1.1', '2.2.2.2'] }],
+  ] as const) {
+    const included = 'services: {web: {dns: !override [2.2.2.2]}}'
+    const files = { base, included, 'compose.override.yaml': override }
+    t.strictSame(
+      composeWeb('user: a, dns: 1.1.1.1', { files }).merged['web'],
+      { image: 'nginx', ...expected },
+      override,
+    )
+  }
+  t.end()
+})
