@@ -196,7 +196,7 @@ function withVariableFiles(
 /** Later files override earlier ones. Relative paths in all files are resolved against `context.directory`. */
 function loadFiles(paths: readonly string[], context: Context): Mapping {
   const documents = paths.flatMap((path) =>
-    readDocuments(path, context).map((root) => withIncludes(withExtends(root, context), context)),
+    readDocuments(path, context).map((root) => withExtends(withIncludes(root, context), context)),
   )
   const [first = mappingOf(placeOfFile(context.computer, paths[0] ?? '')), ...others] = documents
   return withoutResets(others.reduce((merged, each) => mergeMappings(merged, each), first))

@@ -156,3 +156,10 @@ t.test('!reset and !override affect only the service or included project that ha
   }
   t.end()
 })
+
+t.test('a service extends a service of an included file', (t) => {
+  const files = { 'lib/base.yaml': 'services: {base: {image: nginx, user: a}}' }
+  const { flags } = compose('include: [lib/base.yaml]\nservices: {web: {extends: base}}', { files })
+  t.same(flags('user'), ['a'])
+  t.end()
+})
