@@ -82,9 +82,11 @@ export const normalize = forKeys({
 }) as (root: Mapping) => Mapping
 
 /** An override replaces these lists as a whole. Other lists are concatenated. */
-const commandPath = /^\/services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)$/
+const replacedPath =
+  /^\/(?:services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)|networks\/[^/]*\/ipam\/config)$/
 /** In these mappings, a key without a value has a meaning. Elsewhere, a key without a value keeps the earlier value. */
-const variablePath = /^\/services\/[^/]*\/(?:environment|labels|build\/args)\//
+const variablePath =
+  /^\/services\/[^/]*\/(?:(?:environment|(?:deploy\/)?labels|build\/args)\/|depends_on\/[^/]*$)/
 /** These lists keep repeated items, because the last item for each target in the container wins. */
 const targetListPath = /^\/services\/[^/]*\/(?:volumes|devices|configs|secrets)$/
 
@@ -103,7 +105,7 @@ export function mergeMappings(base: Mapping, override: Mapping, path = ''): Mapp
 }
 
 function merge(base: Value, override: Value, path: string): Value {
-  if (override.tag !== undefined || commandPath.test(path)) return override
+  if (override.tag !== undefined || replacedPath.test(path)) return override
   if (base.tag === 'reset') return { ...override, tag: 'override' }
   if (override.kind === 'scalar' && override.text === null && !variablePath.test(path)) return base
   if (base.kind === 'mapping' && override.kind === 'mapping')

@@ -103,3 +103,29 @@ t.test('a third file restores a mount that the second file has replaced', (t) =>
   t.same(composeWeb('volumes: ["/dev/a:/x"]', { files, load }).flags('volume'), ['/dev/a:/x'])
   t.end()
 })
+
+t.test('an override file replaces the subnets of a network', (t) => {
+  const network = (subnet: string): string =>
+    `networks: {default: {ipam: {config: [{subnet: ${subnet}}]}}}`
+  const files = { 'compose.override.yaml': network('10.2.0.0/24') }
+  t.same(composeWeb('', { files }, network('10.1.0.0/24')).service().networks[0]?.words, [
+    '--subnet=10.2.0.0/24',
+    'shop_default',
+  ])
+  t.end()
+})
+
+t.test('a bare name in an override file replaces a condition or the value of a label', (t) => {
+  const files = {
+    'compose.override.yaml': 'services: {web: {depends_on: [db], deploy: {labels: [a]}}}',
+  }
+  const { service, container } = compose(
+    `services:
+    db: {image: a}
+    web: {image: a, depends_on: {db: {condition: service_healthy}}, deploy: {labels: {a: b}}}`,
+    { files },
+  )
+  t.same(service().dependencies, [{ service: 'db', kind: 'started' }])
+  t.equal(container().Labels?.['a'], '')
+  t.end()
+})
