@@ -2,6 +2,7 @@
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { findInvalidUtf8Line, invalidUtf8Reason } from '../../base/encoding/invalid-utf8.ts'
 import { isProjectName, type LocalComputer } from '../../base/units/projects.ts'
+import { parseBoolean } from '../units/docker-values.ts'
 import { mergeMappings, normalize, withoutResets } from './merge.ts'
 import { baseName, directoryOf, relativePath, resolvePath } from './paths.ts'
 import {
@@ -73,7 +74,12 @@ export function loadProject(
   const fromShell: Lookup = (name) =>
     (Object.hasOwn(variables, name) ? variables[name] : undefined) ??
     (name === 'PWD' ? workingDirectory : undefined)
-  const envFiles = options.envFiles.map(resolve)
+  const shellEnvFiles = (fromShell('COMPOSE_ENV_FILES') ?? '').split(',').filter(Boolean)
+  const envFiles = (options.envFiles.length > 0 ? options.envFiles : shellEnvFiles).map(resolve)
+  const readsNoEnvFile =
+    envFiles.length === 0 && parseBoolean(fromShell('COMPOSE_DISABLE_ENV_FILE') ?? '') === true
+  const withEnvFiles = (context: Context): Lookup =>
+    readsNoEnvFile ? context.lookup : withVariableFiles(context, envFiles)
   const start = resolve(options.projectDirectory ?? '.')
   const shell = {
     computer,
@@ -84,15 +90,17 @@ export function loadProject(
     reads: { count: 0 },
   }
   // Without --file, the `.env` of the working directory is read too, and may set `COMPOSE_FILE`.
-  const fromStart = options.files.length > 0 ? fromShell : withVariableFiles(shell, envFiles)
+  const fromStart = options.files.length > 0 ? fromShell : withEnvFiles(shell)
   const named =
     options.files.length > 0
       ? options.files
-      : (fromStart('COMPOSE_FILE') ?? '').split(':').filter(Boolean)
+      : (fromStart('COMPOSE_FILE') ?? '')
+          .split(fromStart('COMPOSE_PATH_SEPARATOR') || ':')
+          .filter(Boolean)
   const files = named.length > 0 ? named.map(resolve) : findFiles(computer, start)
   if (files[0] === undefined) return undefined
   const directory = resolve(options.projectDirectory ?? directoryOf(files[0]))
-  const fromFiles = withVariableFiles({ ...shell, directory, lookup: fromStart }, envFiles)
+  const fromFiles = withEnvFiles({ ...shell, directory, lookup: fromStart })
   // A missing env file might have set the project name. The error for a missing file has line 0.
   const missingFileError = report.errors.find(({ line }) => line === 0)
   const written = readName(files, { ...shell, directory, lookup: fromFiles })

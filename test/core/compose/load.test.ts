@@ -163,3 +163,22 @@ t.test('a service extends a service of an included file', (t) => {
   t.same(flags('user'), ['a'])
   t.end()
 })
+
+t.test('variables of the shell choose the env files and the separator of COMPOSE_FILE', (t) => {
+  const files = {
+    '.env': 'A=default',
+    one: 'A=one',
+    two: 'B=two',
+    'b.yaml': 'services: {web: {user: b}}',
+  }
+  for (const [shell, envFiles, user] of [
+    [{ COMPOSE_ENV_FILES: 'one,two' }, [], 'one-two'],
+    [{ COMPOSE_ENV_FILES: 'one' }, ['two'], '-two'],
+    [{ COMPOSE_DISABLE_ENV_FILE: 'true' }, [], '-'],
+    [{ COMPOSE_DISABLE_ENV_FILE: 'true' }, ['one'], 'one-'],
+    [{ COMPOSE_DISABLE_ENV_FILE: '0' }, [], 'default-'],
+    [{ COMPOSE_FILE: 'compose.yaml;b.yaml', COMPOSE_PATH_SEPARATOR: ';' }, [], 'b'],
+  ] as const)
+    t.same(composeWeb('user: "$A-$B"', { files, shell, load: { envFiles } }).flags('user'), [user])
+  t.end()
+})
