@@ -1,6 +1,6 @@
 /** The networking keys of a service: networks, names, ports, and the namespaces of other services. */
 import { isUserDefinedNetwork } from '../units/docker/setters.ts'
-import { parsePublish } from '../units/docker-values.ts'
+import { parsePublish, type PublishedPorts } from '../units/docker-values.ts'
 import { isNetworkName, parseNetworkCreate } from '../units/docker/network-create.ts'
 import { parseServicePort, servicePortsMax } from '../units/sections/overlay.ts'
 import { builtInNetworks, declarationOf, declaredName } from './declarations.ts'
@@ -207,13 +207,8 @@ function readPorts(context: ServiceContext): void {
   const mode = plan.flags.find(({ name }) => name === 'network')?.value
   if (mode === 'host' || mode === 'none')
     return service.get('ports').warnIfSet(`Docker publishes no ports on the network ${mode}`)
-  // Skip duplicates: two merged files may write the same port in different forms, and the engine cannot bind it twice.
-  const seen = new Set<string | undefined>()
-  for (const item of service.get('ports').items()) {
-    const text = item.isMapping ? longPort(item) : (item.text() ?? '')
-    const published = parsePublish(text)
-    if (published !== undefined && seen.has(JSON.stringify(published))) continue
-    seen.add(JSON.stringify(published))
+  // Two files may write the same port in different forms, and the engine cannot bind it twice.
+  for (const { item, text, published } of distinctPorts(service.get('ports'))) {
     const isOnOwnMachine = item.isMapping && item.get('mode').text() === 'host'
     const isServicePort =
       plan.overlayNetworks.length > 0 &&
@@ -244,10 +239,44 @@ function readPorts(context: ServiceContext): void {
   }
 }
 
-/**
- * Whether the other machines can forward the service's published ports to its machine. False if the service is global,
- * if a port has `mode: host`, or if there are no fixed ports or too many to forward.
- */
+/** A later port replaces an equal earlier one. A port within the range of another item is left out. */
+function distinctPorts(ports: Field) {
+  const distinct = new Map<
+    string,
+    { item: Field; text: string; published: PublishedPorts | undefined }
+  >()
+  for (const item of ports.items()) {
+    const text = item.isMapping ? longPort(item) : (item.text() ?? '')
+    const published = parsePublish(text)
+    const key =
+      published === undefined ? text : `${routeOf(published)} ${published.container.range.join()}`
+    const earlier = distinct.get(key)
+    // Another spelling of the same port must not change the unit file, which would restart the service.
+    const isSame = earlier !== undefined && earlier.published?.hostIp === published?.hostIp
+    distinct.set(key, { item, text: isSame ? earlier.text : text, published })
+  }
+  const ranges = [...distinct.values()].flatMap(({ published }) =>
+    published !== undefined && published.container.range[0] < published.container.range[1]
+      ? published
+      : [],
+  )
+  return [...distinct.values()].filter(
+    ({ published }) =>
+      published === undefined ||
+      !ranges.some((range) => range !== published && containsPorts(range, published)),
+  )
+}
+
+/** Equal for items that lead from the same host address and port to each container port that they both have. */
+const routeOf = ({ hostIp, host, container }: PublishedPorts): string =>
+  `${hostIp || '0.0.0.0'} ${typeof host === 'number' ? host - container.range[0] : `any ${host}`} ${container.protocol}`
+
+const containsPorts = (outer: PublishedPorts, inner: PublishedPorts): boolean =>
+  routeOf(outer) === routeOf(inner) &&
+  outer.container.range[0] <= inner.container.range[0] &&
+  outer.container.range[1] >= inner.container.range[1]
+
+/** A service forwards no ports if it is global, or if one of its ports has `mode: host`. */
 export function canForwardPorts({ service, plan }: ServiceContext): boolean {
   const hasHostMode = service
     .get('ports')

@@ -81,3 +81,18 @@ t.test('a port or a link that cannot work as written gets a warning', (t) => {
   }
   t.end()
 })
+
+t.test('a repeated port is published once, in its last form', (t) => {
+  for (const [ports, expected] of [
+    ['"80:80", "0.0.0.0:80:80"', ['0.0.0.0:80:80']],
+    ['"80-82:90-92", "81:91"', ['80-82:90-92']],
+    ['"81:91", "80-82:90-92"', ['80-82:90-92']],
+    ['"80-82:90-92", "85:91", "81:91/udp", "91"', ['80-82:90-92', '85:91', '81:91/udp', '91']],
+  ] as const)
+    t.same(composeWeb(`ports: [${ports}]`).flags('publish'), expected, ports)
+  const { service } = composeWeb('ports: ["80:80", {target: 80, published: 80, mode: host}]', {
+    spread: true,
+  })
+  t.same(service().servicePorts, [], 'mode: host keeps the port closed on the other machines')
+  t.end()
+})
