@@ -1,7 +1,7 @@
 /** The keys that describe a service's process: command, variables, health check, and keys that map to one flag. */
-import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
-import { parseDuration } from '../units/docker-values.ts'
-import { isVariableName } from '../units/syntax/environment.ts'
+import { utf8 } from '../../base/encoding/bytes.ts'
+import { parseDuration, splitOnce } from '../units/docker-values.ts'
+import { isVariableName, parseKeyValueFile } from '../units/syntax/environment.ts'
 import { decodeFile, lookupAt, placeOfFile } from './load.ts'
 import { resolveWithHome } from './paths.ts'
 import { addFlag, type Flag, joinFields, type SecretPlan, type ServiceContext } from './plan.ts'
@@ -259,7 +259,9 @@ function readVariableFile(
   const text = bytes === undefined ? '' : decodeFile(bytes, at, report)
   if (!isRaw) parseVariables(text, lookup, at, report, variables)
   else {
-    for (const [, name = '', value = ''] of text.matchAll(/^([^#=\s]+)=(.*)$/gm))
+    const parsed = parseKeyValueFile(text, lookup)
+    if (!parsed.ok) return report.error(at, parsed.reason)
+    for (const [name, value = ''] of parsed.lines.map((line) => splitOnce(line, '=')))
       variables.set(name, value)
   }
 }

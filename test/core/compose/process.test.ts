@@ -111,3 +111,18 @@ t.test('simple keys become settings of the container', (t) => {
   })
   t.end()
 })
+
+t.test('a raw env_file may have indented lines and names without values', (t) => {
+  const setup = {
+    files: { raw: '  A="a" #b\r\nSHELL_ONLY\nUNSET\n #C=c\n' },
+    shell: { SHELL_ONLY: 's' },
+  }
+  const { service } = composeWeb('env_file: [{path: raw, format: raw}]', setup)
+  t.same(parseEnvironmentFile(fromUtf8(service().secrets[0]?.value ?? new Uint8Array())), [
+    ['A', '"a" #b'],
+    ['SHELL_ONLY', 's'],
+  ])
+  const broken = composeWeb('env_file: [{path: raw, format: raw}]', { files: { raw: 'A B=1' } })
+  t.match(lines(broken.errors), /^raw:0: line 1 has spaces in the name/)
+  t.end()
+})
