@@ -116,11 +116,18 @@ export function addPairs(context: ServiceContext, field: Field, flag: string): v
     addFlag(context, entry, flag, `${key}=${entry.text() ?? ''}`)
 }
 
+/** Docker Compose knows days and weeks, but `docker run` does not. */
+const toGoDuration = (text: string): string =>
+  text.replaceAll(
+    /(?<![\d.])(\d*\.?\d+)([dw])/g,
+    (_all, count: string, unit: string) => `${Number(count) * (unit === 'd' ? 24 : 168)}h`,
+  )
+
 /** A duration such as `1m30s`. */
 export function durationMs(field: Field): number | undefined {
   const text = field.text()
   if (text === undefined) return undefined
-  const ns = parseDuration(text)
+  const ns = parseDuration(toGoDuration(text))
   return ns === undefined
     ? field.error(`expected a duration such as 1m30s, not "${text}"`)
     : ns / 1e6
@@ -280,7 +287,10 @@ function readHealthCheck(context: ServiceContext): void {
   if (words[0] === 'CMD' || words[0] === 'CMD-SHELL')
     addFlag(context, test, 'health-cmd', JSON.stringify(words))
   else if (words.length > 0) test.error('the list must begin with CMD, CMD-SHELL or NONE')
-  for (const [key, field] of settings) addValues(context, field, `health-${key.replace('_', '-')}`)
+  for (const [key, field] of settings) {
+    const text = field.text()
+    if (text) addFlag(context, field, `health-${key.replace('_', '-')}`, toGoDuration(text))
+  }
 }
 
 function readLimits(context: ServiceContext): void {

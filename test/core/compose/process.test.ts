@@ -126,3 +126,12 @@ t.test('a raw env_file may have indented lines and names without values', (t) =>
   t.match(lines(broken.errors), /^raw:0: line 1 has spaces in the name/)
   t.end()
 })
+
+t.test('a duration may have days and weeks', (t) => {
+  const { service, container } = composeWeb(
+    'stop_grace_period: 1w2d1s, healthcheck: {test: a, interval: 1.5d}',
+  )
+  t.equal(service().stopTimeoutSeconds, 9 * 86_400 + 1)
+  t.equal(container().Healthcheck?.Interval, 36 * 3600e9)
+  t.end()
+})
