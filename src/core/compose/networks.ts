@@ -1,6 +1,6 @@
 /** The networking keys of a service: networks, names, ports, and the namespaces of other services. */
 import { isUserDefinedNetwork } from '../units/docker/setters.ts'
-import { parsePublish, type PublishedPorts } from '../units/docker-values.ts'
+import { isIpv6, parsePublish, type PublishedPorts } from '../units/docker-values.ts'
 import { isNetworkName, parseNetworkCreate } from '../units/docker/network-create.ts'
 import { parseServicePort, servicePortsMax } from '../units/sections/overlay.ts'
 import { builtInNetworks, declarationOf, declaredName } from './declarations.ts'
@@ -19,7 +19,8 @@ export function readNetworks(context: ServiceContext): void {
   const [mode, networks] = [service.get('network_mode'), service.get('networks')]
   const aliases = aliasesOf(context)
   const hasMode = (mode.text() ?? '') !== ''
-  if (hasMode && networks.isSet) networks.error('a service with network_mode has no networks')
+  if (hasMode && networks.entries().length > 0)
+    networks.error('a service with network_mode has no networks')
   if (hasMode && service.get('links').isSet)
     service
       .get('links')
@@ -246,7 +247,7 @@ function distinctPorts(ports: Field) {
     { item: Field; text: string; published: PublishedPorts | undefined }
   >()
   for (const item of ports.items()) {
-    const text = item.isMapping ? longPort(item) : (item.text() ?? '')
+    const text = item.isMapping ? longPort(item) : shortPort(item)
     const published = parsePublish(text)
     const key =
       published === undefined ? text : `${routeOf(published)} ${published.container.range.join()}`
@@ -288,6 +289,13 @@ export function canForwardPorts({ service, plan }: ServiceContext): boolean {
   })
   const count = counts.reduce((sum, each) => sum + each, 0)
   return count > 0 && count <= servicePortsMax && !hasHostMode && plan.replicas !== 'global'
+}
+
+/** Unlike `docker run`, Compose takes an IPv6 address without brackets. */
+function shortPort(port: Field): string {
+  const text = port.text() ?? ''
+  const address = text.split(':').slice(0, -2).join(':')
+  return isIpv6(address) ? `[${address}]${text.slice(address.length)}` : text
 }
 
 function longPort(port: Field): string {

@@ -96,3 +96,17 @@ t.test('a repeated port is published once, in its last form', (t) => {
   t.same(service().servicePorts, [], 'mode: host keeps the port closed on the other machines')
   t.end()
 })
+
+t.test('an IPv6 address of a port needs no brackets', (t) => {
+  t.same(composeWeb('ports: ["::1:6000:6000", "[::1]:1:1", "::2"]').flags('publish'), [
+    '[::1]:6000:6000',
+    '[::1]:1:1',
+    '::2',
+  ])
+  t.end()
+})
+
+t.test('network_mode may stand beside an empty list of networks', (t) => {
+  t.same(composeWeb('network_mode: host, networks: []').flags('network'), ['host'])
+  t.end()
+})
