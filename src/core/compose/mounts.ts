@@ -8,6 +8,7 @@ import type { BlobSource, FileAccess } from '../../base/units/blobs.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
 import type { LocalComputer } from '../../base/units/projects.ts'
+import { parseBytes } from '../units/docker-values.ts'
 import { declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
 import { type LoadedProject, lookupAt } from './load.ts'
@@ -131,6 +132,10 @@ function shortMount(field: Field): Mount | undefined {
   return { field, type, source, target, isReadOnly: written.includes('ro'), options }
 }
 
+/** The kernel reads `64m`, but not `64mb`, `64 m` or `1.5g`. */
+const tmpfsSize = (text: string): string =>
+  /[. ]/.test(text) ? String(parseBytes(text) ?? text) : text.replace(/i?b$/i, '')
+
 function longMount(field: Field): Mount | undefined {
   const type = field.get('type').choice(['volume', 'bind', 'tmpfs'] as const)
   const [bind, volume, tmpfs] = [field.get('bind'), field.get('volume'), field.get('tmpfs')]
@@ -139,12 +144,16 @@ function longMount(field: Field): Mount | undefined {
     ...bind.get('propagation').texts(),
     ...bind.get('selinux').texts(),
     ...(volume.get('nocopy').boolean() === true ? ['nocopy'] : []),
-    ...(size === undefined ? [] : [`size=${size.replace(/i?b$/i, '')}`]),
+    ...(size === undefined ? [] : [`size=${tmpfsSize(size)}`]),
     ...(mode === undefined ? [] : [`mode=${mode.toString(8)}`]),
   ]
-  // Accept and ignore these two keys. They change nothing on Linux, where a missing path is created anyway.
+  // Accept and ignore this key. It changes nothing on Linux.
   field.get('consistency')
-  bind.get('create_host_path')
+  if (bind.get('create_host_path').boolean() === false)
+    bind
+      .get('create_host_path')
+      .warnIfSet('if the path is missing, the container gets an empty directory')
+  if (bind.get('recursive').text() !== 'enabled') bind.get('recursive').rejectIfSet('remove it')
   volume.get('subpath').rejectIfSet('mount the whole volume, or declare another one')
   const [source = '', target = ''] = [field.get('source').text(), field.get('target').text()]
   const isReadOnly = field.get('read_only').boolean() === true

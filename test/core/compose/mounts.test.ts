@@ -173,3 +173,19 @@ t.test('a config is uploaded, and a secret is stored outside the unit file', (t)
   t.notMatch(unitFile(), /hunter/)
   t.end()
 })
+
+t.test('a fractional tmpfs size becomes bytes, because the kernel reads no fractions', (t) => {
+  t.same(mount('{type: tmpfs, target: /x, tmpfs: {size: 1.5g}}').flags('tmpfs'), [
+    '/x:size=1610612736',
+  ])
+  t.end()
+})
+
+t.test('bind options that the cluster cannot follow are reported', (t) => {
+  const bind = (keys: string): Outcome =>
+    mount(`{type: bind, source: /dev/x, target: /x, bind: {${keys}}}`)
+  t.match(lines(bind('create_host_path: false').warnings), /create_host_path: this has no effect/)
+  t.same(bind('create_host_path: true, recursive: enabled').warnings, [])
+  t.match(lines(bind('recursive: readonly').errors), /recursive: this is not supported/)
+  t.end()
+})
