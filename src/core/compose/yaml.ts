@@ -15,6 +15,8 @@ const valuesMax = 200_000
 const depthMax = 100
 /** Long strings count towards `valuesMax`: this many characters count as one value. */
 const charactersPerValue = 100
+/** Each line that `parseLeniently` indents costs another parse of the file. This limits them to about a second. */
+const reparsedCharactersMax = 500_000
 
 interface Context {
   readonly anchored: ReadonlyMap<yaml.Alias, yaml.Node | undefined>
@@ -32,12 +34,7 @@ export function parseYaml(
   lookup: Lookup,
   report: Report,
 ): readonly Mapping[] {
-  const lineCounter = new yaml.LineCounter()
-  const lineAt = (offset: number): number => lineCounter.linePos(offset).line
-  // With the failsafe schema, every scalar is a string. `toScalar` reads numbers as Docker Compose does.
-  const options = { lineCounter, schema: 'failsafe', prettyErrors: false, uniqueKeys: false }
-  const documents = [...yaml.parseAllDocuments(text, options)]
-  const [error] = documents.flatMap(({ errors }) => errors)
+  const { documents, error, lineAt } = parseLeniently(text)
   if (error !== undefined) {
     report.error(
       { ...file, line: lineAt(error.pos[0]) },
@@ -60,6 +57,40 @@ export function parseYaml(
       report.error(root.at, 'expected keys such as "services"')
     return []
   })
+}
+
+function parseStrictly(text: string) {
+  const lineCounter = new yaml.LineCounter()
+  const lineAt = (offset: number): number => lineCounter.linePos(offset).line
+  // With the failsafe schema, every scalar is a string. `toScalar` reads numbers as Docker Compose does.
+  const options = { lineCounter, schema: 'failsafe', prettyErrors: false, uniqueKeys: false }
+  const documents = [...yaml.parseAllDocuments(text, options)]
+  const [error] = documents.flatMap(({ errors }) => errors)
+  return { documents, error, lineAt }
+}
+
+/**
+ * YAML requires the later lines of `[…]`, `{…}` and quoted strings to be indented more than their key. Docker Compose
+ * does not. Their indentation has no meaning, so this indents them. If errors remain, it returns the original error.
+ */
+function parseLeniently(written: string): ReturnType<typeof parseStrictly> {
+  const original = parseStrictly(written)
+  let [text, parsed, parsedCharacters] = [written, original, 0]
+  while (parsed.error !== undefined) {
+    parsedCharacters += text.length
+    const isCutOff = /^(?:Missing closing .quote|Flow \w+ in block collection)/.test(
+      parsed.error.message,
+    )
+    if (!isCutOff || parsedCharacters > reparsedCharactersMax) return original
+    const next = /^[ \t]*(?=\S)/gm
+    next.lastIndex = text.slice(0, parsed.error.pos[0]).trimEnd().length
+    const at = next.exec(text)?.index
+    if (at === undefined) return original
+    const previous = text.slice(0, at).trimEnd().split('\n').at(-1) ?? ''
+    text = `${text.slice(0, at)}${' '.repeat(previous.search(/[^ -]|$/) + 1)}${text.slice(at)}`
+    parsed = parseStrictly(text)
+  }
+  return parsed
 }
 
 /** Resolves all aliases in one pass, because `Alias.resolve` would search the whole document at each use of an alias. */

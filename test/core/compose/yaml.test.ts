@@ -73,3 +73,26 @@ t.test('a printed file has the same values when it is read again', (t) => {
   t.strictSame(compose(toYaml({ services })).merged, services)
   t.end()
 })
+
+t.test('the later lines of a list, a mapping or a quoted string need no indentation', (t) => {
+  for (const [written, expected] of [
+    ['["a",\n    "b"]', ['a', 'b']],
+    ['[\n    a, # one\n\n# two\n    b\n  ]', ['a', 'b']],
+    ['{\n    a: [b,\n    c],\nd: e}', { a: ['b', 'c'], d: 'e' }],
+    ['"a\n    b\n\n  # c\nd"', 'a b\n# c d'],
+    ["'a\r\n    b'", 'a b'],
+    ['\n    - "a\n    b"\n    - c', ['a b', 'c']],
+  ] as const) {
+    const { merged, errors } = compose(
+      `services:\n  web:\n    x-a: ${written}\n    image: a\n    lost: 1\n`,
+    )
+    t.strictSame(merged?.['web'], { 'x-a': expected, image: 'a', lost: 1 }, written)
+    t.match(errors, [`compose.yaml:${written.split('\n').length + 4}: services.web.lost`])
+  }
+  for (const open of ['[a,', '"a'])
+    t.match(
+      lines(compose(`services:\n  web:\n    x-a: ${open}\n    image: a\n`).errors),
+      /^compose.yaml:[45]: this is not valid YAML/,
+    )
+  t.end()
+})
