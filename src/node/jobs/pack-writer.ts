@@ -63,6 +63,7 @@ export class PackWriter {
   /** In the order of arrival. An entry stays here until `take` returns it. */
   #queue: EndedInstance[] = []
   #queuedBytes = 0
+  #queuedFailures = 0
   #smallPacks: readonly JobPackRecord[]
   #write: 'none' | 'running' | StoredBatch = 'none'
   #failure: { readonly reason: string; readonly retryAtMs: number } | undefined
@@ -84,6 +85,11 @@ export class PackWriter {
     return this.#queuedBytes
   }
 
+  /** The number of failed rows whose result is not recorded yet. */
+  get queuedFailures(): number {
+    return this.#queuedFailures
+  }
+
   /** Why the last write has failed, and what the operator should do. Undefined if it has succeeded. */
   get problem(): string | undefined {
     return this.#failure?.reason
@@ -96,6 +102,7 @@ export class PackWriter {
     const [done, failed] = [rowsWith('done'), rowsWith('failed')]
     this.#queue.push({ instance, done, failed, retried, bytes, atMs })
     this.#queuedBytes += bytes.length
+    this.#queuedFailures += failed.length
   }
 
   /**
@@ -122,6 +129,7 @@ export class PackWriter {
     this.#write = 'none'
     this.#queue = this.#queue.slice(batch.ended.length)
     this.#queuedBytes -= sumOf(batch.ended, ({ bytes }) => bytes.length)
+    this.#queuedFailures -= sumOf(batch.ended, ({ failed }) => failed.length)
     this.#smallPacks = [
       ...this.#smallPacks.filter((pack) => !batch.replaced.includes(pack)),
       ...(batch.pack !== undefined && isSmallPack(batch.pack) ? [batch.pack] : []),

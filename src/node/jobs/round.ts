@@ -627,10 +627,20 @@ export class JobRound {
     return this.#context.machine(machine)?.name ?? machine.slice(0, 8)
   }
 
+  /**
+   * False while results cannot be stored, and once too many rows have failed. Failures count here before they are stored,
+   * because an ended instance frees its slot at once.
+   */
+  get #mayStart(): boolean {
+    const { problem, queuedFailures } = this.#writer
+    const { failuresAllowed = Infinity } = this.#job.spec
+    return problem === undefined && this.#status.failed + queuedFailures <= failuresAllowed
+  }
+
   /** Starts the attempts whose pause is over. */
   #resumePaused(transaction: Transaction): void {
     const nowMs = this.#context.clock.monotonicMs()
-    if (this.#writer.problem !== undefined) return
+    if (!this.#mayStart) return
     if (nowMs < this.#resumeAtMs) return this.#stepAt(this.#resumeAtMs)
     const parallel = this.#parallel
     let nextMs = Infinity
@@ -664,7 +674,7 @@ export class JobRound {
     const parallel = this.#parallel
     const slices = new TimeSlices(clock)
     const bytesOfOthers = this.#options.unitBytes() - this.unitBytes
-    while (!transaction.isFull && this.#writer.problem === undefined && this.hasRoomForReports) {
+    while (!transaction.isFull && this.#mayStart && this.hasRoomForReports) {
       if (!hasRoomForUnit({ job: this.unitBytes, all: bytesOfOthers + this.unitBytes })) return
       const counts = { ...this.#instances.counts, ended: this.#writer.length }
       if (newInstancesAllowed(parallel, counts) === 0 || this.#nextRow === undefined) return

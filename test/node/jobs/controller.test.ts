@@ -431,6 +431,20 @@ t.test('a job tolerates the allowed failures, and starts no new rows beyond them
   }
 })
 
+t.test('nothing starts while the failure that ends a job is being stored', async (t) => {
+  for (const [attempts, starts] of [
+    [1, 1],
+    [2, 3],
+  ] as const) {
+    const farm = new Farm(1)
+    farm.runMs = () => (attempts === 1 ? 100 : 5000)
+    farm.exitCodeOf = () => 1
+    await farm.start(100, { attempts, failuresAllowed: 0, parallel: 1 })
+    t.has(await farm.finish(), { state: 'failed', failed: 1 })
+    t.equal(farm.starts.length, starts)
+  }
+})
+
 t.test('a job waits for a block of its table that no member has at the moment', async (t) => {
   const farm = new Farm(3)
   const table = await storeTable(farm.blobs, ['N'], [['1'], ['2']])
