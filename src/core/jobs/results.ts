@@ -79,7 +79,9 @@ export function outcomeOf(
     const files = filesByRow === undefined ? report.files : (filesByRow.get(row) ?? [])
     const ownCode = instance.isBatch ? readExitCode(files) : undefined
     const exitCode = ownCode ?? report.exitCode
-    const message = ownCode === undefined ? report.failure : failureOf(ownCode)
+    const hasCodeFile = instance.isBatch && files.some(({ name }) => name === exitCodeFile)
+    const otherFailure = report.failure || (hasCodeFile ? unreadableCodeText : '')
+    const message = ownCode === undefined ? otherFailure : failureOf(ownCode)
     const kept = ownCode === undefined ? files : files.filter(({ name }) => name !== exitCodeFile)
     const status = message === '' ? 'done' : 'failed'
     return { row, values, status, exitCode, message, ...shared, files: kept }
@@ -95,6 +97,8 @@ export function outcomeOf(
     retried: all.filter(isRetried).map(({ row, values }) => ({ row, values })),
   }
 }
+
+const unreadableCodeText = `the content of its file ${exitCodeFile} is not a number from 0 to 999`
 
 const failureOf = (exitCode: number): string => (exitCode === 0 ? '' : `exit code ${exitCode}`)
 

@@ -1,0 +1,26 @@
+import t from 'tap'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import { outcomeOf } from '../../../src/core/jobs/results.ts'
+
+/** The results of the first attempt of a batch with the rows 1 and 2. */
+function resultsOf(texts: Record<string, string>, { exitCode = 0, attempts = 1 } = {}) {
+  const rows = [1, 2].map((row) => ({ row, values: {} }))
+  const report = {
+    ...{ unit: 'load@1.service', hash: '', startedMs: 0, finishedMs: 0, output: '', exitCode },
+    failure: exitCode === 0 ? '' : `exit code ${exitCode}`,
+    files: Object.entries(texts).map(([name, text]) => ({ name, bytes: utf8(text) })),
+  }
+  const origin = { machine: '', machineName: '' }
+  return outcomeOf({ rows, isBatch: true, attempt: 1 }, report, origin, attempts).results
+}
+
+t.test('a row of a batch fails if its exit code cannot be read', async (t) => {
+  for (const text of ['-9\n', '3221225477', 'failed', '\n']) {
+    t.match(resultsOf({ '1/exit-code': text, '2/exit-code': '0\n' }), [
+      { status: 'failed', message: 'is not a number from 0', files: [{ name: 'exit-code' }] },
+      { status: 'done' },
+    ])
+  }
+  const [killed] = resultsOf({ '1/exit-code': '' }, { exitCode: 137 })
+  t.equal(killed?.message, 'exit code 137', 'a failure of the container says more')
+})
