@@ -74,9 +74,9 @@ export function outcomeOf(
 ): Outcome {
   const { startedMs, finishedMs } = report
   const shared = { ...origin, attempt: instance.attempt, startedMs, finishedMs, output: '' }
-  const filesByRow = instance.isBatch ? splitByRow(instance.rows, report.files) : undefined
+  const split = instance.isBatch ? splitByRow(instance.rows, report.files) : undefined
   const all = instance.rows.map(({ row, values }): RowResult => {
-    const files = filesByRow === undefined ? report.files : (filesByRow.get(row) ?? [])
+    const files = split === undefined ? report.files : (split.byRow.get(row) ?? [])
     const ownCode = instance.isBatch ? readExitCode(files) : undefined
     const exitCode = ownCode ?? report.exitCode
     const hasCodeFile = instance.isBatch && files.some(({ name }) => name === exitCodeFile)
@@ -90,10 +90,14 @@ export function outcomeOf(
     status === 'failed' && instance.attempt < attempts
   const results = all.filter((result) => !isRetried(result))
   const withOutput = results.find(({ status }) => status === 'failed') ?? results[0]
+  // Another attempt or a rerun replaces the result of a failed row, so a row that is done keeps the shared files.
+  const withOtherFiles = results.find(({ status }) => status === 'done') ?? results[0]
   return {
-    results: results.map((each) =>
-      each === withOutput ? { ...each, output: report.output } : each,
-    ),
+    results: results.map((each) => ({
+      ...each,
+      ...(each === withOutput && { output: report.output }),
+      ...(each === withOtherFiles && split && { files: [...each.files, ...split.others] }),
+    })),
     retried: all.filter(isRetried).map(({ row, values }) => ({ row, values })),
   }
 }
@@ -102,21 +106,18 @@ const unreadableCodeText = `the content of its file ${exitCodeFile} is not a num
 
 const failureOf = (exitCode: number): string => (exitCode === 0 ? '' : `exit code ${exitCode}`)
 
-/** Each row gets the files in the directory with its number. The first row also gets all other files. */
-function splitByRow(
-  rows: readonly JobRow[],
-  files: readonly ResultFile[],
-): ReadonlyMap<number, readonly ResultFile[]> {
+/** Each row gets the files in the directory with its number. `others` has all other files. */
+function splitByRow(rows: readonly JobRow[], files: readonly ResultFile[]) {
   const byRow = new Map(rows.map(({ row }) => [row, [] as ResultFile[]]))
-  const [ofFirstRow] = byRow.values()
+  const others: ResultFile[] = []
   for (const file of files) {
     const [, directory, name] = /^([1-9]\d*)\/(.+)$/s.exec(file.name) ?? []
     const ofRow = byRow.get(Number(directory))
     if (ofRow !== undefined && name !== undefined) ofRow.push({ name, bytes: file.bytes })
     // The prefix keeps these names apart from the row's own.
-    else ofFirstRow?.push({ ...file, name: `batch/${file.name}` })
+    else others.push({ ...file, name: `batch/${file.name}` })
   }
-  return byRow
+  return { byRow, others }
 }
 
 function readExitCode(files: readonly ResultFile[]): number | undefined {

@@ -24,3 +24,14 @@ t.test('a row of a batch fails if its exit code cannot be read', async (t) => {
   const [killed] = resultsOf({ '1/exit-code': '' }, { exitCode: 137 })
   t.equal(killed?.message, 'exit code 137', 'a failure of the container says more')
 })
+
+t.test('the shared files of a batch go to a row whose result is final', async (t) => {
+  const namesOf = (texts: Record<string, string>, attempts: number) =>
+    resultsOf({ ...texts, summary: '' }, { attempts }).flatMap(({ row, files }) =>
+      files.map(({ name }) => `${row}: ${name}`),
+    )
+  t.same(namesOf({}, 1), ['1: batch/summary'])
+  t.same(namesOf({ '1/exit-code': '1' }, 2), ['2: batch/summary'], 'row 1 gets another attempt')
+  t.same(namesOf({ '1/exit-code': '1' }, 1), ['2: batch/summary'], 'a rerun would replace row 1')
+  t.same(namesOf({ '1/exit-code': '1', '2/exit-code': '1' }, 1), ['1: batch/summary'])
+})
