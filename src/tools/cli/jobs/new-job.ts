@@ -38,11 +38,14 @@ function ratePerSecondOf(value: string): number {
   return (Number(count) * 1000) / durationMs(`1${unit}`)
 }
 
+/** Without this margin, 2.3 % of 3,000 rows would be 68. */
+const roundingError = 1e-9
+
 /** Parses `--allow-failures`. The returned function takes the total number of rows, and returns how many may fail. */
 function allowanceOf(value: string): (total: number) => number {
   if (/^\d{1,15}$/.test(value)) return (total) => Math.min(total, Number(value))
   const percent = Number(/^(\d+(?:\.\d+)?)%$/.exec(value)?.[1])
-  if (percent <= 100) return (total) => Math.floor((total * percent) / 100)
+  if (percent <= 100) return (total) => Math.floor((total * percent) / 100 + roundingError)
   throw new Error(`"${value}" is neither a number of rows nor a share such as 5%`)
 }
 

@@ -55,6 +55,12 @@ t.test('the options become the settings of the job', async (t) => {
   t.match((await jangada('job start absent')).err, 'absent is neither a file nor a unit')
 })
 
+t.test('a share of allowed failures loses no row to a rounding error', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await jangada('job start load --range 1..3000 --allow-failures 2.3% --detach')
+  t.equal((await recordOf(node, 'load'))?.spec.failuresAllowed, 69)
+})
+
 t.test('a usage error names the help of its command', async (t) => {
   const { jangada } = await makeJobsCluster(t)
   t.match(
