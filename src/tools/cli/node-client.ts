@@ -60,6 +60,12 @@ export class NodeClient extends Operations {
     if (response.status >= 400) {
       const { error } = (value ?? {}) as { error?: ErrorBody | string }
       if (typeof error === 'object') throw JangadaError.fromBody(error)
+      // While its listener closes, the web server refuses requests without an error code.
+      if (response.status === 503) {
+        throw new JangadaError('JGD_UNREACHABLE', 'the node does not accept requests now', {
+          hint: 'it may be restarting: try again',
+        })
+      }
       throw new JangadaError('JGD_INTERNAL', `the node answered with status ${response.status}`, {
         hint: 'check that the endpoint is a Jangada node: jangada version',
       })

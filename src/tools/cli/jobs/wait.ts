@@ -19,7 +19,12 @@ const outageMsMax = 300_000
 /** The initial and the maximum delay before `StallWatch` checks why a job makes no progress. */
 const stallMs = { first: 2000, max: 60_000 }
 
-const outageCodes = new Set(['JGD_UNREACHABLE', 'JGD_NO_QUORUM', 'JGD_OVERLOADED'])
+const outageCodes = new Set([
+  'JGD_UNREACHABLE',
+  'JGD_NO_QUORUM',
+  'JGD_OVERLOADED',
+  'JGD_SHUTTING_DOWN',
+])
 export const isOutage = (error: unknown): boolean =>
   isJangadaError(error) && outageCodes.has(error.code)
 

@@ -196,6 +196,30 @@ t.test('the wait survives a restart of the node, and reports the rows that faile
   t.equal(JSON.parse((await jangada('job status load --json')).out).failures[0].row, 2)
 })
 
+t.test('the wait survives the responses of a node that is stopping', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await jangada('job start load -d')
+  const stopping = new JangadaError('JGD_SHUTTING_DOWN', 'this node is stopping').toBody()
+  // The web server sends the second response to a request that arrives while the listener closes.
+  for (const error of [stopping, 'Service Unavailable']) {
+    let isStopping = false
+    async function* body(): AsyncGenerator<Uint8Array> {
+      yield utf8(JSON.stringify({ error }))
+    }
+    const openNode: CliEnvironment['openNode'] = (target) => ({
+      request: async (request) =>
+        isStopping ? { status: 503, chunks: body() } : openHttpClient(target).request(request),
+    })
+    await changeStatus(node, 'load', { state: 'running' })
+    const steps = stepping(
+      () => (isStopping = true),
+      () => (isStopping = false),
+      () => changeStatus(node, 'load', { state: 'succeeded' }),
+    )
+    t.equal((await jangada('job wait load', { ...steps, openNode })).code, 0)
+  }
+})
+
 t.test('a wait without a quorum warns once, and ends after five minutes', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   await jangada('job start load -d')
