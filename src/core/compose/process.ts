@@ -1,7 +1,11 @@
 /** The keys that describe a service's process: command, variables, health check, and keys that map to one flag. */
-import { utf8 } from '../../base/encoding/bytes.ts'
+import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { parseDuration, splitOnce } from '../units/docker-values.ts'
-import { isVariableName, parseKeyValueFile } from '../units/syntax/environment.ts'
+import {
+  isVariableName,
+  parseEnvironmentFile,
+  parseKeyValueFile,
+} from '../units/syntax/environment.ts'
 import { decodeFile, lookupAt, placeOfFile } from './load.ts'
 import { resolveWithHome } from './paths.ts'
 import { addFlag, type Flag, joinFields, type SecretPlan, type ServiceContext } from './plan.ts'

@@ -48,6 +48,18 @@ t.test('a build that cannot run is refused', (t) => {
   t.end()
 })
 
+t.test('a build warns if it names the image that another service builds', (t) => {
+  const warningsWith = (dockerfile: string) =>
+    compose('services: {base: {image: shop/base, build: base}, web: {build: web}}', {
+      files: { 'base/Dockerfile': 'FROM shop/base', 'web/Dockerfile': dockerfile },
+    }).warnings
+  t.match(warningsWith('FROM shop/base:latest'), [
+    /web.build: .* comes from a registry, not from the build of base/,
+  ])
+  t.strictSame(warningsWith('FROM shop/base:1'), [])
+  t.end()
+})
+
 t.test('an extended build without a context uses the directory of the project', (t) => {
   const files = {
     'lib/base.yaml': 'services: {app: {build: {target: app}}}',
