@@ -56,11 +56,7 @@ t.test('a change to the list of admitted keys applies to handshakes immediately'
       then: [admissions.put(record, record.machineId)],
       otherwise: [],
     })
-  t.equal(
-    listed.statusOf(peer(first, key('a'))),
-    'unknown',
-    'every key is unknown until the list is read',
-  )
+  t.equal(listed.statusOf(peer(first, key('a'))), 'unknown', 'the list is not read yet')
   await write(admission(first, key('a')))
   await write(admission(second, key('b')))
   const firstListed = nextCall()

@@ -62,14 +62,14 @@ const methods = Scheduler.prototype
 const update = Reflect.get(methods, 'update')
 const planYielding = Reflect.get(methods, 'planYielding')
 
-methods.update = function (changes) {
+const recordingUpdate: Scheduler['update'] = function (this: Scheduler, changes) {
   const all = inputs.get(this) ?? new SchedulerInput()
   inputs.set(this, all)
   all.update(changes)
   update.call(this, changes)
 }
 
-methods.planYielding = function* (planInput) {
+const checkedPlanYielding: Scheduler['planYielding'] = function* (this: Scheduler, planInput) {
   const snapshot = (inputs.get(this) ?? new SchedulerInput()).snapshot(planInput)
   const result = yield* planYielding.call(this, planInput)
   const expected = textOf(planFromScratch(snapshot))
@@ -84,6 +84,9 @@ const textOf = ({ decisions, unplaced, isComplete }: Plan): string =>
   JSON.stringify([decisions, isComplete && [...unplaced].toSorted(([a], [b]) => (a < b ? -1 : 1))])
 
 export function incrementalPlans(): Invariant {
+  // This is not done at import time, because a test that only imports a helper shares its process with the scheduler's tests.
+  methods.update = recordingUpdate
+  methods.planYielding = checkedPlanYielding
   failure = undefined
   return {
     name,

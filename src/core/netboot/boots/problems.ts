@@ -45,7 +45,7 @@ export const problemRules: readonly ProblemRule[] = [
     symptom: 'requests an address again and again, and takes none',
     cause: 'another DHCP server answers on the link, or the switch port does not forward yet',
     remedy:
-      'leave the addresses to it: "jangada subnets set SUBNET dhcp=proxy"; or enable port fast on the switch',
+      'let the other server assign the addresses: "jangada subnets set SUBNET dhcp=proxy"; or enable port fast on the switch',
     matches: (stage) =>
       hasFailed(stage, 'address', 'JGD_FOREIGN_DHCP') ||
       (stage.kind === 'address' && stage.state === 'running'),
@@ -54,7 +54,8 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'gets no address: `JGD_POOL_FULL`',
-    cause: 'the range has no free address, or machines that are not admitted use their share of it',
+    cause:
+      'the range has no free address, or machines that are not admitted have used up their share of it',
     remedy:
       'admit them: "jangada machines --pending"; or widen the range: "jangada subnets set SUBNET range=FIRST-LAST"',
     matches: (stage) => hasFailed(stage, 'address', 'JGD_POOL_FULL'),
@@ -99,7 +100,7 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'waits for its boot script: no system image',
-    cause: 'the cluster has no system image, or the boot node still copies it',
+    cause: 'the cluster has no system image, or the boot node is still copying it',
     remedy: 'see "jangada image ls"; import one with "jangada image import"',
     matches: (stage) => hasFailed(stage, 'script') && stage.detail.includes('no system image'),
     afterSeconds: 0,
@@ -164,7 +165,7 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'starts from its own disk again and again',
-    cause: 'its profile sends it there, but no disk has a system that starts',
+    cause: 'its profile tells it to start from its disk, but no disk has a bootable system',
     remedy: 'see "jangada profiles show MACHINE", and the console of the machine',
     matches: (stage) => stage.kind === 'disk',
     // Only a problem when earlier boots have ended in the same way.
@@ -172,7 +173,7 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'starts another system again and again',
-    cause: 'this system ends within minutes',
+    cause: 'that system stops or reboots within minutes',
     remedy: 'read the console of the machine',
     matches: (stage) => stage.kind === 'other-system',
     afterSeconds: Infinity,

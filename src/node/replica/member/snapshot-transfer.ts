@@ -180,8 +180,7 @@ export function snapshotMethods(
             currentMember.receive([message])
             isAccepted = currentMember.status().isRestoring
           } finally {
-            // Raft ignores the snapshot if the member has meanwhile received its entries as appends, or follows another
-            // leader.
+            // Raft ignores the snapshot if the member already has its entries, or follows another leader.
             if (!isAccepted) await discard()
           }
           return {}
